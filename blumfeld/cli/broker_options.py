@@ -49,33 +49,44 @@ _START = (
     click.option(
         "--brokers",
         type=Integer(1, 50),
-        help="Number of brokers. In a cluster, each runs in its own process.  [default: as saved in --data, or 1]",
+        help=(
+            "Number of brokers. Each broker runs in its own process.  [default: the number saved in the data "
+            "directory, or 1]"
+        ),
     ),
     click.option(
         "--port",
         type=Integer(0, 65535),
-        help="Port of the first broker; 0 picks a free port.  [default: as configured or saved, or 9092]",
+        help=(
+            "Port of the first broker; 0 picks a free port.  [default: the port in the broker properties or the "
+            "data directory, or 9092]"
+        ),
     ),
     click.option(
         "--data",
         type=click.Path(file_okay=False),
         help="Store data in this directory.  [default: in memory, unless log.dirs is set]",
     ),
-    click.option("--node", type=int, help="Select only this node of the cluster in --data."),
+    click.option(
+        "--node", type=int, help="Use only the node with this ID, out of the cluster stored in the --data directory."
+    ),
     click.option(
         "--metrics-port",
         metavar="[HOST:]PORT",
         help=(
-            "Serve Prometheus metrics, starting at this port for the first broker; 0 picks a free port.  "
-            "[default: disabled]"
+            "Serve Prometheus metrics. The first broker uses this port, and the other brokers use the following "
+            "ports; 0 picks free ports.  [default: disabled]"
         ),
     ),
     click.option(
         "--profile",
         type=profile_type,
         default=None,
-        help="Profile that supplies the property defaults.  [default: as saved in --data; durable in the container"
-        " image or if properties alone define the node; otherwise dev]",
+        help=(
+            "Set of default values for the broker properties. A data directory keeps its saved profile. The "
+            "container image, and a node that is configured only by broker properties, default to durable.  "
+            "[default: dev]"
+        ),
     ),
     click.option(
         "--as-version",
@@ -89,10 +100,15 @@ _START = (
         multiple=True,
         metavar="NAME",
         shell_complete=complete_properties,
-        help="Remove a --set setting that is saved in the data directory; repeatable.",
+        help="Remove a broker property that an earlier start saved in the data directory with --set; repeatable.",
     ),
     click.option(
-        "--no-config", is_flag=True, help="Stop using the --config file whose path is saved in the data directory."
+        "--no-config",
+        is_flag=True,
+        help=(
+            "Stop reading the properties file that was given with --config on an earlier start with this data "
+            "directory."
+        ),
     ),
 )
 

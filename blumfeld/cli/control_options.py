@@ -31,14 +31,17 @@ def control_command(function: Callable[..., None]) -> Callable[..., None]:
     @click.option(
         "--data",
         type=click.Path(exists=True, file_okay=False),
-        help="Find the control ports in this data directory of `up --data`.",
+        help="Read the control ports from this data directory, which was passed to `blumfeld up --data`.",
     )
     @click.option(
         "--ready-file",
         "ready_files",
         multiple=True,
         type=click.Path(dir_okay=False),
-        help=f"Find the control ports in this `up --ready-file`; repeatable.  [default: ${READY_FILE}]",
+        help=(
+            "Read the control ports from this file, written by `blumfeld up --ready-file`; repeatable.  "
+            f"[default: ${READY_FILE}]"
+        ),
     )
     @click.option("--broker", type=int, metavar="ID", help="Apply to this broker only.  [default: all brokers]")
     @functools.wraps(function)

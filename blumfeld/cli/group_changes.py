@@ -71,7 +71,7 @@ _OPTIONS = (
         "--by-duration",
         type=duration,
         metavar="TIME",
-        help="Reset to the first record within this duration before now, such as PT1H30M or 90m.",
+        help="Reset to the first record that is no older than this duration, such as PT1H30M or 90m.",
     ),
     click.option("--to-offset", type=click.IntRange(0), help="Reset to this offset in each partition."),
     click.option(
@@ -91,14 +91,22 @@ _OPTIONS = (
         type=_option_type(parse_topic_partitions),
         multiple=True,
         metavar="TOPIC[:0,2]",
-        help="Apply only to this topic or these partitions; repeatable.  [default: all with committed offsets]",
+        help=(
+            "Apply only to this topic or these partitions; repeatable.  [default: all partitions with committed "
+            "offsets]"
+        ),
     ),
     click.option(
         "--execute", is_flag=True, help="Apply the reset. Without this option, --reset only prints the new offsets."
     ),
     click.option("--dry-run", is_flag=True, help="Only print the new offsets. This is the default for --reset."),
     click.option(
-        "--delete", is_flag=True, help="Delete GROUP immediately, or with --topic only its offsets for that topic."
+        "--delete",
+        is_flag=True,
+        help=(
+            "Delete GROUP immediately, without a dry run. If --topic is given, delete only the group's offsets "
+            "for that topic."
+        ),
     ),
     click.option(
         "--remove-member",

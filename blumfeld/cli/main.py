@@ -51,7 +51,7 @@ COMMAND_GROUPS = {
         "acls": ("blumfeld.cli.commands.acls", "List, add and remove ACLs."),
         "users": ("blumfeld.cli.commands.users", "List, create and remove SCRAM users."),
         "quotas": ("blumfeld.cli.commands.quotas", "List, set and remove client quotas."),
-        "token": ("blumfeld.cli.commands.token", "Print an OAuth token for a cluster of `up --oauth`."),
+        "token": ("blumfeld.cli.commands.token", "Print an OAuth token for a local cluster."),
     },
     "Testing": {
         "fault": ("blumfeld.cli.commands.fault", "Inject faults into client requests."),
@@ -126,7 +126,7 @@ class LazyGroup(ForwardingGroup):
     "--bootstrap",
     "--bootstrap-server",
     metavar="HOST:PORT[,…]",
-    help="Bootstrap servers for the command. The same option after the command takes precedence.",
+    help="Bootstrap servers of the cluster. If this option is also given after the command name, that value is used.",
 )
 @click.option(
     "--command-config", metavar="FILE", help="Client properties file with TLS and SASL settings for the command."

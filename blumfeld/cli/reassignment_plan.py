@@ -52,7 +52,10 @@ def execution_options(function: F) -> F:
         "timeout_s",
         type=click.FloatRange(min=0),
         metavar="SECONDS",
-        help="Stop waiting after this time, with exit code 1. The reassignment continues.",
+        help=(
+            "Exit with code 1 if the reassignment is not complete after this many seconds. The reassignment "
+            "itself continues."
+        ),
     )(function)
     function = click.option(
         "--throttle",

@@ -95,7 +95,7 @@ command_config_option = click.option(
     envvar="BLUMFELD_COMMAND_CONFIG",
     type=click.Path(exists=True, dir_okay=False),
     is_eager=True,  # --bootstrap depends on it
-    help="Client properties file, for Java or librdkafka: bootstrap.servers, TLS and SASL settings.",
+    help="Read bootstrap.servers and the TLS and SASL settings from this Java or librdkafka client properties file.",
 )
 
 bootstrap_option = click.option(
@@ -107,7 +107,10 @@ bootstrap_option = click.option(
     envvar=["KAFKA_BOOTSTRAP_SERVERS", "BLUMFELD_BOOTSTRAP"],
     show_default=True,
     metavar="HOST:PORT[,…]",
-    help="Bootstrap servers. If omitted, they are taken from --command-config or $KAFKA_BOOTSTRAP_SERVERS.",
+    help=(
+        "Bootstrap servers. If this option is omitted, the servers are read from --command-config or "
+        "$KAFKA_BOOTSTRAP_SERVERS."
+    ),
 )
 
 

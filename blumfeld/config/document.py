@@ -24,41 +24,55 @@ these sources, and a later source overrides an earlier one:
 3. the defaults of a container image (`BLUMFELD_DEFAULT_LISTENERS` and similar variables),
 4. a properties file (`--config server.properties`; in the image also a
    [mounted one](../guides/containers.md#configuration)),
-5. the environment: `KAFKA_` and the name in capitals, with `.` written `_`, `_` written `__` and `-` written `___`
-   (`KAFKA_LOG_SEGMENT_BYTES`); `KAFKA_CFG_…` is equivalent; `KAFKA_CREATE_TOPICS` creates topics at startup,
+5. environment variables, such as `KAFKA_LOG_SEGMENT_BYTES`,
 6. the `--set` settings that the data directory [keeps](../guides/command-line.md#what-a-data-directory-keeps)
    from earlier starts,
-7. the command line (`--port`, `--data`, `--brokers`, and `--set log.segment.bytes=1048576`, which overrides them),
-8. dynamic configs of the cluster, then of the broker, set by AlterConfigs.
+7. the command line, where `--set log.segment.bytes=1048576` and other `--set` options override `--port`, `--data`
+   and `--brokers`,
+8. dynamic configs set by AlterConfigs, where a per-broker value overrides a cluster-wide value.
 
-`blumfeld config` takes the options of `blumfeld up` and shows each effective value and its source. If only
-`advertised.listeners` is set, the broker listens on those ports on all interfaces. Outside a container image, it
-binds only loopback if all advertised hosts are loopback. With `--brokers N`, the addresses apply to the first broker,
-each further broker uses the next higher ports, and `log.dirs` contains one directory per broker.
+The environment variable for a property is `KAFKA_` followed by the property name in capitals. In the name, write `.` as
+`_`, `_` as `__`, and `-` as `___`. The prefix `KAFKA_CFG_` is equivalent to `KAFKA_`. The variable
+`KAFKA_CREATE_TOPICS` creates topics at startup.
+
+`blumfeld config` takes the options of `blumfeld up` and shows each effective value and its source.
+
+If `advertised.listeners` is set and `listeners` is not, the broker listens on the advertised ports on all interfaces.
+The exception is a broker outside a container image whose advertised hosts are all loopback addresses: that broker
+listens only on loopback.
+
+With `--brokers N`, the configured addresses apply to the first broker, and each further broker uses the next higher
+ports. In such a cluster, `log.dirs` contains one directory per broker.
 
 An unknown property is accepted with a warning. A value that is invalid, or that conflicts with another property,
 fails startup, as it does in Apache Kafka. The error names the property, the value, its source and the allowed
 values. A properties file uses the syntax of `java.util.Properties` and may be in UTF-8, UTF-16 or Latin-1. Values
 may come from [config providers](../guides/security.md#secrets-from-variables-and-files), such as `${env:PASSWORD}`.
 
-A property marked † is validated, so that an existing file works, but it has no effect. The log has a warning for each
-missing feature that you configured, and one line for all tuning settings. A setting that would restrict access and
-cannot be enforced [stops the start](../guides/security.md#settings-that-stop-the-start).
+A property marked † has no effect. The broker still accepts and validates it, so that an existing properties file works.
+The broker logs a warning for each unsupported feature that you configured, and lists all ignored tuning settings in one
+log line. If a setting would restrict access but cannot be enforced, the broker
+[refuses to start](../guides/security.md#settings-that-stop-the-start).
 
-`KAFKA_*` values may use the continued lines and escapes of a properties file, as in Apache Kafka's image: a trailing
-backslash, `\\n` in PEM, `\\\\w` for `\\w` in a mapping rule. Backslashes stay as they are in passwords, in paths, in a
-JAAS configuration that is already valid, and in a value that has `\\w` or `\\,` and no doubled backslash. A listener
-name from `KAFKA_LISTENER_SECURITY_PROTOCOL_MAP` keeps its underscores, and so do `SASL_SSL` and `SASL_PLAINTEXT`.
+As in Apache Kafka's image, the value of a `KAFKA_*` variable may use the backslash syntax of a properties file. A
+trailing backslash continues the line, `\\n` is a line break in PEM text, and `\\\\w` stands for `\\w` in a principal
+mapping rule. Backslashes are left unchanged in passwords, in paths, and in a JAAS configuration that is already valid.
+They are also left unchanged in a value that has no doubled backslash and contains a sequence that is not an escape,
+such as `\\w` or `\\,`.
+
+In the name of a `KAFKA_*` variable, an underscore normally stands for a dot. Underscores inside a listener name are
+kept if the listener is `SASL_SSL`, `SASL_PLAINTEXT` or one that `KAFKA_LISTENER_SECURITY_PROTOCOL_MAP` defines.
 
 The *change* column shows whether a property can be changed at runtime: per broker, cluster-wide, or not at all (–).
 """
 
 _PROFILES = """## Profiles
 
-`blumfeld up` uses `dev`, the test fixture uses `test`, and the container image uses `durable`. `none` keeps Kafka's
-defaults. The replication factors below apply to three or more brokers. With fewer, they
-[follow the number of brokers](../internals/coordinator.md#replication-of-internal-topics).
-`blumfeld config` shows the minimum.
+By default, `blumfeld up` uses the `dev` profile, the test fixture uses `test`, and the container image uses `durable`.
+The `none` profile keeps Kafka's defaults. The replication factors below apply to clusters of three or more brokers. In
+a smaller cluster, the replication factors
+[follow the number of brokers](../internals/coordinator.md#replication-of-internal-topics). `blumfeld config` shows the
+minimum replication factors, which rise as more brokers register.
 
 """
 _CHANGE = {Dynamic.READ_ONLY: "–", Dynamic.PER_BROKER: "broker", Dynamic.CLUSTER_WIDE: "cluster"}
@@ -70,7 +84,8 @@ def markdown() -> str:
     parts = [_HEAD, _PROFILES + _profile_table()]
     parts += [f"## {title}\n\n" + _broker_table(options) for title, options in SECTIONS.items()]
     parts.append(
-        "## Topics\n\nA topic uses the value of the broker property unless it overrides it.\n\n" + _topic_table()
+        "## Topics\n\nA topic uses the value of the broker property unless the topic sets its own value.\n\n"
+        + _topic_table()
     )
     return "\n".join(parts)
 

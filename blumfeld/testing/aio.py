@@ -1,7 +1,7 @@
 """Awaitable versions of the `Kafka` methods, as in `await kafka.aio.wait_until_consumed(group, topic)`.
 
-Each call runs in a thread, so a service on the same event loop keeps running. It works under asyncio and trio, and
-therefore with pytest-asyncio and anyio, but requires neither plugin.
+Each call runs in a thread, so a service on the same event loop keeps running. The methods work under asyncio and trio.
+They can be used with pytest-asyncio or anyio, but require neither plugin.
 """
 
 from __future__ import annotations

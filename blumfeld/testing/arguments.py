@@ -1,7 +1,7 @@
 """Validate the arguments of the test API and convert them to their wire types.
 
-An unsupported type raises a TypeError that lists the accepted types. Text is encoded as UTF-8, and a record value that
-is a dict or a list as JSON. Numbers are not serialized implicitly, because they have many encodings.
+An unsupported type raises a TypeError that lists the accepted types. Text is encoded as UTF-8. A record value that is a
+dict or a list is encoded as JSON. Numbers are not serialized implicitly, because they have many encodings.
 """
 
 from __future__ import annotations
@@ -188,7 +188,8 @@ def acks(argument: object) -> int:
 def configs(argument: Configs | None) -> dict[str, str]:
     """Convert config values to strings.
 
-    True becomes `true`, a list is joined with commas, and a timedelta takes the unit in the property's name.
+    True becomes `true`, a list is joined with commas, and a timedelta is converted to the unit that the property's name
+    specifies.
     """
     if argument is not None and not isinstance(argument, Mapping):
         raise TypeError(f"config: expected a mapping of names to values, got {_describe(argument)}")

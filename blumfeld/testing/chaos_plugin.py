@@ -46,10 +46,10 @@ def separate_paths(args: list[str]) -> bool:
 
 
 def configure(config: pytest.Config, *, is_external: bool) -> None:
-    """Register the pytest marks that opt out of chaos mode, and enable chaos mode if it is requested.
+    """Register the pytest marks that opt out of chaos mode, and enable chaos mode if the user requested it.
 
-    It is requested with `--kafka-chaos` or `blumfeld run --chaos`. Raises `pytest.UsageError` if the seed is invalid or
-    the option is combined with an external cluster.
+    The user requests chaos mode with `--kafka-chaos` or `blumfeld run --chaos`. Raises `pytest.UsageError` if the seed
+    is invalid or the option is combined with an external cluster.
     """
     for mark in _OPT_OUT_MARKS:
         config.addinivalue_line("markers", f"{mark}: Run this test without the faults of --kafka-chaos.")

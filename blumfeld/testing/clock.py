@@ -37,8 +37,8 @@ def adjusted_time_ms(cluster: Cluster) -> int | None:
 class Clock:
     """The clock of all brokers in a cluster, available as `Cluster.clock`.
 
-    `freeze` and `advance` return a context manager. The clock returns to real time at the end of its `with` block, or
-    otherwise at the end of the pytest test.
+    `freeze` and `advance` return a context manager. The clock returns to real time at the end of the `with` block.
+    Without a `with` block, it does so at the end of the pytest test.
     """
 
     def __init__(self, cluster: Cluster) -> None:

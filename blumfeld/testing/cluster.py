@@ -211,7 +211,7 @@ class Cluster:
     coroutine, `async with` does the same without blocking the event loop.
 
     The methods that inject faults return a context manager with an `undo` method. The fault is removed at the end of
-    its `with` block, or otherwise at the end of the pytest test.
+    the `with` block. Without a `with` block, it is removed at the end of the pytest test.
 
     Args:
         brokers: The number of brokers.
@@ -229,7 +229,8 @@ class Cluster:
         requests: Whether to log client requests from the start, for `requests()`.
         seed: The initial content, as a seed file or a mapping such as `{"topics": {"orders": {"records": ["a"]}}}`.
         as_version: An Apache Kafka release such as `"3.9"`. Clients are offered only its API versions and features.
-        registry: Whether to start a schema registry, which `kafka` then uses. A seed with schemas implies it.
+        registry: Whether to start a schema registry, which `kafka` then uses. A registry is always started if `seed`
+            contains schemas.
 
     Attributes:
         brokers: The `BrokerHandle` of each broker by node ID. It is empty until the cluster is started.
@@ -419,10 +420,11 @@ class Cluster:
     def start_registry(self) -> SchemaRegistry:
         """Start the cluster's schema registry on a free port, unless it is running. It runs until `stop`.
 
-        The registry of a cluster with authentication requires a generated password.
+        If the cluster requires authentication, the registry is protected by a generated password.
 
         Returns:
-            The registry's client. `kafka` uses it only with `registry=True`, or if it is assigned to `kafka.registry`.
+            The registry's client. The `kafka` client uses the registry only if the cluster was created with
+            `registry=True`, or if you assign the returned client to `kafka.registry`.
 
         Raises:
             StartFailed: If the registry does not become ready.
@@ -727,8 +729,8 @@ class Cluster:
     ) -> list[Request]:
         """Return the client requests that the running brokers have logged, oldest first.
 
-        Logging starts with the first call, or with the cluster if `requests=True` was passed. The pytest fixtures log
-        from the start of each test.
+        Logging starts at the first call of this method, or at cluster startup if the cluster was created with
+        `requests=True`. The pytest fixtures log from the start of each test.
 
         Args:
             client_id: Return only this client's requests. By default, internal clients are omitted.
@@ -753,7 +755,8 @@ class Cluster:
     def cut(self, one: int, other: int, *, one_way: bool = False) -> UndoHandle:
         """Partition the network between two brokers. Clients can still reach both.
 
-        Data is held rather than lost, and arrives when the partition heals unless the connection has timed out.
+        Data sent between the brokers is buffered, not lost. The data arrives when the network partition heals, unless
+        the connection has timed out by then.
 
         Args:
             one: The node ID of one broker.

@@ -30,8 +30,9 @@ class ClusterPort(ControlServer):
 
     Args:
         brokers: The cluster's brokers.
-        node_urls: The URLs of the brokers' own control ports. If any of them has a secret, this port also gets one.
-        restart_problem: The error message for requests to stop or start brokers, if that is not possible.
+        node_urls: The URLs of the brokers' own control ports. If any of those ports requires a secret, this port also
+            requires one.
+        restart_problem: If brokers cannot be stopped or started, the error message to return for such requests.
     """
 
     read_only = READ_ONLY

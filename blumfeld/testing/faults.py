@@ -25,7 +25,7 @@ The pytest plugin drains this queue, so its size limit matters only when pytest 
 class Fault(UndoHandle):
     """An active request fault, as returned by `Cluster.fault`.
 
-    The fault is removed by `undo`, at the end of its `with` block, or otherwise at the end of the pytest test.
+    The fault is removed when `undo` is called, when its `with` block ends, or at the latest when the pytest test ends.
     """
 
     def __init__(self, what: str, cluster: Cluster, fault_ids: Mapping[BrokerHandle, str]) -> None:
@@ -40,7 +40,7 @@ class Fault(UndoHandle):
     def times(self) -> int:
         """The number of requests affected, which remains available after the fault is removed.
 
-        A broker that has stopped contributes only the count that was last read from it.
+        For a broker that has stopped, the total includes only the count that was last read from that broker.
         """
         self._read_counts()
         return sum(self._counts.values())

@@ -1,7 +1,8 @@
 """Isolate pytest tests that share a cluster, or report the state that leaked between them.
 
 With `kafka_isolation = reset`, the cluster is restored before each test to a snapshot from just after its start.
-Otherwise its leftovers are noted before each test, and shown if the test fails.
+With any other setting, the state that earlier tests left in the cluster is recorded before each test and shown if the
+test fails.
 
 Invariant: only a `Cluster` that this process started is reset. An external cluster is never registered here.
 """

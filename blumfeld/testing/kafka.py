@@ -60,8 +60,9 @@ class Kafka:
     `RequestFailed` for a missing topic and suggest similar names. Any request can raise `NoBroker` if the cluster is
     unreachable, or `RequestFailed` if it returns an error.
 
-    With a schema registry, `produce` encodes keys and values other than bytes and None if the subject `TOPIC-key` or
-    `TOPIC-value` exists. The assertions then compare decoded data, and `consume(decode=True)` returns it.
+    If the client has a schema registry, `produce` encodes keys with the subject `TOPIC-key` and values with the subject
+    `TOPIC-value`, provided that the subject exists. Bytes and None are never encoded. The assertions compare decoded
+    data, and `consume(decode=True)` returns decoded data.
 
     Args:
         bootstrap_servers: A comma-separated list of `host:port` addresses.
@@ -232,7 +233,8 @@ class Kafka:
             The names of the created topics.
 
         Raises:
-            ValueError: If the seed is invalid, or contains users or ACLs, which only `Cluster(seed=...)` accepts.
+            ValueError: If the seed is invalid or contains users or ACLs. Only `Cluster(seed=...)` accepts users and
+                ACLs.
         """
         from blumfeld.launch.seed.seed_file import Seed, apply_seed, read_seed
 
@@ -481,8 +483,8 @@ class Kafka:
             offset: The offset to start from in each partition. The default is the earliest offset.
             read_committed: Whether to omit the records of open and aborted transactions.
             count: Wait until the topic exists and has this many records, and return the first `count` of them.
-            timeout: How long to wait for `count` records. The default is the client's `timeout_s`. Without `count`,
-                wait for the whole time and then return all records.
+            timeout: How long to wait for `count` records. The default is the client's `timeout_s`. If `timeout` is
+                given without `count`, the method waits for the whole timeout and then returns all records.
             decode: Whether to decode keys and values through the schema registry and return `DecodedRecord` objects.
 
         Returns:
@@ -575,14 +577,15 @@ class Kafka:
         Args:
             topic: The topic's name.
             value: The expected bytes or text, a dict or list to compare as JSON, None for a tombstone, or a predicate
-                on the bytes. By default any value matches. If a record has a schema in the registry, a predicate
-                receives the decoded value, and values other than bytes are compared with it.
+                on the bytes. By default any value matches. If a record has a schema in the registry, the decoded value
+                is passed to the predicate or compared with the expected value. Expected bytes are always compared with
+                the raw value.
             key: The expected key, in the same forms as `value`.
             headers: The headers that a record must have, with values in the same forms. It may have others too.
             times: The exact number of matching records. The default is at least one.
             read_committed: Whether to ignore the records of open and aborted transactions.
             timeout: How long to wait for missing records, in seconds or as a timedelta. The default is 5 seconds.
-                With `times=0`, it is how long to watch for a matching record, and the default is a single check.
+                With `times=0`, the method watches for a matching record for this long, and by default checks only once.
             quiet: How long to keep watching for late duplicates once `times` records match.
 
         Returns:
@@ -649,7 +652,8 @@ class Kafka:
         Args:
             group: The group ID.
             topic: The topic's name.
-            offset: The expected committed offset. By default, it must follow the partition's last committed record.
+            offset: The expected committed offset. By default, the group's offset must be past the partition's last
+                committed record.
             partition: The partition's index. Use `assert_consumed` to check all partitions.
             timeout: How long to wait for the commit, in seconds or as a timedelta.
 
@@ -675,7 +679,7 @@ class Kafka:
             timeout: How long to wait for the commits, in seconds or as a timedelta.
 
         Raises:
-            AssertionError: If a record is not consumed, or if the topic is empty, so that nothing would be checked.
+            AssertionError: If a record is not consumed. An empty topic also fails, because nothing would be checked.
             RequestFailed: If the topic does not exist.
         """
         __tracebackhide__ = True
@@ -709,7 +713,8 @@ class Kafka:
             timeout: How long to wait, in seconds or as a timedelta. The default is the client's `timeout_s`.
 
         Raises:
-            TimeoutError: If that does not happen in time. The message describes the group's state.
+            TimeoutError: If the group is not stable with enough assigned members in time. The message describes the
+                group's state.
         """
         __tracebackhide__ = True
         description = f"group {group} has {members} assigned member(s)"
@@ -726,7 +731,7 @@ class Kafka:
             timeout: How long to wait, in seconds or as a timedelta. The default is the client's `timeout_s`.
 
         Raises:
-            TimeoutError: If that does not happen in time. The message shows the group's progress.
+            TimeoutError: If the group does not commit the records in time. The message shows the group's progress.
         """
         __tracebackhide__ = True
         ends = self.offsets(topic)

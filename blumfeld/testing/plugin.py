@@ -39,8 +39,10 @@ OPTIONS: dict[str, dict[str, Any]] = {
     },
     "-registry": {
         "metavar": "URL",
-        "help": "Give the kafka_registry fixture an existing schema registry. With --kafka HOST:PORT, the default is "
-        "$SCHEMA_REGISTRY_URL.",
+        "help": (
+            "Use the existing schema registry at this URL for the kafka_registry fixture. If --kafka selects an "
+            "existing cluster, the default is $SCHEMA_REGISTRY_URL."
+        ),
     },
     "-chaos": chaos_plugin.OPTION,
 }
@@ -64,7 +66,10 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     for prefix in marks.MARKS:
         parser.addini(
             f"{prefix}_isolation",
-            "topics (the default): delete each test's new topics; reset: restore the whole cluster before each test.",
+            (
+                "How tests that share a cluster are isolated. `topics` (the default) deletes the topics that each "
+                "test created. `reset` restores the whole cluster before each test."
+            ),
         )
     parser.getgroup("blumfeld").addoption(
         "--seeds",
@@ -306,8 +311,8 @@ def _kafka_session(request: pytest.FixtureRequest) -> Iterator[Kafka]:
 def blumfeld(request: pytest.FixtureRequest, _kafka_of_mark: Cluster | None) -> Iterator[Kafka]:
     """A `Kafka` client for the session's broker. Topics created during the test are deleted afterwards.
 
-    On an external cluster given by `--kafka`, only the topics created through this fixture are deleted. A broker that
-    the test killed, stopped or paused is running again before the next test.
+    On an external cluster given by `--kafka`, only the topics created through this fixture are deleted. If the test
+    killed, stopped or paused a broker, that broker is restarted or resumed before the next test.
     """
     from blumfeld.client.errors import RequestFailed
     from blumfeld.testing import registry_cleanup
@@ -340,7 +345,7 @@ def blumfeld(request: pytest.FixtureRequest, _kafka_of_mark: Cluster | None) -> 
 
 @pytest.fixture
 def blumfeld_registry(request: pytest.FixtureRequest) -> Iterator[SchemaRegistry]:
-    """A `SchemaRegistry` for the cluster of the `kafka` fixture, which then encodes and decodes through it.
+    """A `SchemaRegistry` client. In a test that uses it, the `kafka` fixture encodes and decodes records with schemas.
 
     The test's changes are undone afterwards, and schema IDs are not reused. In an existing registry given by
     `--kafka-registry`, only the subjects that this fixture's `register` created are deleted.

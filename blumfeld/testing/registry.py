@@ -158,7 +158,8 @@ class SchemaRegistry:
             subject: A subject, or a schema ID.
             value: The value as Python objects or as a generated Protobuf message.
             version: The version of the subject.
-            message: The name of the Protobuf message type. The default is the type of `value`, or the first one.
+            message: The name of the Protobuf message type. The default is the type of `value` if that is a Protobuf
+                message, and otherwise the first type in the schema.
 
         Returns:
             The schema ID prefix and the serialized value.

@@ -1,6 +1,7 @@
 """Inject faults into the cluster itself: link cuts and delays, ISR shrinks and leader moves.
 
-Each fault is removed at the end of its `with` block or of the test. A broker that stops loses its part of a fault.
+Each fault is removed at the end of its `with` block or of the test. When a broker stops, the fault no longer applies on
+that broker.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Report the request faults that never fired, because a test with such a fault may pass without testing anything.
 
-A fault on the session's broker, in a test whose mark selects another cluster, causes a warning. Other faults are listed
-only in the terminal summary, so that they do not fail a suite that runs with `-W error`.
+The plugin warns if a test injects a fault into the session's broker although the test's mark selects another cluster.
+Other faults that never fired are listed only in the terminal summary, so that they do not fail a suite that runs with
+`-W error`.
 """
 
 from __future__ import annotations

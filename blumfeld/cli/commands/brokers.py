@@ -31,7 +31,10 @@ _SOURCES: dict[int, str] = {
 
 broker_argument = click.argument("broker", type=Integer(min=0), required=False)
 all_option = click.option(
-    "--all", "all_brokers", is_flag=True, help="Use the cluster-wide defaults for all brokers instead of one BROKER."
+    "--all",
+    "all_brokers",
+    is_flag=True,
+    help="Select the cluster-wide default configs instead of the configs of one BROKER.",
 )
 
 
@@ -128,7 +131,7 @@ async def alter(
     deleted: tuple[str, ...],
     as_json: bool,
 ) -> None:
-    """Change configs of BROKER, or of --all brokers, without a restart.
+    """Change the configs of BROKER without a restart. With --all, change the defaults for all brokers.
 
     The cluster stores the values, and they override the properties that a broker starts with.
 

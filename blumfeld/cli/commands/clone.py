@@ -38,10 +38,14 @@ _UP_OPTIONS: Final = [option for option in up.command.params if option.name != "
 @click.option(
     "--to-command-config",
     type=click.Path(exists=True, dir_okay=False),
-    help="Client properties file with the TLS and SASL settings for the --to cluster.",
+    help="Client properties file with the TLS and SASL settings for the cluster given by --to.",
 )
 @click.option(
-    "--save", type=click.Path(dir_okay=False), help="Write a seed file for `up --seed` instead of starting a cluster."
+    "--save",
+    type=click.Path(dir_okay=False),
+    help=(
+        "Write the copy to FILE instead of starting a cluster. To load the file later, run `blumfeld up --seed FILE`."
+    ),
 )
 @click.pass_context
 def command(

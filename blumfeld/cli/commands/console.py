@@ -55,7 +55,7 @@ CONNECT_TIMEOUT_MS = 3_000
 @click.option(
     "--no-password",
     is_flag=True,
-    help="Run without a password, which gives every local user the console's access to the cluster.",
+    help="Run without a password. Every local user can then access the cluster with the console's permissions.",
 )
 @click.option(
     "--schemas",
@@ -72,7 +72,10 @@ CONNECT_TIMEOUT_MS = 3_000
     multiple=True,
     envvar=READY_FILE,
     type=click.Path(dir_okay=False),
-    help="Read the broker addresses and control ports from this `up --ready-file` instead of HOST:PORT; repeatable.",
+    help=(
+        "Read the broker addresses and control ports from this file, written by `blumfeld up --ready-file`; "
+        "repeatable. Use this option instead of the HOST:PORT argument."
+    ),
 )
 @click.option(
     "--socket",

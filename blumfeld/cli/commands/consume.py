@@ -55,7 +55,9 @@ def parse_template(given: str) -> str:
     "--group",
     metavar="NAME",
     shell_complete=complete_groups,
-    help="Join this consumer group, resume from its committed offsets, and commit the printed records.",
+    help=(
+        "Join this consumer group, resume from its committed offsets, and commit the offsets of the printed records."
+    ),
 )
 @click.option("-n", "--count", type=Integer(min=1), help="Exit after printing this many records.")
 @click.option(
@@ -88,7 +90,7 @@ def parse_template(given: str) -> str:
     "--json",
     "as_json",
     is_flag=True,
-    help="Print one JSON object per record, in the format that `produce --json` reads.",
+    help="Print one JSON object per record, in the format that `blumfeld produce --json` reads.",
 )
 @click.option(
     "--raw", is_flag=True, help="Print only the raw value bytes, with no separator unless --delimiter is given."

@@ -43,17 +43,25 @@ POLL_INTERVAL_S: Final = 0.2
     "--replication-factor",
     "factor",
     type=Integer(min=1),
-    help="Keep at most this many replicas of the broker's partitions, if too few brokers remain.",
+    help=(
+        "Keep at most this many replicas of each partition that has a replica on BROKER. Use this option if "
+        "too few brokers remain for the current replication factor."
+    ),
 )
 @click.option(
     "--unclean",
     is_flag=True,
-    help="Accept data loss for offline partitions: they continue from an out-of-sync replica, or empty.",
+    help=(
+        "Make an out-of-sync or empty replica the leader of each offline partition on BROKER. This can lose records."
+    ),
 )
 @click.option(
     "--data",
     type=click.Path(exists=True, file_okay=False),
-    help="For a cluster of `up --data DIR`: also remove the stopped node from DIR, so that `up` no longer starts it.",
+    help=(
+        "Also remove the stopped broker from this data directory, so that `blumfeld up --data` no longer "
+        "starts that broker."
+    ),
 )
 @execution_options
 @json_option
@@ -71,8 +79,8 @@ async def command(
 ) -> None:
     """Move all replicas off BROKER and remove it from the cluster.
 
-    Prints the plan; --execute applies it. A broker that is down is unregistered once its replicas are replaced. If the
-    broker is running, stop it after the replicas have moved and run the same command again.
+    The command prints a plan, and applies it only if --execute is given. If BROKER is down, it is unregistered once its
+    replicas are replaced. If BROKER is running, stop it after the replicas have moved and run the same command again.
 
     \b
     Examples:

@@ -27,9 +27,9 @@ from blumfeld.cli.session import bootstrap_option, command_config_option, json_o
 def command(servers: str | None, bootstrap: str, command_config: str | None, timeout_s: float, as_json: bool) -> None:
     """Check that clients can connect to a cluster and that its partitions are replicated.
 
-    Resolves the host name, connects to the port, detects TLS and SASL, and tries every advertised listener. Then
-    reports dead brokers, offline and under-replicated partitions, and internal topics with one replica. Each problem is
-    shown with its fix. The exit code is 1 if there is a problem.
+    The command resolves the host name, connects to the port, detects TLS and SASL, and tries every advertised listener.
+    It then reports dead brokers, offline and under-replicated partitions, and internal topics with one replica. Each
+    problem is shown with its fix. The exit code is 1 if there is a problem.
 
     \b
     Example:

@@ -31,7 +31,9 @@ from blumfeld.protocol.errors import ErrorCode
     shell_complete=complete_topics,
     help="Elect leaders for this topic; repeatable.",
 )
-@click.option("-p", "--partition", type=Integer(min=0), help="Select only this partition of the --topic.")
+@click.option(
+    "-p", "--partition", type=Integer(min=0), help="Select only this partition of the topic given by --topic."
+)
 @click.option("--all", "all_topics", is_flag=True, help="Select all topics, including internal topics.")
 @click.option(
     "--unclean/--preferred",

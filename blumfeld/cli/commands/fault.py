@@ -35,12 +35,20 @@ def command() -> None:
 )
 @click.option("--delay", type=float, metavar="SECONDS", help="Delay each request before it is handled.")
 @click.option(
-    "--drop", type=FAULT_STAGE, help="Drop the request, or apply it and drop the reply. The connection stays open."
+    "--drop",
+    type=FAULT_STAGE,
+    help=(
+        "Drop a message: `request` drops the request, and `reply` applies the request and drops the response. "
+        "The connection stays open."
+    ),
 )
 @click.option(
     "--close",
     type=FAULT_STAGE,
-    help="Close the connection before the request is applied, or afterwards instead of replying.",
+    help=(
+        "Close the connection: `request` closes it before the request is applied, and `reply` applies the "
+        "request and then closes it without a response."
+    ),
 )
 @click.option(
     "--throttle",
@@ -49,18 +57,19 @@ def command() -> None:
     help="Throttle the client for this long after the response, as a quota would.",
 )
 @click.option("--topic", help="Match only requests for this topic.")
-@click.option("--partition", type=int, help="Match only requests for this partition of the --topic.")
+@click.option("--partition", type=int, help="Match only requests for this partition of the topic given by --topic.")
 @click.option("--client-id", help="Match only requests with this client ID.")
 @click.option("--group", help="Match only requests that name this group.")
 @click.option("--times", type=int, help="Inject the fault this many times.  [default: until it is removed]")
-@click.option("--after", type=int, help="Skip this many matching requests first.")
+@click.option("--after", type=int, help="Skip this many matching requests before injecting the fault.")
 @click.option("--nth", type=int, help="Inject the fault into the nth matching request only.")
 @click.option("--probability", type=float, help="Probability of the fault for each matching request, from 0 to 1.")
 @click.option("--seed", type=int, help="Random seed for --probability.")
 @json_option
 @control_command
 def add(nodes: Controls, api: str, as_json: bool, **what: Any) -> None:
-    """Add a fault for requests of API, or of all APIs. Inter-broker requests are not affected.
+    """Inject a fault into the requests of API, or into all requests if API is omitted. Inter-broker requests are not
+    affected.
 
     \b
     Examples:
@@ -92,7 +101,7 @@ def list_command(nodes: Controls, as_json: bool) -> None:
 @json_option
 @control_command
 def remove(nodes: Controls, fault: str | None, as_json: bool) -> None:
-    """Remove the fault with the ID FAULT, or all faults.
+    """Remove the fault with the ID FAULT, or all faults if FAULT is omitted.
 
     \b
     Example:

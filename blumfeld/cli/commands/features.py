@@ -21,7 +21,10 @@ from blumfeld.cluster.metadata.releases import level_of, release_of
 @click.option(
     "--release",
     metavar="4.3",
-    help="Change the feature levels to those of this Apache Kafka release. A dry run without --execute.",
+    help=(
+        "Change the feature levels to those of this Apache Kafka release. The changes are only printed unless "
+        "--execute is given."
+    ),
 )
 @click.option(
     "--dynamic-quorum", is_flag=True, help="Raise kraft.version to 1, so that voters can be added and removed."
@@ -34,7 +37,7 @@ async def command(
 ) -> None:
     """List the cluster's feature levels and their supported ranges, or upgrade or downgrade them.
 
-    Some upgrades cannot be reverted. The dry run warns about those.
+    Some upgrades cannot be reverted. A dry run, which is a run without --execute, warns about such upgrades.
 
     \b
     Examples:

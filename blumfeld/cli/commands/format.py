@@ -51,20 +51,24 @@ def _credentials(users: Sequence[str], env: Env) -> Sequence[Record]:
 @click.option(
     "--brokers",
     type=broker_options.Integer(1, 50),
-    help="Format a cluster with this many brokers in --data.  [default: 1]",
+    help="Number of brokers to format in the --data directory.  [default: 1]",
 )
 @click.option(
     "--port",
     type=broker_options.Integer(0, 65535),
     default=0,
-    help="Port of the first broker in --data; 0 picks a free port.  [default: 0]",
+    help="Port of the first broker of the cluster in the --data directory; 0 picks a free port.  [default: 0]",
 )
-@click.option("--data", type=click.Path(file_okay=False), help="Data directory of the cluster, as for `up --data`.")
+@click.option(
+    "--data",
+    type=click.Path(file_okay=False),
+    help="Data directory of the cluster. To start the cluster, pass the same directory to `blumfeld up --data`.",
+)
 @click.option(
     "--profile",
     type=broker_options.profile_type,
     default=None,
-    help="Profile that supplies the property defaults.  [default: as for `up`]",
+    help="Set of default values for the broker properties.  [default: the same as for `blumfeld up`]",
 )
 @broker_options.config_file
 @broker_options.settings
@@ -120,7 +124,7 @@ def command(
     features: tuple[str, ...],
     ignore_formatted: bool,
 ) -> None:
-    """Format the log directories of one node, or of a whole cluster in --data.
+    """Format the log directories of one node, or of a whole cluster in the --data directory.
 
     `blumfeld up` formats new directories automatically. Use this command to choose the cluster ID, initial voters,
     users or feature levels.

@@ -79,10 +79,16 @@ def parse_encoding(name: str) -> str:
     "-p",
     "--partition",
     type=int,
-    help="Produce to this partition.  [default: by key hash, or rotating if there is no key]",
+    help=(
+        "Produce to this partition.  [default: chosen by the hash of the key; records without a key rotate "
+        "through the partitions]"
+    ),
 )
 @click.option(
-    "--json", "from_json", is_flag=True, help="Read each line as a JSON object in the format of `consume --json`."
+    "--json",
+    "from_json",
+    is_flag=True,
+    help="Read each line as a JSON object in the format that `blumfeld consume --json` prints.",
 )
 @click.option("--raw", is_flag=True, help="Send all of standard input unchanged as one record.")
 @click.option(
@@ -96,8 +102,8 @@ def parse_encoding(name: str) -> str:
     type=parse_encoding,
     metavar="NAME",
     help=(
-        "Encoding of standard input, which is converted to UTF-8; `bytes` disables conversion.  [default: from "
-        "the byte order mark, or no conversion]"
+        "Convert standard input from this character encoding to UTF-8. The value `bytes` disables the "
+        "conversion.  [default: detected from the byte order mark; input without one is not converted]"
     ),
 )
 @click.option(
@@ -137,9 +143,21 @@ def parse_encoding(name: str) -> str:
     metavar="SCHEMA",
     help="Encode keys with this schema.  [default: the latest version of TOPIC-key, if it exists]",
 )
-@click.option("--value-message", metavar="NAME", help="Protobuf message type of the values.  [default: the first]")
-@click.option("--key-message", metavar="NAME", help="Protobuf message type of the keys.  [default: the first]")
-@click.option("--schema-header", is_flag=True, help="Put the schema's GUID in a header instead of its ID in a prefix.")
+@click.option(
+    "--value-message",
+    metavar="NAME",
+    help="Protobuf message type of the values.  [default: the first type in the schema]",
+)
+@click.option(
+    "--key-message", metavar="NAME", help="Protobuf message type of the keys.  [default: the first type in the schema]"
+)
+@click.option(
+    "--schema-header",
+    is_flag=True,
+    help=(
+        "Identify the schema by a GUID in a record header, instead of by a schema ID at the start of the key or value."
+    ),
+)
 @registry_options
 @client_command
 async def command(
@@ -167,8 +185,8 @@ async def command(
 ) -> None:
     """Produce VALUES, or each line of standard input, to TOPIC.
 
-    A missing topic is created if the cluster allows automatic topic creation. With --registry or a schema option, keys
-    and values that have a schema are read as JSON and encoded.
+    A missing topic is created if the cluster allows automatic topic creation. With --registry or a schema option such
+    as --value-schema, each key or value that has a schema is parsed as JSON and then encoded with that schema.
 
     \b
     Examples:

@@ -28,9 +28,15 @@ DEFAULT_ENTITY = "*"
 def _entity_options(function: F) -> F:
     """Add the options that select a quota entity: --user, --client-id and --ip."""
     for name, text in (
-        (IP, "Select an IP address, for connection_creation_rate; * selects the default."),
-        (CLIENT_ID, "Select a client ID, which can be combined with --user; * selects the default."),
-        (USER, "Select a user; * selects the default for users without their own quota."),
+        (
+            IP,
+            (
+                "Select an IP address, or * for the default IP quota. Only the connection_creation_rate quota applies "
+                "to IP addresses."
+            ),
+        ),
+        (CLIENT_ID, "Select a client ID, or * for the default client quota. This option can be combined with --user."),
+        (USER, "Select a user. Use * to select the default quota, which applies to users without their own."),
     ):
         function = click.option(f"--{name}", metavar="NAME", help=text)(function)
     return function
@@ -124,7 +130,8 @@ async def set_command(
 async def remove(
     cluster: ClusterClient, names: tuple[str, ...], user: str | None, client_id: str | None, ip: str | None
 ) -> None:
-    """Remove the named quotas of a user, client ID or IP address, or all of its quotas if no NAME is given.
+    """Remove the named quotas of a user, client ID or IP address. If no NAME is given, remove all of that entity's
+    quotas.
 
     \b
     Example:

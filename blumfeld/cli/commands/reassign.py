@@ -44,7 +44,9 @@ def broker_list(text: str) -> tuple[int, ...]:
 @click.option(
     "-t", "--topic", "topics", multiple=True, shell_complete=complete_topics, help="Reassign this topic; repeatable."
 )
-@click.option("-p", "--partition", type=Integer(min=0), help="Select only this partition of the --topic.")
+@click.option(
+    "-p", "--partition", type=Integer(min=0), help="Select only this partition of the topic given by --topic."
+)
 @click.option(
     "--all", "all_topics", is_flag=True, help="Select all topics, including internal topics. This is the default."
 )
@@ -59,7 +61,14 @@ def broker_list(text: str) -> tuple[int, ...]:
     help="Assign exactly these replicas, with the preferred leader first.",
 )
 @execution_options
-@click.option("--no-wait", is_flag=True, help="With --execute: return as soon as the reassignment has started.")
+@click.option(
+    "--no-wait",
+    is_flag=True,
+    help=(
+        "Exit as soon as the reassignment has started, without waiting for it to complete. Use this option "
+        "with --execute."
+    ),
+)
 @click.option("--list", "show_list", is_flag=True, help="List the reassignments in progress.")
 @click.option("--wait", is_flag=True, help="Wait for the reassignments in progress, then remove the throttle.")
 @click.option("--cancel", is_flag=True, help="Cancel the reassignments in progress and remove the throttle.")
@@ -84,8 +93,8 @@ async def command(
 ) -> None:
     """Spread replicas evenly across brokers, move them, or change the replication factor.
 
-    Prints a plan that respects racks and copies as few replicas as possible. With --execute, applies the plan and waits
-    until it is complete. Clients keep working during a reassignment.
+    The command prints a rack-aware plan that copies as few replicas as possible. With --execute, the command applies
+    the plan and waits until the reassignment is complete. Clients keep working during a reassignment.
 
     \b
     Examples:

@@ -20,7 +20,11 @@ if TYPE_CHECKING:
     from blumfeld.node.plan import Plan
 
 _COMMON = (
-    click.option("--data", type=click.Path(exists=True, file_okay=False), help="The data directory, as given to `up`."),
+    click.option(
+        "--data",
+        type=click.Path(exists=True, file_okay=False),
+        help="Data directory of the cluster, which was passed to `blumfeld up --data`.",
+    ),
     broker_options.config_file,
     broker_options.settings,
     click.option(
@@ -95,8 +99,8 @@ def _finish(repair: Repair, execute: bool) -> None:
 def command() -> None:
     """Repair stopped nodes: rebuild a quorum, restore stray logs, or make a copied cluster independent.
 
-    Select the nodes as for `up`: with --data, --config, --set or KAFKA_* variables. Every subcommand is a dry run
-    unless --execute is given, and backs up the metadata before it changes anything.
+    Select the nodes with --data, --config, --set or KAFKA_* variables, as you would for `blumfeld up`. Every subcommand
+    is a dry run unless --execute is given. A subcommand backs up the metadata before it changes anything.
 
     \b
     Example:
@@ -107,17 +111,25 @@ def command() -> None:
 @command.command("quorum")
 @_common_options
 @click.option(
-    "--node", type=int, help="The node in --data to rebuild from.  [default: the one with the newest metadata]"
+    "--node",
+    type=int,
+    help=(
+        "Rebuild the quorum from the node with this ID in the --data directory.  [default: the node with the "
+        "newest metadata]"
+    ),
 )
 @click.option(
     "--metadata",
     type=click.Path(exists=True, file_okay=False),
-    help="Rebuild from this metadata backup, and restore the stray logs of its topics.",
+    help=(
+        "Rebuild the quorum from this metadata backup, and restore the stray partition logs of the topics in "
+        "the backup."
+    ),
 )
 def quorum(node: int | None, metadata: str | None, execute: bool, **where: Any) -> None:
-    """Make a surviving node the only voter after the majority is lost, or repair damaged metadata.
+    """Make a surviving node the only voter after a majority of the voters is lost, or repair damaged metadata.
 
-    All controllers must be stopped. Metadata changes that only the lost voters had are lost.
+    All controllers must be stopped. Metadata changes that were stored only on the lost voters cannot be recovered.
 
     \b
     Example:
@@ -135,8 +147,12 @@ def quorum(node: int | None, metadata: str | None, execute: bool, **where: Any) 
 
 @command.command("rejoin")
 @_common_options
-@click.option("--node", type=int, help="ID of the node in --data that should rejoin.")
-@click.option("--cluster-id", callback=check_cluster_id, help="Join the copied cluster that has this cluster ID.")
+@click.option("--node", type=int, help="ID of the node in the --data directory that should rejoin the quorum.")
+@click.option(
+    "--cluster-id",
+    callback=check_cluster_id,
+    help="Make the node join a copied cluster. Pass the cluster ID that `blumfeld recover copy` gave to the copy.",
+)
 def rejoin(node: int | None, cluster_id: str | None, execute: bool, **where: Any) -> None:
     """Clear a former voter's metadata so that it can join the rebuilt quorum. Its partition logs are kept.
 
@@ -162,7 +178,7 @@ def rejoin(node: int | None, cluster_id: str | None, execute: bool, **where: Any
 @command.command("strays")
 @_common_options
 @click.option("-t", "--topic", "topics", multiple=True, help="Restore only the stray logs of this topic; repeatable.")
-@click.option("--as", "new_name", metavar="NAME", help="Restore the --topic under this name.")
+@click.option("--as", "new_name", metavar="NAME", help="Restore the topic given by --topic under this new name.")
 def strays(topics: tuple[str, ...], new_name: str | None, execute: bool, **where: Any) -> None:
     """Restore partition logs that were renamed to *-stray, and recreate their topics if needed.
 
@@ -185,7 +201,7 @@ def strays(topics: tuple[str, ...], new_name: str | None, execute: bool, **where
 @click.option(
     "--port", type=broker_options.Integer(0, 65535), help="The first broker's new port.  [default: any free port]"
 )
-@click.option("--cluster-id", callback=check_cluster_id, help="The new cluster id.  [default: a new UUID in base64]")
+@click.option("--cluster-id", callback=check_cluster_id, help="The new cluster ID.  [default: a new base64 UUID]")
 def copy(port: int | None, cluster_id: str | None, execute: bool, **where: Any) -> None:
     """Give a copied data directory its own cluster ID, quorum and ports, so that it can run alongside the original.
 

@@ -89,7 +89,7 @@ class _Server:
     is_flag=True,
     envvar="BLUMFELD_REGISTRY_NO_PASSWORD",
     show_envvar=True,
-    help="Run without authentication although the cluster requires it.",
+    help="Let clients use the registry without a password, even if the registry connects to Kafka with credentials.",
 )
 @click.option("--tls-cert", type=_PEM_FILE, help="Serve HTTPS with this PEM certificate chain.")
 @click.option("--tls-key", type=_PEM_FILE, help="PEM private key for --tls-cert.  [default: the --tls-cert file]")
@@ -106,12 +106,15 @@ class _Server:
     multiple=True,
     envvar=READY_FILE,
     type=click.Path(dir_okay=False),
-    help="Read the broker addresses from this `up --ready-file` instead of HOST:PORT; repeatable.",
+    help=(
+        "Read the broker addresses from this file, written by `blumfeld up --ready-file`; repeatable. Use "
+        "this option instead of the HOST:PORT argument."
+    ),
 )
 @click.option(
     "--url-file",
     type=click.Path(dir_okay=False, writable=True),
-    help="Write the registry's URL to FILE once it is ready, and remove FILE on shutdown.",
+    help="Write the registry's URL to FILE once the registry is ready, and remove FILE on shutdown.",
 )
 @click.option("--socket", "descriptor", type=int, hidden=True, help="File descriptor of an inherited listening socket.")
 @click.option("--stop-with-stdin", is_flag=True, hidden=True)
@@ -136,7 +139,8 @@ def command(
 ) -> None:
     """Serve a schema registry for Avro, Protobuf and JSON Schema, with Confluent's REST API. Press Ctrl-C to stop.
 
-    The registry stores its schemas in the cluster. It also reads the SCHEMA_REGISTRY_* variables of Confluent's image.
+    The registry stores its schemas in the cluster. This command also reads the SCHEMA_REGISTRY_* environment variables
+    of Confluent's container image.
 
     \b
     Examples:

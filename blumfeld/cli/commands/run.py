@@ -46,8 +46,8 @@ _OTHER_CLUSTER_VARIABLES: Final = (
 )
 _CONTROL_PORT_VARIABLE: Final = "KAFKA_BLUMFELD_CONTROL_PORT"
 _DEFAULTS: Final = {
-    "port": "a free port; with --config, as for `up`",
-    "profile": "test; with --data or --config, as for `up`",
+    "port": "a free port; with --config, the same default as `blumfeld up`",
+    "profile": "test; with --data or --config, the same default as `blumfeld up`",
 }
 """The help texts of the option defaults in which `blumfeld run` differs from `blumfeld up`."""
 
@@ -97,8 +97,8 @@ def _run(words: Sequence[str], for_up: Sequence[str], has_free_port: bool, seed:
 
     Accepts the options of `blumfeld up`. The exit code is that of CMD. If the cluster is secured,
     $BLUMFELD_COMMAND_CONFIG is the path of a client properties file. $BLUMFELD_CLUSTER_CONTROL is the URL of the
-    control port, which injects faults and kills and restarts brokers. With --registry, $SCHEMA_REGISTRY_URL is the URL
-    of the schema registry.
+    control port, an HTTP API for injecting faults and for killing and restarting brokers. With --registry,
+    $SCHEMA_REGISTRY_URL is the URL of the schema registry.
 
     \b
     Examples:
@@ -316,8 +316,10 @@ command = _RunCommand(
             flag_value=chaos.RANDOM,
             metavar="[SEED]",
             callback=_parse_seed,
-            help="Inject faults that a correct Kafka application must survive, and list them if CMD fails.  "
-            "[default seed: random]",
+            help=(
+                "Inject faults that a correct Kafka application must survive, and list the injected faults if CMD "
+                "fails.  [default seed: random]"
+            ),
         ),
         click.Argument(["words"], nargs=-1, required=True, type=click.UNPROCESSED, metavar="-- CMD…"),
     ],

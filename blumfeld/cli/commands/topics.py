@@ -46,7 +46,7 @@ internal_option = click.option("--internal", is_flag=True, help="Include interna
 def command(context: click.Context, as_json: bool, internal: bool, bootstrap: str, command_config: str | None) -> None:
     """List, create, alter and delete topics. Without a subcommand, list the topics.
 
-    Options can be given before or after the subcommand. The one after it takes precedence.
+    Options can be given before or after the subcommand. If an option is given in both places, the later value is used.
 
     \b
     Examples:
@@ -150,7 +150,8 @@ async def alter(
 ) -> None:
     """Change the configs of a topic, or add partitions.
 
-    Adding partitions changes which partition a key is written to. `blumfeld reassign` changes the replication factor.
+    Adding partitions changes which partition a key is written to. To change the replication factor, run `blumfeld
+    reassign`.
 
     \b
     Example:

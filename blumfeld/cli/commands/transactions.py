@@ -20,7 +20,9 @@ UNITS = (("h", 3_600_000), ("min", 60_000), ("s", 1_000))
 @click.command("transactions")
 @click.argument("transaction", required=False, shell_complete=transactions_like)
 @click.option(
-    "--abort", is_flag=True, help="Abort TRANSACTION. If its producer is still running, it must be restarted."
+    "--abort",
+    is_flag=True,
+    help="Abort TRANSACTION. If the transaction's producer is still running, you must restart that producer.",
 )
 @json_option
 @client_command

@@ -57,25 +57,31 @@ class _UpCommand(click.Command):
     type=click.Path(dir_okay=False),
     is_eager=True,
     callback=_remove_stale_ready_file,
-    help="Write connection details to FILE once the broker is ready, and remove it on shutdown.",
+    help="Write connection details to FILE once the broker is ready, and remove FILE on shutdown.",
 )
 @click.option(
     "--user",
     "users",
     multiple=True,
     metavar="NAME[:PASSWORD]",
-    help="Enable SASL authentication and create this user; repeatable. @FILE reads one user per line.",
+    help=(
+        "Enable SASL authentication and create this user; repeatable. Pass @FILE to read the users from FILE, "
+        "one per line."
+    ),
 )
 @click.option(
     "--sasl",
     type=click.Choice(["scram-sha-512", "scram-sha-256", "plain"], case_sensitive=False),
-    help="SASL mechanism for --user.  [default: scram-sha-512]",
+    help="SASL mechanism for the users that --user creates.  [default: scram-sha-512]",
 )
 @click.option("--tls", is_flag=True, help="Enable TLS with a generated certificate authority and certificate.")
 @click.option(
     "--oauth",
     is_flag=True,
-    help="Require OAuth bearer tokens, from the built-in token issuer or from `blumfeld token`.",
+    help=(
+        "Require clients to authenticate with OAuth bearer tokens. Get a token from the built-in token issuer "
+        "or by running `blumfeld token`."
+    ),
 )
 @click.option(
     "--acl",
@@ -83,8 +89,8 @@ class _UpCommand(click.Command):
     multiple=True,
     metavar="RULE",
     help=(
-        "Add an ACL in the syntax of `acls add`, such as 'alice --producer --topic orders'; repeatable. "
-        "Without ACLs, every operation is allowed."
+        "Add an ACL; repeatable. RULE consists of the arguments of `blumfeld acls add`, such as 'alice "
+        "--producer --topic orders'. Without ACLs, every operation is allowed."
     ),
 )
 @click.option(
@@ -110,7 +116,11 @@ class _UpCommand(click.Command):
     help="Also serve a schema registry, by default on port 8081 or a free port.",
 )
 @click.option("--restart", is_flag=True, help="Restart a broker of a multi-broker cluster if it exits unexpectedly.")
-@click.option("--grow", is_flag=True, help="Add brokers to the stopped cluster in --data until it has --brokers.")
+@click.option(
+    "--grow",
+    is_flag=True,
+    help="Add brokers to the stopped cluster in the --data directory, up to the total that --brokers specifies.",
+)
 @click.option("--default-profile", type=broker_options.profile_type, hidden=True)
 @click.option("--plan", "plan_file", type=click.Path(exists=True, dir_okay=False), hidden=True)
 @click.option("--stop-with-stdin", is_flag=True, hidden=True)

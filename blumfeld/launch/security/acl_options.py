@@ -74,7 +74,7 @@ _OPTIONS: Final = (
         "--allow-principal",
         "--principal",
         metavar="User:NAME",
-        text="Principal to allow, the same as the PRINCIPAL argument; repeatable.",
+        text="Principal to allow; repeatable. This option is equivalent to the PRINCIPAL argument.",
     ),
     _repeatable(
         "--deny-principal", metavar="User:NAME", text="Principal to deny; repeatable. Deny takes precedence over allow."
@@ -88,7 +88,10 @@ _OPTIONS: Final = (
     _repeatable(
         "--deny-host",
         metavar="ADDRESS",
-        text="Client address from which --deny-principal is denied; repeatable.  [default: all hosts]",
+        text=(
+            "Client address from which the principals given by --deny-principal are denied access; repeatable.  "
+            "[default: all hosts]"
+        ),
     ),
     click.option(
         "--operation",
@@ -101,15 +104,20 @@ _OPTIONS: Final = (
     click.option(
         "--producer",
         is_flag=True,
-        help="Select the operations that a producer needs on --topic and --transactional-id.",
+        help="Select the operations that a producer needs on the resources given by --topic and --transactional-id.",
     ),
     click.option(
-        "--consumer", is_flag=True, help="Select the operations that a consumer needs on --topic and --group."
+        "--consumer",
+        is_flag=True,
+        help="Select the operations that a consumer needs on the resources given by --topic and --group.",
     ),
     click.option(
         "--idempotent",
         is_flag=True,
-        help="With --producer, add IdempotentWrite on the cluster, which Kafka before 2.8 requires.",
+        help=(
+            "With --producer, also select the IdempotentWrite operation on the cluster. Idempotent producers need "
+            "that operation on Kafka versions before 2.8."
+        ),
     ),
     _repeatable("--topic", "-t", metavar="NAME", text="Topic name, or * for all topics; repeatable."),
     _repeatable("--group", "-g", metavar="NAME", text="Group ID, or * for all groups; repeatable."),
@@ -126,8 +134,8 @@ _OPTIONS: Final = (
         "pattern",
         type=click.Choice(["literal", "prefixed", "match", "any"], case_sensitive=False),
         help=(
-            "How resource names are matched. To list or remove, `match` selects every ACL that affects the "
-            "name.  [default: literal to add, otherwise any]"
+            "How resource names are matched. When you list or remove ACLs, `match` selects every ACL that applies "
+            "to the given name.  [default: literal when adding ACLs, otherwise any]"
         ),
     ),
     click.option(
