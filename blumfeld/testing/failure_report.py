@@ -39,7 +39,10 @@ def describe(kafka: Kafka, cluster: Cluster | None) -> str:
     with kafka.with_timeout(timeout_s=TIME_LIMIT_S / 4) as client:
         try:
             names = client.topics()
-            topics = names if cluster else kafka.created_topics()  # an external cluster may have unrelated topics
+            # The test's own topics come first. The other topics of an external cluster may be unrelated.
+            topics = kafka.created_topics()
+            if cluster:
+                topics += [name for name in names if name not in topics]
             for part in (_transactions(client), _records(client, topics), _groups(client)):
                 for line in part:
                     lines.append(line)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from kafka import KafkaConsumer
 
 from blumfeld.testing import Kafka
-from blumfeld.testing.failure_report import describe
+from blumfeld.testing.failure_report import MAX_TOPICS, describe
 
 
 def test_report_shows_headers_and_open_transactions_but_no_idle_fetches(
@@ -31,3 +31,12 @@ def test_report_shows_headers_and_open_transactions_but_no_idle_fetches(
     assert "JOIN_GROUP" in report
     assert report.count(": FETCH ") == 1
     assert "FETCH by cook" in report
+
+
+def test_report_shows_the_tests_own_topics_before_others(kafka: Kafka, kafka_topic: str) -> None:
+    with Kafka(kafka.bootstrap_servers) as other:
+        earlier = [other.topic(f"a-{number}-{kafka_topic}") for number in range(MAX_TOPICS)]
+        report = describe(kafka, kafka.cluster)
+        for name in earlier:
+            other.delete_topic(name)
+    assert f"\n{kafka_topic}: end offsets" in report

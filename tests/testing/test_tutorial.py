@@ -17,7 +17,11 @@ from tests.testing.examples import Step, run_shell_examples, shell_steps
 
 ROOT = Path(__file__).parents[2]
 PROJECTS = sorted(path.parent for path in ROOT.glob("examples/*/README.md"))
-PAGES = [ROOT / "README.md", ROOT / "docs" / "tutorial.md", *(project / "README.md" for project in PROJECTS)]
+PAGES = [
+    ROOT / "README.md",
+    ROOT / "docs" / "tutorial.md",
+    *(project / "README.md" for project in PROJECTS if project.name != "chaos"),  # test_chaos_plugin.py runs that one
+]
 
 REPEATABLE = ("blumfeld brokers", "blumfeld consume", "blumfeld describe", "blumfeld groups", "grep")
 """Commands whose output depends on background processes. A reader would repeat them until they show the result."""
