@@ -143,7 +143,10 @@ def _size_limit_error(max_bytes: int) -> CorruptCompression:
 
 
 def _decompress_framed(codec: Codec, data: Buffer, max_bytes: int) -> Buffer:
-    """Decompress into a buffer of the estimated size, and retry with larger buffers up to the size limit."""
+    """Decompress data into a buffer of the estimated size.
+
+    If the buffer is too small, retry with larger ones up to the size limit.
+    """
     from cramjam import DecompressionError
 
     library = _library(codec)

@@ -19,7 +19,10 @@ class ErrorCode(IntEnum):
     text: str
     """A description of the error for users."""
     retriable: bool
-    """Whether the same request may succeed on a retry, possibly at another broker or after a metadata refresh."""
+    """Whether the same request may succeed on a retry.
+
+    The retry may need another broker or a metadata refresh.
+    """
 
     def __new__(cls, code: int, text: str = "", retriable: bool = False) -> ErrorCode:
         member = int.__new__(cls, code)

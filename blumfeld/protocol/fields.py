@@ -172,7 +172,10 @@ class Field:
     tagged: VersionRange
     """The versions in which the field is tagged. In other versions it is encoded in declaration order."""
     flexible: VersionRange | None
-    """The field's flexible versions if they differ from the message's, as for the client id in RequestHeader."""
+    """The field's own flexible versions, which override those of the message.
+
+    The client id in RequestHeader is an example.
+    """
     ignorable: bool
     """Whether encoding may silently drop the value in a version that lacks the field."""
     default: Any

@@ -71,10 +71,10 @@ def _api_key(key: int) -> ApiKey:
 
 
 def decode_request_header(frame: Buffer) -> tuple[RequestHeader, memoryview]:
-    """Decode the header of a request frame without its size prefix, and return it with a view of the body.
+    """Decode a request header, and return it with a view of the request body.
 
-    The API version may be unsupported or unknown, because later versions of a flexible API are also flexible. Raises
-    ProtocolError for an unknown API key or a malformed header.
+    The frame is passed without its size prefix. The API version may be unsupported or unknown, because later versions
+    of a flexible API are also flexible. Raises ProtocolError for an unknown API key or a malformed header.
     """
     view = memoryview(frame)
     header = object.__new__(RequestHeader)

@@ -394,7 +394,10 @@ def control_type_of(record: Record) -> ControlType | None:
 
 
 def control_type(batch: RecordBatch) -> ControlType | None:
-    """Return the type of a control batch's first record, or None if it is unknown or was compacted away."""
+    """Return the type of a control batch's first record.
+
+    Return None if the type is unknown or compaction has removed the record.
+    """
     for record in read_records(batch):
         return control_type_of(record)
     return None

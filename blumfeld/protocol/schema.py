@@ -242,9 +242,10 @@ class Request(Message):
     RESPONSE: ClassVar[type[Response]]
     """The matching response class, which the metaclass finds by name in the same module."""
     MAY_BE_FOLLOWED: ClassVar[bool] = True
-    """Whether bytes after the last field are ignored, which is true for requests, as in Apache Kafka.
+    """Whether bytes after the last field are ignored.
 
-    For example, librdkafka 2.16 sends three extra bytes in a Metadata v13 request for all topics.
+    Requests ignore them, as in Apache Kafka. For example, librdkafka 2.16 sends three extra bytes in a Metadata v13
+    request for all topics.
     """
 
 

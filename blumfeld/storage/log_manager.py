@@ -66,9 +66,9 @@ _INDEX_BYTES = 64 << 20
 _RESERVED_IDS = 100  # Lower directory IDs have special meanings, such as unassigned or lost (KIP-858).
 _MAX_PREFERRED = 10_000
 _VERIFIED_BYTES = 32 << 20
-"""The approximate number of bytes that the startup check for damaged batches reads from all logs together.
+"""The approximate number of bytes that the startup check for damaged batches may read.
 
-The limit keeps the check from delaying the start.
+The limit applies to all logs together, and keeps the check from delaying the start.
 """
 ALL_DIRECTORIES = "*"
 
@@ -102,7 +102,10 @@ class LogManager:
         self._found_bytes = 0
         self._futures: FutureLogs | None = None
         self._counts: dict[int, int] | None = None
-        """The cached number of logs per directory, keyed by `id(directory)`, or None if it must be recomputed."""
+        """The cached number of logs per directory, keyed by `id(directory)`.
+
+        None means that the counts must be recomputed.
+        """
         self._preferred: dict[TopicPartition, DataDirectory] = {}
         """The requested directory of each log that does not exist yet."""
         self._log_configs = LogConfigs(config)
@@ -303,10 +306,10 @@ class LogManager:
     def verify(
         self, topic: str, partition: int, overrides: Mapping[str, str], *, leader_epoch: int, was_lost: bool
     ) -> None:
-        """Check a log found at startup for missing segments and damaged batches, and close it if it is damaged.
+        """Check a log found at startup for missing segments and damaged batches.
 
-        `leader_epoch` is the partition's current leader epoch. `was_lost` is true if an earlier start reported the
-        replica as lost. Raises OSError.
+        A damaged log is closed. `leader_epoch` is the partition's current leader epoch. `was_lost` is true if an
+        earlier start reported the replica as lost. Raises OSError.
         """
         key, log = (topic, partition), self.get(topic, partition)
         if log is None or log not in self._unconfigured:
@@ -382,7 +385,10 @@ class LogManager:
         self._executor.submit(_flush, log, log.log_end_offset)
 
     def lost_end_offset(self, topic: str, partition: int) -> int:
-        """Return the end offset that a damaged log had at the last clean shutdown, or -1 if it is unknown."""
+        """Return the end offset that a damaged log had at the last clean shutdown.
+
+        Return -1 if the offset is unknown.
+        """
         key = (topic, partition)
         for directory in self._online():
             if key in directory.damaged and directory.clean_epoch is not None:
@@ -435,7 +441,10 @@ class LogManager:
         self._by_lowercase_name[lowercase] = key
 
     def _promote_future(self, key: TopicPartition, holds_data: bool) -> Log | None:
-        """Promote and return the future log of a partition whose current log is missing, if there is one."""
+        """Promote the future log of a partition whose current log is missing.
+
+        Return the promoted log, or None if the partition has no future log.
+        """
         if self._futures is None or key not in self._futures:
             return None
         offline = ", ".join(directory.path for directory in self.directories if directory.offline)
@@ -447,10 +456,10 @@ class LogManager:
         return self._futures.promote(*key)
 
     def _check_newest(self, log: Log, directory_id: bytes | None) -> None:
-        """Raise an error if another log directory may hold a newer copy of `log` that is unusable.
+        """Raise an error if `log` may be an outdated copy of the partition.
 
         That is the case if the replica is assigned to a different directory, which is offline or whose copy is damaged.
-        A move to that directory may have completed.
+        A move to that directory may have completed, so it may hold a newer copy.
         """
         key = (log.topic, log.partition)
         for directory in self.directories:
@@ -658,7 +667,10 @@ class LogManager:
         return self._cleaner.is_cleaning(log)
 
     def swap_future(self, topic: str, partition: int) -> Log:
-        """Replace a partition's log with its future log, which must have caught up, and return the new log."""
+        """Replace a partition's log with its future log, and return the new log.
+
+        The future log must have caught up.
+        """
         log = self.futures.swap(topic, partition)
         self._unconfigured.discard(log)
         log.log_dir.high_watermarks_moved = True
@@ -911,7 +923,10 @@ def _flush(log: Log, up_to: int) -> None:
 
 
 def _memory_bound(config: Config, disk: Disk) -> MemoryBound | None:
-    """Return the memory limit for an in-memory disk, or None for a real disk or if the limit is disabled."""
+    """Return the memory limit of an in-memory disk.
+
+    Return None if the disk is a real one or the limit is disabled.
+    """
     max_bytes = config.int("blumfeld.memory.max.bytes")
     if max_bytes < 0 or not getattr(disk, "volatile", False):
         return None

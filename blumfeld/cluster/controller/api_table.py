@@ -101,7 +101,10 @@ CONTROLLER_APIS: Mapping[ApiKey, ControllerApi] = MappingProxyType({row.key: row
 
 @cache
 def decider(key: ApiKey) -> Decider | None:
-    """Return the function that handles an API on the active controller, or None if another component handles it."""
+    """Return the function that handles an API on the active controller.
+
+    Return None if another component handles the API.
+    """
     row = CONTROLLER_APIS.get(key)
     if row is None or row.handler_kind is not HandlerKind.DECIDER:
         return None

@@ -20,7 +20,10 @@ if TYPE_CHECKING:
 def new_partition(
     cluster: ClusterImage, replicas: tuple[int, ...], directories: tuple[bytes, ...]
 ) -> PartitionRegistration:
-    """Return the initial state of a partition: the active replicas form the ISR, and the first one is the leader."""
+    """Return the initial state of a new partition.
+
+    The active replicas form the ISR, and the first of them is the leader.
+    """
     isr = tuple(replica for replica in replicas if cluster.is_active(replica))
     return PartitionRegistration(replicas, isr, isr[0], 0, 0, directories)
 
@@ -28,7 +31,10 @@ def new_partition(
 def validate_manual_assignment(
     cluster: ClusterImage, replicas: Sequence[int], replication_factor: int | None
 ) -> ApiError | None:
-    """Return an error if a manual assignment is empty, has an unknown or duplicate broker, or has the wrong size."""
+    """Validate a manual replica assignment.
+
+    Return an error if it is empty, has an unknown or duplicate broker, or has the wrong size.
+    """
     code = ErrorCode.INVALID_REPLICA_ASSIGNMENT
     if not replicas:
         return ApiError(code, "The manual partition assignment includes an empty replica list.")

@@ -28,7 +28,10 @@ if TYPE_CHECKING:
     from blumfeld.cluster.metadata.cluster import ClusterImage
 
 UNREACHABLE_TIMEOUT_S: Final = 0.1
-"""The time within which a broker that refuses connections must send a heartbeat to avoid being fenced."""
+"""The heartbeat timeout for a broker that refuses connections.
+
+The broker is fenced unless it sends a heartbeat within this time.
+"""
 
 
 EXPIRED_DEADLINE: Final = float("-inf")
@@ -191,7 +194,10 @@ class BrokerSessions:
         self._sessions.pop(broker_id, None)
 
     def is_valid(self, broker_id: int, broker_epoch: int, now: float) -> bool:
-        """Return whether the broker has an unexpired session in the given epoch and is not marked unreachable."""
+        """Return whether the broker has a valid session in the given epoch.
+
+        A session is invalid once it has expired or the broker is marked unreachable.
+        """
         session = self._sessions.get(broker_id)
         return (
             session is not None
@@ -232,7 +238,10 @@ class BrokerSessions:
         return min(deadlines, default=None)
 
     def lowest_active_offset(self, cluster: ClusterImage) -> int | None:
-        """Return the lowest metadata offset that an active broker has applied, or None if no broker is active."""
+        """Return the lowest metadata offset that an active broker has applied.
+
+        Return None if no broker is active.
+        """
         offsets = [
             -1 if (session := self._sessions.get(broker.id)) is None else session.metadata_offset
             for broker in cluster.brokers.values()

@@ -23,7 +23,10 @@ if TYPE_CHECKING:
     from blumfeld.protocol.schema import Record
 
 PARTNER_TIMEOUT_S: Final = 0.5
-"""How long the second-to-last running broker delays its shutdown, in case the last broker is stopping too."""
+"""The shutdown delay of a broker when only one other broker is running.
+
+The delay lets both stop together if the other broker is stopping too.
+"""
 
 
 def last_partner(state: ControllerState, broker: BrokerRegistration) -> BrokerRegistration | None:

@@ -81,7 +81,9 @@ def change_partition(
     min_in_sync: int | None = None,
     election: Election = Election.ONLINE,
 ) -> PartitionChangeRecord | None:
-    """Return the record that moves `partition` to `target`, electing a leader if needed, or None if nothing changes.
+    """Return the record that changes `partition` to the state `target`.
+
+    A leader is elected if needed. Return None if nothing changes.
 
     Args:
         acceptable: Returns whether a replica in the given directory can become leader.

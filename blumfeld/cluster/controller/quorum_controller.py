@@ -64,7 +64,10 @@ _log = logging.getLogger("blumfeld.cluster.controller.shell")
 _INTERNAL_CONTEXT: Final = ControllerContext(0)
 _EXPENSIVE_APIS: Final = frozenset((ApiKey.CREATE_TOPICS, ApiKey.CREATE_PARTITIONS))
 _MAX_PRECOMPUTE_ATTEMPTS: Final = 3
-"""The number of times a slow request is tried in a worker thread before it runs on the event loop."""
+"""The maximum number of attempts to process a slow request in a worker thread.
+
+After that, the request runs on the event loop.
+"""
 
 
 class Quorum(Protocol):

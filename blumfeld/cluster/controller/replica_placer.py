@@ -59,7 +59,10 @@ class _Ring:
         self._used = 0
 
     def next(self, partition: int) -> int | None:
-        """Return the next broker for the partition, or None if the partition has used every broker in the list."""
+        """Return the next broker for the partition.
+
+        Return None if the partition has used every broker in the list.
+        """
         if self._partition != partition:
             self._partition = partition
             self._offset += 1

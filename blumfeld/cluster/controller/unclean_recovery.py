@@ -47,7 +47,10 @@ class Status(Enum):
     OFFLINE = auto()
     """The broker is fenced or shutting down. It may come back with the log."""
     LOST = auto()
-    """The broker is unregistered, the log is damaged, or its log directory has failed or was replaced."""
+    """The replica's log is lost.
+
+    Its broker is unregistered, the log is damaged, or its log directory has failed or was replaced.
+    """
 
 
 class Replica(NamedTuple):

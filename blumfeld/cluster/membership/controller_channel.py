@@ -123,7 +123,10 @@ class ControllerChannel:
         self.broker_epoch = -1
         """This broker's epoch, which `BrokerLifecycle` sets after registration. It is -1 until then."""
         self.last_error: str | None = None
-        """The reason why the last attempt to reach the controller failed, or None once a request has succeeded."""
+        """The reason why the last attempt to reach the controller failed.
+
+        It is reset to None when a request succeeds.
+        """
         self._producer_ids = ProducerIdManager(self._allocate_producer_ids)
 
     @property

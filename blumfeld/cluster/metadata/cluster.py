@@ -53,11 +53,17 @@ class BrokerRegistration(NamedTuple):
     in_controlled_shutdown: bool = False
     directories: tuple[bytes, ...] = ()
     cordoned_directories: tuple[bytes, ...] | None = None
-    """The log directories that accept no new replicas (KIP-1066), or None until the broker has reported them."""
+    """The log directories that accept no new replicas (KIP-1066).
+
+    This is None until the broker has reported them.
+    """
 
     @property
     def active(self) -> bool:
-        """Whether the broker is neither fenced nor shutting down, and may therefore lead partitions and join an ISR."""
+        """Whether the broker may lead partitions and join an ISR.
+
+        A broker that is fenced or shutting down is inactive.
+        """
         return not self.fenced and not self.in_controlled_shutdown
 
     @property

@@ -25,7 +25,10 @@ LATEST_LEVEL: Final = 30
 
 
 def release_of(level: int) -> str:
-    """Return the Kafka release of a metadata.version, or the nearest known release if the level is out of range."""
+    """Return the Kafka release of a metadata.version.
+
+    A level that is out of range maps to the nearest known release.
+    """
     return next((release for release, first in FIRST_LEVEL_BY_RELEASE.items() if level >= first), "3.3")
 
 

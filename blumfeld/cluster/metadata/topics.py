@@ -109,7 +109,10 @@ class PartitionRegistration(NamedTuple):
         )
 
     def directory(self, replica: int) -> bytes:
-        """Return the log directory id of `replica`, or UNASSIGNED_DIRECTORY if it is unknown or not a replica."""
+        """Return the log directory id of `replica`.
+
+        Return UNASSIGNED_DIRECTORY if the directory is unknown or the broker is not a replica.
+        """
         try:
             return self.directories[self.replicas.index(replica)]
         except ValueError:
@@ -270,9 +273,10 @@ class TopicsDelta:
         return previous.name
 
     def replay_clear_elr(self, topic_name: str) -> None:
-        """Clear the eligible leader replicas of one topic, or of all topics if the name is empty (KIP-966).
+        """Clear the eligible leader replicas of a topic (KIP-966).
 
-        This increases the partition epoch of every partition that had an ELR or a last known ELR.
+        An empty topic name selects all topics. This increases the partition epoch of every partition that had an ELR or
+        a last known ELR.
         """
         names: Iterable[str] = [topic_name] if topic_name else [*self.image.ids, *self._new_ids]
         for name in names:

@@ -349,7 +349,10 @@ class RaftDriver:
 
     @property
     def kraft_version(self) -> int:
-        """The kraft.version: 0 if the voter set is configured statically, 1 if it is in the log and can change."""
+        """The quorum's kraft.version.
+
+        At version 0, the voter set is configured statically. At version 1, it is stored in the log and can change.
+        """
         return 0 if self._core is None else self._core.log.kraft_version
 
     def upgrade(self, epoch: int, *, dry_run: bool = False) -> str | None:
@@ -394,7 +397,10 @@ class RaftDriver:
         return descriptions
 
     def vote_restriction(self) -> str | None:
-        """Return a message that explains why this replica's voting is restricted, or None if it is not."""
+        """Return a message that explains why this replica's voting is restricted.
+
+        Return None if the replica can vote freely.
+        """
         core = self._core
         if core is None or not core.may_vote:
             return None
@@ -412,7 +418,10 @@ class RaftDriver:
         return None
 
     def controller_endpoint(self, node_id: int) -> tuple[str, int] | None:
-        """Return a controller's host and port, from the leader's advertised endpoints or else from the voter set."""
+        """Return the host and port of a controller.
+
+        The leader's advertised endpoints take precedence over the voter set.
+        """
         core = self._core
         if core is None:
             return None

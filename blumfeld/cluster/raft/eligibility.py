@@ -40,11 +40,17 @@ class Eligibility:
         self._heard: set[int] = set()
 
     def reaches_floor(self, end: OffsetAndEpoch) -> bool:
-        """Return whether a log that ends at `end` is at least as up to date as the log that this replica lost."""
+        """Return whether a log is at least as up to date as the log that this replica lost.
+
+        `end` is the end of the log to compare.
+        """
         return self.floor is START or in_log_order(end) >= in_log_order(self.floor)
 
     def note_own_log(self, end: OffsetAndEpoch) -> None:
-        """Lift the voting restrictions if this replica's log is no longer empty and has regained any lost records."""
+        """Lift the voting restrictions once this replica's log has caught up.
+
+        The log must contain records, including any that the replica had lost.
+        """
         if end.offset > 0 and self.reaches_floor(end):
             self.floor, self.is_blank = START, False
 

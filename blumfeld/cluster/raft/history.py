@@ -163,10 +163,10 @@ class HistoryChecker:
         return Verdict.COMPATIBLE
 
     def _committed_position(self, leader_epoch: int) -> OffsetAndEpoch | None:
-        """Return a recent offset and epoch that are known to have been committed in `leader_epoch` or earlier.
+        """Return a recent offset and epoch that are known to be committed.
 
-        The first batch of an epoch is known to be committed if a second one follows, because a leader waits for that
-        commit before it appends again.
+        The position was committed in `leader_epoch` or earlier. The first batch of an epoch is known to be committed if
+        a second one follows, because a leader waits for that commit before it appends again.
         """
         log = self._log
         for epoch, start in reversed(log.epochs):

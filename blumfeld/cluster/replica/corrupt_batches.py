@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 _log = logging.getLogger("blumfeld.cluster.corrupt_batches")
 
 STUCK_AFTER_FETCHES: Final = 3
-"""The number of repeated fetches at one offset after which the leader checks its log for corruption."""
+"""The number of repeated fetches at one offset that triggers a corruption check on the leader."""
 _CHECKED_BYTES: Final = 1 << 20
 
 

@@ -163,7 +163,7 @@ class FollowerFetchState:
 
     @property
     def may_overtake(self) -> bool:
-        """Whether a new fetch request can be sent while the previous one is still waiting on the leader.
+        """Whether a new fetch request may overtake the one that is waiting on the leader.
 
         That is the case if the fetch session is established and has changes to send. The new request uses a second
         connection and makes the leader complete the previous one.
@@ -342,7 +342,10 @@ class FollowerFetchState:
         return state.is_throttled
 
     def on_flushed(self, partition: Partition) -> None:
-        """Resume fetching a partition that was waiting for a flush, if its whole log is now flushed."""
+        """Resume fetching a partition that was waiting for a flush.
+
+        Fetching resumes only once the whole log is flushed.
+        """
         state, log = self._states.get(partition), partition.log
         if state is not None and state.ready_at == float("inf") and log.recovery_point >= log.log_end_offset:
             state.ready_at = None

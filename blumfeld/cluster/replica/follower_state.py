@@ -62,7 +62,10 @@ class Membership:
         return None if broker is None or broker.fenced else broker.epoch
 
     def registered_epoch(self, broker_id: int) -> int:
-        """Return a broker's epoch in the metadata, even if it is fenced, or -1 if it is not registered."""
+        """Return a broker's epoch in the metadata, even if the broker is fenced.
+
+        Return -1 for an unregistered broker.
+        """
         broker = self.cluster.brokers.get(broker_id)
         return NO_BROKER_EPOCH if broker is None else broker.epoch
 

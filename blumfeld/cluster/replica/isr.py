@@ -36,7 +36,10 @@ WAIT_FOR_METADATA: Final = frozenset(
         ErrorCode.NEW_LEADER_ELECTED,
     }
 )
-"""The errors after which the local state may be stale, so the maximal ISR is kept until new metadata arrives."""
+"""The errors that indicate that the local state may be stale.
+
+After one of them, the maximal ISR is kept until new metadata arrives.
+"""
 
 
 _NO_BROKERS: Final[frozenset[int]] = frozenset()

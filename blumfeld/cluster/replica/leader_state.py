@@ -235,7 +235,10 @@ class LeaderState:
             self._propose({*self.isr.committed, follower.broker_id})
 
     def _may_join(self, follower: Follower) -> bool:
-        """Return whether the follower's broker is active in the same epoch and its log directory is online."""
+        """Return whether a follower is eligible to join the ISR.
+
+        Its broker must be active in the same epoch, and its log directory must be online.
+        """
         membership = self.membership
         return membership.may_join_isr(follower.broker_id, follower.broker_epoch) and membership.has_online_directory(
             follower.broker_id, self.registration.directory(follower.broker_id)

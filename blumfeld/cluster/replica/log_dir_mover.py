@@ -136,7 +136,10 @@ class LogDirMover:
             running.wakeup.set()
 
     def directory_failed(self) -> None:
-        """Wake all log directory moves, so that any move whose source or destination has failed can end."""
+        """Wake all log directory moves after a directory failure.
+
+        A move then ends if its source or destination has failed.
+        """
         for running in self._running.values():
             running.wakeup.set()
 

@@ -512,11 +512,12 @@ class Partition:
         return result
 
     def _restart_at_straddling_batch(self, records: Records, leader_log_start: int) -> bool:
-        """Discard the local log if it ends in the middle of the first fetched batch, and restart it at that batch.
+        """Restart the local log at the first fetched batch if the log ends inside that batch.
 
-        Return whether the log was restarted. This happens when DeleteRecords has moved the log start offset of either
-        replica into a batch. No records are lost, because the local log is empty or lies entirely below the leader's
-        log start offset.
+        The existing local log is discarded. Return whether the log was restarted.
+
+        This happens when DeleteRecords has moved the log start offset of either replica into a batch. No records are
+        lost, because the local log is empty or lies entirely below the leader's log start offset.
         """
         first, log = RecordBatch(records), self.log
         end = log.log_end_offset

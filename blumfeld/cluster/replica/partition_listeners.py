@@ -33,7 +33,10 @@ class PartitionWatcher(Protocol):
         ...
 
     def on_commit(self, partition: Partition) -> None:
-        """Handle a change of the high watermark, the last stable offset, the log start offset or the leader's ISR."""
+        """Handle a change of the partition's offsets or of the leader's ISR.
+
+        The offsets are the high watermark, the last stable offset and the log start offset.
+        """
         ...
 
     def on_leadership(self, partition: Partition) -> None:

@@ -32,7 +32,10 @@ class _Expired:
 
 
 EXPIRED: Final = _Expired()
-"""The value that is passed to a waiter's callback instead of a key when its deadline has passed."""
+"""The value that tells a waiter's callback that the deadline has passed.
+
+It is passed instead of a key.
+"""
 
 TryComplete = Callable[[Hashable], Result | None]
 """A callback that takes the signalled key and returns a result, or None to keep waiting.
@@ -41,9 +44,9 @@ It must return a result when called with `EXPIRED`.
 """
 
 _MAX_DEAD_ENTRIES: Final = 64
-"""The number of entries of completed requests that the deadline heap may keep before it is rebuilt.
+"""The number of stale entries that the deadline heap may keep before it is rebuilt.
 
-One more is allowed for each pending request.
+An entry is stale once its request has completed. One more is allowed for each pending request.
 """
 
 

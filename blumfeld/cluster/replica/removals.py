@@ -64,10 +64,10 @@ class RecordedRemovals:
         self._recreated.clear()
 
     def allows_deletion(self, stored: StoredLog) -> bool:
-        """Return whether the metadata log has recorded the removal of this replica, so its log may be deleted.
+        """Return whether the metadata log allows deleting this replica's log.
 
-        That is the case if the topic was deleted or the replica was reassigned to other brokers. A log that has a
-        leader epoch later than the reassignment must not be deleted.
+        That is the case if it recorded that the topic was deleted or the replica was reassigned to other brokers. A log
+        that has a leader epoch later than the reassignment must not be deleted.
         """
         if stored.topic_id is None:
             return False

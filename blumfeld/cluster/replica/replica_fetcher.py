@@ -161,7 +161,10 @@ class ReplicaFetcher:
     # Requests
 
     def _fetch_at(self, instant: float) -> None:
-        """Schedule a fetch at the given monotonic time, or in the next event loop iteration if that time has passed."""
+        """Schedule a fetch at the given monotonic time.
+
+        If that time has passed, the fetch runs in the next event loop iteration.
+        """
         if self._timer is not None and self._due == instant:
             return  # Avoid resetting the timer for each of thousands of new partitions.
         self._cancel_timer()
@@ -207,7 +210,10 @@ class ReplicaFetcher:
         task.add_done_callback(lambda done: self._on_fetch_done(client, request_number, done))
 
     def _idle_client(self) -> NodeClient | None:
-        """Return an idle connection to the leader, or None if its address is unknown or both connections are busy."""
+        """Return an idle connection to the leader.
+
+        Return None if the leader's address is unknown or both connections are busy.
+        """
         for client in self._clients:
             if client not in self._in_flight:
                 return client
@@ -244,9 +250,10 @@ class ReplicaFetcher:
             del self._in_flight[client]
 
     def _process_fetch_steps(self, client: NodeClient, request_number: int, done: asyncio.Task[Any]) -> Iterator[None]:
-        """Apply a finished Fetch request's response, or back off if it failed, then fetch again.
+        """Process a finished Fetch request, and then fetch again.
 
-        This generator yields between partitions, so that a large response does not block the event loop.
+        A response is applied, and a failure starts a backoff. This generator yields between partitions, so that a large
+        response does not block the event loop.
         """
         now = self._env.clock.monotonic()
         try:

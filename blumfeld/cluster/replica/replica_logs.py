@@ -170,9 +170,10 @@ class ReplicaLogs:
             self._remove(stored, "the cluster metadata no longer has this replica, but no record of its removal")
 
     def remove_unassigned(self, topics: TopicsImage) -> int:
-        """Remove the logs found at startup that belong to no replica of this broker, and return their number.
+        """Remove the unassigned logs that were found at startup, and return their number.
 
-        A log is deleted if the metadata log recorded its removal, and kept as a stray log otherwise.
+        A log is unassigned if it belongs to no replica of this broker. It is deleted if the metadata log recorded its
+        removal, and kept as a stray log otherwise.
         """
         count = 0
         for stored in self._logs.stored_logs():

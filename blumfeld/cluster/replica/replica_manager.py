@@ -129,7 +129,10 @@ class ReplicaManager:
         self._by_name: dict[str, dict[int, Partition]] = {}
         self._replica_logs = ReplicaLogs(logs, membership.node_id)
         self._unusable: dict[bytes, dict[int, str]] = {}
-        """The replicas that could not be opened, by topic id and partition, with the error that was logged."""
+        """The errors of the replicas that failed to open, keyed by topic id and partition.
+
+        Each error has already been logged.
+        """
         self._listeners: list[LeadershipListener] = []
         self._started = False
         self._log_dir_mover: LogDirMover | None = None
@@ -171,9 +174,9 @@ class ReplicaManager:
         return ErrorCode.NOT_LEADER_OR_FOLLOWER
 
     def lost_end_offset(self, topic: str, index: int) -> int:
-        """Return the log end offset that a replica had at the last clean shutdown, before it lost records.
+        """Return the former log end offset of a replica that has lost records.
 
-        Return -1 if the offset is unknown.
+        This is the offset at the last clean shutdown, or -1 if it is unknown.
         """
         return self.logs.lost_end_offset(topic, index)
 
@@ -377,7 +380,7 @@ class ReplicaManager:
             self._log_dir_mover.directory_failed()
 
     def remove_strays(self) -> int:
-        """Remove the logs that the metadata does not assign to this broker, and return the number of removed logs.
+        """Remove the logs that are not assigned to this broker, and return their number.
 
         Call this once the metadata has caught up. A log is deleted if the metadata log recorded its removal, and
         renamed to a stray log otherwise.
@@ -396,10 +399,10 @@ class ReplicaManager:
             self._set_min_in_sync(topic, overrides(topic))
 
     def _on_brokers_changed(self, delta: ClusterDelta) -> Iterator[None]:
-        """Reevaluate the ISRs and high watermarks of the partitions led by this broker after other brokers changed.
+        """Update the partitions that this broker leads after other brokers have changed state.
 
-        An unfenced follower may now join the ISR, and a fenced one no longer holds back the high watermark. Brokers
-        that stay fenced are ignored.
+        Their ISRs and high watermarks are reevaluated. An unfenced follower may now join the ISR, and a fenced one no
+        longer holds back the high watermark. Brokers that stay fenced are ignored.
         """
         others = {
             broker_id
@@ -449,7 +452,7 @@ class ReplicaManager:
             self._log_dir_mover.wake(partition)
 
     def _report_found(self, partition: Partition) -> None:
-        """Report the log directory of a replica that is open although the metadata lists it as lost."""
+        """Report the log directory of an open replica that the metadata lists as lost."""
         if not partition.log.offline:
             self._report_directory(partition.topic_id, partition.index, self.logs.directory_of(partition.log))
 

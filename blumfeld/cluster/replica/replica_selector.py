@@ -14,7 +14,10 @@ if TYPE_CHECKING:
     from blumfeld.cluster.replica.partition import Partition
 
 NO_PREFERRED_REPLICA: Final = -1
-"""The broker ID that is returned when no follower is preferred and the leader serves the fetch itself."""
+"""The broker ID that means that the leader serves the fetch itself.
+
+It is returned when no follower is preferred.
+"""
 
 
 def select_replica_in_rack(partition: Partition, offset: int, rack: str, listener: str) -> int:

@@ -56,7 +56,10 @@ class KRaftVersionRecord(Data, versions="0", flexible="0+"):
 
 
 class VotersRecord(Data, versions="0", flexible="0+"):
-    """The control record that sets the quorum's voters, effective as soon as it is appended (type 6, KIP-853)."""
+    """The control record that sets the quorum's voters (type 6, KIP-853).
+
+    It takes effect as soon as it is appended.
+    """
 
     version: Int16
     voters: Array[Voter]

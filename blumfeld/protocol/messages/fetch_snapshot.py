@@ -8,7 +8,9 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class FetchSnapshotRequest(Request, key=ApiKey.FETCH_SNAPSHOT, versions="0-1", flexible="0+"):
-    """A request for the bytes of a snapshot, identified by its end offset and epoch, from a position on.
+    """A request for the bytes of a snapshot, starting at a given position.
+
+    The snapshot is identified by its end offset and epoch.
 
     Version 1 adds the replica's directory id (KIP-853).
     """

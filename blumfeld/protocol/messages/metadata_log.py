@@ -177,7 +177,10 @@ class PartitionChangeRecord(Record, key=5, versions="0-2", flexible="0+"):
 
 
 class ClearElrRecord(Record, key=28, versions="0", flexible="0+"):
-    """A record that clears the eligible leader replicas of one topic, or of all if the name is empty (KIP-966)."""
+    """A record that clears the eligible leader replicas of a topic (KIP-966).
+
+    An empty topic name selects all topics.
+    """
 
     topic_name: String
 

@@ -94,7 +94,10 @@ class ConsumerGroupMetadataValue(Record, key=3, versions="0", flexible="0+"):
 
 
 class ConsumerGroupPartitionMetadataKey(Record, key=4, versions="0"):
-    """The key of a consumer group's subscribed topic metadata (type 4), replaced by a metadata hash in KIP-1101."""
+    """The key of a consumer group's subscribed topic metadata (type 4).
+
+    KIP-1101 replaced this record with a metadata hash.
+    """
 
     group_id: String
 

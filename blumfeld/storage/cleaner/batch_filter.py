@@ -163,7 +163,10 @@ class BatchFilter:
         return _encode_batch(batch, attributes, -1, batch.max_timestamp, 0, b"")
 
     def _must_retain(self, batch: RecordBatch) -> bool:
-        """Return whether a batch must be kept even if empty, to preserve the end offset or a producer's state."""
+        """Return whether compaction must keep a batch even if it is empty.
+
+        Such a batch preserves the end offset or a producer's state.
+        """
         if batch.next_offset == self.upper:
             return True
         last = self.last_batches.get(batch.producer_id) if batch.has_producer_id else None

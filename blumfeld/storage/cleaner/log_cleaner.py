@@ -115,7 +115,10 @@ class LogCleaner:
         return self._log is log
 
     def needs_poll(self, now_ms: int) -> bool:
-        """Return whether a log is being compacted, or it is time to look for a log to compact."""
+        """Return whether the cleaner needs to be polled now.
+
+        That is the case while a log is being compacted, and when it is time to look for a log to compact.
+        """
         return self._steps is not None or (self._enabled and now_ms >= self._next_check_ms)
 
     def poll(self, logs: Iterable[Log], now_ms: int, on_step: Callable[[], None] | None = None) -> None:
@@ -218,7 +221,10 @@ class LogCleaner:
             self.changed = True
 
     def close(self) -> None:
-        """Abort the running compaction, wait for the cleaner thread to finish its work, and disable the cleaner."""
+        """Stop and disable the cleaner.
+
+        This aborts the running compaction and waits for the cleaner thread to finish its work.
+        """
         self._enabled = False
         if self._throttle is not None:
             self._throttle.stop()

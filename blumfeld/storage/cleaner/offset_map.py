@@ -15,7 +15,10 @@ from hashlib import blake2b
 DIGEST_BYTES = 40
 """The size of the digest that replaces a long record key in the offset map. Shorter keys are stored as is."""
 _ENTRY_BYTES = 33 + 32 + 100
-"""The estimated memory overhead of an entry: two objects, and a dict slot at its peak size during a resize."""
+"""The estimated memory overhead of one offset map entry.
+
+It covers two objects, and a dict slot at its peak size during a resize.
+"""
 
 
 class OffsetMap:

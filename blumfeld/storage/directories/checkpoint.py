@@ -57,7 +57,10 @@ def encode_clean_shutdown(broker_epoch: int) -> bytes:
 
 
 def decode_clean_shutdown(data: bytes) -> int:
-    """Return the broker epoch in `.kafka_cleanshutdown`, or -1 if there is none, as with older Kafka versions."""
+    """Return the broker epoch in `.kafka_cleanshutdown`.
+
+    Return -1 if the file has no epoch, as with older Kafka versions.
+    """
     try:
         content = json.loads(data)
     except ValueError:

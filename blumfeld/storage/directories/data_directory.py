@@ -189,7 +189,10 @@ class DataDirectory(LogDirectory):
         return {key: written[key] for key in self.damaged if key in written}
 
     def lower_checkpoints(self, log: Log, offset: int) -> None:
-        """Lower a log's recovery point, start offset and cleaner offset on disk before it is truncated to `offset`."""
+        """Lower a log's checkpoints on disk before the log is truncated to `offset`.
+
+        The checkpoints are the recovery point, the log start offset and the cleaner offset.
+        """
         key = (log.topic, log.partition)
         before = max(offset - 1, 0)  # Recovery must scan the truncated segment even if it ends exactly at `offset`.
         with self._write_lock:

@@ -71,7 +71,10 @@ class LogDirectory:
         self.high_watermarks_moved = True
         """Whether any high watermark may have changed since the last checkpoint."""
         self.dirty: dict[Log, int] = {}
-        """The unflushed logs that have flush.ms set, each with the time in milliseconds when it became dirty."""
+        """The time in milliseconds at which each unflushed log became dirty.
+
+        Only logs that have flush.ms set are listed.
+        """
         self.on_failure: Callable[[LogDirectory], None] | None = None
         self.on_roll: Callable[[Log, int], None] | None = None
         """A callback that runs when a log rolls a new segment, so that the earlier segments can be flushed.

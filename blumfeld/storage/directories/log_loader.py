@@ -36,9 +36,10 @@ _SLOW_LOG_S = 0.005
 _MAX_DISK_WAITS_PER_LOG = 0.5
 """The average number of disk waits per log above which a thread pool is used."""
 _GRACE_LOGS = 20
-"""A number that is added to the count of recovered logs when averaging their recovery time and disk waits.
+"""The smoothing term for the average recovery time and disk waits per log.
 
-This keeps a few slow logs at the start of recovery from triggering the thread pool.
+It is added to the count of recovered logs. This keeps a few slow logs at the start of recovery from triggering the
+thread pool.
 """
 _BATCHES_PER_THREAD = 16
 """The number of groups of logs that each recovery thread gets.

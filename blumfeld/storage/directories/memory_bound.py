@@ -21,7 +21,10 @@ _RESERVE_DIVISOR: Final = 8
 Coordinators may exceed the limit by the limit divided by this number.
 """
 _WARNING_RESET_RATIO: Final = 0.9
-"""The fraction of the memory limit below which usage must fall before the limit warning is logged again."""
+"""The fraction of the memory limit at which the limit warning is reset.
+
+The warning can be logged again once usage has fallen below this fraction.
+"""
 
 
 class MemoryBound:

@@ -66,7 +66,10 @@ def list_strays(disk: Disk, log_dir: str) -> list[StrayLog]:
 
 
 def describe(disk: Disk, log_dir: str, name: str) -> StrayLog | None:
-    """Return the stray log called `name`, or None if that entry is not a stray log. Raises OSError."""
+    """Return the stray log called `name`.
+
+    Return None if that directory entry is not a stray log. Raises OSError.
+    """
     path = f"{log_dir}/{name}"
     topic, _, partition = name.rpartition(".")[0].rpartition("-")
     if not (name.endswith(STRAY) and topic and partition.isdecimal() and disk.is_directory(path)):
@@ -110,7 +113,10 @@ class SavedTail:
         disk.sync_directory(log_dir.path)
 
     def copy(self, segment: Segment, start: int, end: int, base_offset: int, suffix: str = "") -> None:
-        """Durably copy the bytes from `start` to `end` of a segment into a segment file named after `base_offset`."""
+        """Durably copy a byte range of a segment into the stray log.
+
+        The range reaches from `start` to `end`. The new segment file is named after `base_offset`.
+        """
         if start >= end:
             return
         target = self._disk.open(f"{self.path}/{base_offset:020}{LOG_SUFFIX}{suffix}", create=True)

@@ -164,7 +164,10 @@ def _prepare(
     leader_epoch: int,
     now_ms: int,
 ) -> tuple[bytearray | memoryview, list[RecordBatch]]:
-    """Return the bytes and batches to write, recompressed if needed and with offsets, epoch and timestamps set."""
+    """Prepare the batches for writing, and return their bytes and the batches.
+
+    This recompresses them if needed, and sets their offsets, epoch and timestamps.
+    """
     config = log.config
     view = memoryview(records)
     data: bytearray | memoryview

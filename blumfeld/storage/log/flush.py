@@ -59,7 +59,10 @@ def flush(log: Log, up_to: int | None = None) -> int:
 
 
 def _has_unsynced_indexes(log: Log, end: int) -> bool:
-    """Return whether a segment below `end` was sealed after its last sync, so that its indexes need syncing."""
+    """Return whether a segment below `end` has indexes that need syncing.
+
+    That is the case if the segment was sealed after its last sync.
+    """
     return log.segments[-1].base_offset > log.sealed_to < end
 
 
@@ -92,7 +95,10 @@ def _sync(log: Log, end: int) -> int:
 
 
 def _sync_segment(log: Log, segment: Segment, following: int | None) -> None:
-    """Sync a segment's data and, if it is sealed, also its indexes and the producer snapshot at its end."""
+    """Sync a segment's data to disk.
+
+    For a sealed segment, also sync its indexes and the producer snapshot at its end.
+    """
     try:
         if following is None:
             with segment.data.pinned() as file:

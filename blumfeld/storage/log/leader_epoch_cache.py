@@ -74,7 +74,10 @@ class LeaderEpochs:
             self.changes += 1
 
     def truncate_from_start(self, start_offset: int) -> None:
-        """Remove the epochs that end at or before `start_offset`, and move the first epoch's start up to it."""
+        """Remove the leader epochs that end at or before `start_offset`.
+
+        The start of the first remaining epoch is raised to `start_offset`.
+        """
         position = bisect_right(self.entries, start_offset, key=_start_of)
         if position and self.entries[position - 1][1] < start_offset:
             self.entries = [(self.entries[position - 1][0], start_offset), *self.entries[position:]]

@@ -81,7 +81,10 @@ def of_batch(batch: RecordBatch, config: LogConfig) -> int:
 
 
 def of_scanned(header: HeaderFields, data: Buffer, config: LogConfig) -> int:
-    """Return the max timestamp of a batch from a segment scan, reading its records if the header lacks it."""
+    """Return the max timestamp of a batch from a segment scan.
+
+    If the header lacks the timestamp, it is computed from the records.
+    """
     return of_batch(RecordBatch(data), config) if is_unset_in(header) else header[MAX_TIMESTAMP]
 
 

@@ -36,7 +36,10 @@ _SLACK_BYTES = 8192
 IN_FILE_FROM_BYTES = 64 << 10
 """The size above which a read may return a file slice. Copying is cheaper for smaller reads."""
 _MAX_INLINE_INDEX_BYTES = 10 << 20
-"""The size of the largest index that is loaded on the event loop, provided that it is in the page cache."""
+"""The maximum size of an index that may be loaded on the event loop.
+
+The index must also be in the page cache.
+"""
 _base_and_length = Struct(">qi").unpack_from
 _int32 = Struct(">i").unpack_from
 _LAST_OFFSET_DELTA_AT = 23

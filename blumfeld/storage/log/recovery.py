@@ -130,9 +130,9 @@ def _open(log: Log, clean: bool, recovery_point: int, log_start_offset: int, hig
 
 # 1. Interrupted operations
 def _finish_interrupted(log: Log, names: list[str]) -> list[str]:
-    """Finish or undo the deletions and swaps that a crash interrupted, and return the remaining file names.
+    """Finish or undo the deletions and swaps that a crash interrupted.
 
-    `removal.py` describes the protocol.
+    Return the remaining file names. `removal.py` describes the protocol.
     """
     temporary = [
         name for name in names if name.endswith(_TEMPORARY_SUFFIXES) and not name.endswith(_RAFT_SNAPSHOT_DELETED)
@@ -337,7 +337,10 @@ class _Progress:
         self._last_report = log.log_dir.clock.monotonic()
 
     def reached(self, index: int, offset: int) -> None:
-        """Log the progress if it is due. The segments before `index` have been recovered, up to `offset`."""
+        """Log the recovery progress if a report is due.
+
+        The segments before `index` have been recovered, up to `offset`.
+        """
         now = self._log.log_dir.clock.monotonic()
         if now - self._last_report >= REPORT_SECONDS:
             self._last_report = now
@@ -352,7 +355,10 @@ class _Progress:
 
 
 def _prepare_producers(log: Log, first: int, log_start_offset: int) -> None:
-    """Restore the producer state at the start of the first segment to scan, and delete all later snapshots."""
+    """Restore the producer state as of the first segment to scan.
+
+    The state is that at the start of the segment. All later snapshots are deleted.
+    """
     base = log.segments[first].base_offset
     log.snapshots.remove_above(base)
     log.snapshots.load(log.producers, base, log_start_offset)
@@ -481,9 +487,10 @@ def _truncate_at_damage(
 
 
 def _save_tail(log: Log, index: int, position: int, end_offset: int, *, is_committed: bool) -> SavedTail | None:
-    """Save the data that recovery is about to truncate as a stray log, unless it is only a torn last write.
+    """Save the data that recovery is about to truncate as a stray log.
 
-    The data starts at byte `position` of the segment with the given index.
+    The data starts at byte `position` of the segment with the given index. It is not saved if it is only a torn last
+    write.
     """
     if not log.log_dir.keeps_strays:
         return None
@@ -510,7 +517,10 @@ def _has_only_zeros(segment: Segment, start: int) -> bool:
 
 
 def _set_offsets(log: Log, clean: bool, log_start_offset: int) -> None:
-    """Set the log's start offset, end offset and recovery point, creating an empty segment if there is none."""
+    """Set the log's start offset, end offset and recovery point.
+
+    A log without segments gets an empty one.
+    """
     disk = log.log_dir.disk
     if log.segments and log.log_end_offset < log_start_offset:
         _logger.warning(

@@ -56,7 +56,10 @@ class _View(Protocol):
         ...
 
     def search(self, segment: Segment, timestamp: int) -> TimestampOffset | None:
-        """Return the segment's first record at or after both `timestamp` and the log start offset, or None."""
+        """Return the segment's first record at or after `timestamp`, or None.
+
+        Records below the log start offset are skipped.
+        """
         ...
 
 
@@ -119,9 +122,10 @@ def _search(
     earliest: int,
     check_batch: Callable[[HeaderFields], None],
 ) -> TimestampOffset | None:
-    """Return the first record in a file range that is at or after both `timestamp` and the offset `earliest`.
+    """Return the first record at or after `timestamp` in a file range.
 
-    `check_batch` is called before a batch is decoded, and can raise an exception to prevent it.
+    Records below the offset `earliest` are skipped. `check_batch` is called before a batch is decoded, and can raise an
+    exception to prevent it.
     """
     from blumfeld.protocol.records import find_timestamp
 

@@ -125,7 +125,10 @@ class Log:
         self.epochs_written = 0
         self._latest_epoch = -1
         self.found_epoch = -1
-        """The last entry of the leader epoch file when the log was opened, even if that epoch has no records."""
+        """The last entry of the leader epoch file when the log was opened.
+
+        That epoch may have no records.
+        """
         self.found_start_offset = 0
         """The log start offset that the checkpoint files implied at startup.
 
@@ -144,9 +147,15 @@ class Log:
         """A counter that truncations increase. Threads compare it to detect that their results are stale."""
         self.unflushed = False
         self.has_unsynced_truncation = False
-        """Whether the active segment was truncated since its last sync, so that a crash could undo the truncation."""
+        """Whether the active segment was truncated since its last sync.
+
+        A crash could undo such a truncation.
+        """
         self.unsealed = False
-        """Whether the active segment may have been modified, so that closing the log must finalize its indexes."""
+        """Whether the active segment may have been modified.
+
+        If so, closing the log must finalize the segment's indexes.
+        """
         self.names_changed = False
         """Whether files were created, renamed or deleted since the log's directory was last synced."""
         self.parent_changed = False
@@ -217,7 +226,10 @@ class Log:
 
     @property
     def last_stable_offset(self) -> int:
-        """The first offset of the oldest open or unreplicated transaction, or the high watermark if that is lower."""
+        """The last stable offset (LSO), up to which read_committed consumers can read.
+
+        It is the first offset of the oldest open or unreplicated transaction, capped at the high watermark.
+        """
         unstable = self.producers.first_unstable_offset
         if unstable < 0:
             return self.high_watermark
@@ -448,10 +460,10 @@ class Log:
         return reading.aborted_transactions(self, start, end)
 
     def preload_aborted(self, start: int, result: ReadResult) -> Callable[[], ReadResult] | None:
-        """Return a function that finishes a read in a thread and loads the transaction indexes for its range.
+        """Return a function that finishes a read in a worker thread.
 
-        It replaces the result's `blocking_read`, and ensures that `aborted_transactions` will not block. Return None if
-        no blocking work is needed.
+        The function also loads the transaction indexes for the range of the read, so that `aborted_transactions` will
+        not block. It replaces the result's `blocking_read`. Return None if no blocking work is needed.
         """
         return reading.preload_aborted(self, start, result)
 
@@ -472,7 +484,10 @@ class Log:
         return TimestampOffset(-1, self.log_end_offset, self._latest_epoch)
 
     def end_offset_for_epoch(self, leader_epoch: int) -> tuple[int, int]:
-        """Return the largest known epoch up to `leader_epoch` and its end offset, or (-1, -1) if unknown."""
+        """Return the largest known epoch up to `leader_epoch`, with its end offset.
+
+        Return (-1, -1) if the end offset is unknown.
+        """
         return self.epochs.end_offset_for(leader_epoch, self.log_end_offset)
 
     # Offsets

@@ -152,9 +152,10 @@ def _damaged(segment: Segment, error: BadBatch) -> CorruptLog:
 
 
 def find_intact_batch(segment: Segment, start: int) -> tuple[int, int] | None:
-    """Return the position and base offset of the first batch with a correct CRC at or after byte `start`.
+    """Find the first batch with a correct CRC at or after byte `start`.
 
-    The length of a damaged batch cannot be trusted, so every byte that could be a magic byte is tried.
+    Return its position and base offset. The length of a damaged batch cannot be trusted, so every byte that could be a
+    magic byte is tried.
     """
     file = segment.data.use()
     for chunk_start in range(start, segment.size, CHUNK_BYTES):

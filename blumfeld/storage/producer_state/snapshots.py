@@ -94,7 +94,10 @@ class Snapshots:
         return f"{self.directory}/{offset:020}{SUFFIX}"
 
     def write(self, states: ProducerStates, *, sync: bool = False) -> bool:
-        """Write a snapshot of the state unless an equally recent one exists. Return whether a file was written."""
+        """Write a snapshot of the producer state, and return whether a file was written.
+
+        The write is skipped if an equally recent snapshot exists.
+        """
         offset = states.end_offset
         if offset <= states.snapshot_offset:
             return False

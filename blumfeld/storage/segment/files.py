@@ -41,7 +41,10 @@ class DataFile:
         self.recent = False
         self.closing = False
         self.create_directory: Callable[[], None] | None = None
-        """A callback that creates the log's directory. It is set while neither the directory nor the file exists."""
+        """A callback that creates the log's directory.
+
+        It is set only while both the directory and the file are missing.
+        """
 
     def use(self, *, create: bool = False) -> File:
         """Return the open segment file, opening it first if necessary.
@@ -158,7 +161,10 @@ class OpenFiles:
             return data_file.file, False
 
     def unpin(self, data_file: DataFile) -> None:
-        """Release one pin, and close the file if it was the last one and `close` has been called."""
+        """Release one pin on the file.
+
+        If `close` has been called, releasing the last pin closes the file.
+        """
         with self._lock:
             data_file.pins -= 1
             if data_file.closing and not data_file.pins:

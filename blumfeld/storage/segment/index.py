@@ -115,7 +115,10 @@ class Index:
         self.recent = False
         self._body: bytearray | None = None
         self._size = 0 if new else -1
-        """The size of the entries in the file, in bytes, or -1 if the file has not been read yet."""
+        """The size in bytes of the entries in the index file.
+
+        It is -1 until the file has been read.
+        """
         self._tail = bytearray()
         self._rebuilding = False
         """Whether the index is being rebuilt, in which case nothing is written until `finish_rebuild`."""
@@ -256,7 +259,10 @@ class Index:
         self._rebuilding = False
 
     def seal(self, *, sync: bool = False) -> None:
-        """Write all entries and trim the file to their size, creating an empty file if there are none."""
+        """Write all entries and trim the index file to their size.
+
+        An index without entries gets an empty file.
+        """
         self.write()
         file = self._loaded.open(self, create=True)
         try:
@@ -267,7 +273,10 @@ class Index:
             file.close()
 
     def sync(self) -> None:
-        """Sync the index file, if it exists; a missing one is rebuilt on use. This is thread-safe."""
+        """Sync the index file to disk. This is thread-safe.
+
+        A missing file is skipped, because it is rebuilt on use.
+        """
         try:
             file = self._loaded.open(self, create=False)
         except FileNotFoundError:
@@ -418,7 +427,10 @@ class TimeIndex(Index):
         return timestamp, self.base_offset + relative
 
     def last_below(self, offset: int) -> tuple[int, int]:
-        """Return the last entry below `offset` as (timestamp, offset), or (-1, base offset) if there is none."""
+        """Return the last entry below `offset` as (timestamp, offset).
+
+        Return (-1, base offset) if there is no such entry.
+        """
         data = self._content() + self._tail
         kept = self._kept_below(data, offset)
         if not kept:

@@ -140,7 +140,10 @@ class Segment:
 
     @property
     def largest_timestamp(self) -> int:
-        """The timestamp used for retention: `max_timestamp`, or the file's modification time if there is none."""
+        """The segment's timestamp for time-based retention.
+
+        This is `max_timestamp`, or the file's modification time if the records have no timestamp.
+        """
         timestamp = self.max_timestamp
         if timestamp >= 0:
             return timestamp

@@ -119,9 +119,9 @@ def incremental_changes(
     configs: Sequence[IncrementalAlterConfigsRequest.Resource.Config],
     default: Callable[[str], str | None],
 ) -> dict[str, str | None] | ApiError:
-    """Return the new config values that result from incremental operations. A value of None deletes the config.
+    """Return the new config values that result from incremental operations.
 
-    APPEND and SUBTRACT start from `default(name)` if the config is not set.
+    A value of None deletes the config. APPEND and SUBTRACT start from `default(name)` if the config is not set.
     """
     changes: dict[str, str | None] = {}
     for config in configs:

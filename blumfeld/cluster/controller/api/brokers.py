@@ -351,11 +351,13 @@ def _directories_offline(state: ControllerState, broker: BrokerRegistration, off
 
 
 def fencing_records(state: ControllerState, broker: BrokerRegistration) -> list[Record]:
-    """Return the records that move a broker's leaderships, fence it, and then remove it from the remaining ISRs.
+    """Return the records that fence a broker.
 
-    The number of ISR changes is limited; `reconcile_partitions` makes the rest. The order matters because brokers may
-    receive a long sequence of records in parts: a leader would add the broker back to an ISR until it sees that the
-    broker is fenced, whereas a fenced broker that is still in an ISR only lags.
+    The records move the broker's leaderships, fence it, and then remove it from the remaining ISRs. The number of ISR
+    changes is limited; `reconcile_partitions` makes the rest.
+
+    The order matters because brokers may receive a long sequence of records in parts. A leader would add the broker
+    back to an ISR until it sees that the broker is fenced, whereas a fenced broker that is still in an ISR only lags.
     """
     led = partitions_where(state.image, _led_by(broker.id))
     others = partitions_where(state.image, lambda p: p.leader != broker.id and broker.id in p.isr)

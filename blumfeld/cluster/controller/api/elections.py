@@ -74,7 +74,7 @@ class PartitionScan:
         self.has_more = False
         """Whether the current scan may have more partitions to return."""
         self.has_changes = False
-        """Whether the caller changed a partition during this scan, in which case another scan may be needed."""
+        """Whether the caller changed a partition during this scan. If so, another scan may be needed."""
 
     def next_batch(
         self, image: MetadataImage, scan_key: object, condition: Callable[[PartitionRegistration], bool], limit: int

@@ -167,7 +167,10 @@ def _change(
 def list_partition_reassignments(
     state: ControllerState, request: ListPartitionReassignmentsRequest
 ) -> Decision[ListPartitionReassignmentsResponse]:
-    """List the ongoing reassignments of the requested partitions, or of all partitions if the topic list is null."""
+    """List the ongoing reassignments of the requested partitions.
+
+    A null topic list selects all partitions.
+    """
     found: list[tuple[TopicImage, Sequence[int]]] = []
     if request.topics is None:
         found = [(topic, list(topic.partitions)) for topic in state.image.topics.by_id.values()]

@@ -106,7 +106,7 @@ def _note_peer_down(core: RaftCore, in_flight: InFlight) -> None:
 
 
 def _on_peer_unreachable(core: RaftCore, event: PeerUnreachable) -> None:
-    """Shorten the fetch timeout if this replica is a follower and the unreachable node is its leader."""
+    """Shorten a follower's fetch timeout when its leader is unreachable."""
     role = core.role
     if isinstance(role, Follower) and role.leader_id == event.node_id:
         core.suspect_leader(role)

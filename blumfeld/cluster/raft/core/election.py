@@ -70,7 +70,10 @@ def on_vote_request(core: RaftCore, request: VoteRequest, token: Any) -> None:
 
 
 def validate_epoch(core: RaftCore, node_id: int, epoch: int) -> ErrorCode | None:
-    """Return the error for a request with a stale epoch or a negative sender id, or None if both are valid."""
+    """Validate the epoch and the sender id of a request.
+
+    Return an error for a stale epoch or a negative sender id, and otherwise None.
+    """
     if epoch < core.epoch:
         return ErrorCode.FENCED_LEADER_EPOCH
     return ErrorCode.INVALID_REQUEST if node_id < 0 else None

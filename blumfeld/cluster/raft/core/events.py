@@ -148,7 +148,10 @@ Event: TypeAlias = (
 
 
 class PersistElection(NamedTuple):
-    """An instruction to write the epoch, vote and leader to disk before any later instruction is executed."""
+    """An instruction to write the epoch, vote and leader to disk.
+
+    The write must finish before any later instruction is executed.
+    """
 
     state: ElectionState
 

@@ -83,7 +83,10 @@ class LogOutline:
 
     @property
     def last_epoch(self) -> int:
-        """The epoch of the last record, or of the latest snapshot if the log is empty, or 0 if there is neither."""
+        """The epoch of the last record in the log.
+
+        An empty log uses the epoch of the latest snapshot, or 0 if there is no snapshot.
+        """
         if self.epochs:
             return self.epochs[-1][0]
         return self.snapshots[-1].epoch if self.snapshots else 0
@@ -103,7 +106,10 @@ class LogOutline:
 
     @property
     def previous_voters(self) -> VoterSet:
-        """The previous voter set, or the current one if the history has no other."""
+        """The previous voter set.
+
+        If the history has only one voter set, this is the current one.
+        """
         return self._history[-2 if len(self._history) > 1 else -1].voters
 
     @property

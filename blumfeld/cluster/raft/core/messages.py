@@ -21,7 +21,10 @@ Such a fetch is not completed early when only the leader's high watermark change
 
 
 class BatchInfo(NamedTuple):
-    """The offsets and epoch of a record batch, and the voter set or kraft.version that it sets, if any."""
+    """A summary of a record batch: its offsets and its epoch.
+
+    It also holds the voter set or kraft.version if the batch sets one.
+    """
 
     base_offset: int
     last_offset: int

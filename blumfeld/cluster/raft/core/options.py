@@ -21,9 +21,12 @@ class RaftOptions(NamedTuple):
     retry_backoff_ms: int = 20
     """controller.quorum.retry.backoff.ms"""
     unreachable_timeout_ms: int = 250
-    """The maximum time that a follower keeps waiting for a leader whose process is known to be down."""
+    """The maximum time that a follower waits for a leader that is known to be down."""
     startup_election_timeout_ms: int = 150
-    """The maximum delay before a starting voter without a leader sends pre-votes, which do not disrupt a leader."""
+    """The maximum delay before a starting voter sends its first pre-votes.
+
+    It applies to a voter without a leader. Pre-votes do not disrupt an existing leader.
+    """
     auto_join: bool = False
     """controller.quorum.auto.join.enable: whether a controller that is not a voter asks to be added as one."""
     replaces_lost_voter: bool = False
@@ -42,9 +45,9 @@ class RaftOptions(NamedTuple):
     See `cluster/raft/history.py`.
     """
     blank_voter_wait_ms: float = 0
-    """The time that a voter with an empty log waits for the other voters before it votes; 0 disables the wait.
+    """The time that a voter with an empty log waits for the other voters before it votes.
 
-    See `cluster/raft/eligibility.py`.
+    A value of 0 disables the wait. See `cluster/raft/eligibility.py`.
     """
     loses_log_on_stop: bool = False
     """Whether the voters keep the metadata log in memory and lose it when they stop.

@@ -43,7 +43,10 @@ class RequestManager:
         return bool(self._in_flight)
 
     def is_ready(self, peer: PeerKey, now: float) -> bool:
-        """Return whether a request may be sent to `peer`: none is in flight and no backoff is active."""
+        """Return whether a request may be sent to `peer` now.
+
+        A request in flight or an active backoff prevents it.
+        """
         return peer not in self._busy and self._backoff_until.get(peer, 0) <= now
 
     def is_backing_off(self, peer: PeerKey, now: float) -> bool:
@@ -57,7 +60,10 @@ class RequestManager:
         return self._correlation_id
 
     def complete(self, correlation_id: int) -> InFlight | None:
-        """Remove and return the in-flight request with this correlation id, or None if it is no longer tracked."""
+        """Remove and return the in-flight request with this correlation id.
+
+        Return None if the request is no longer tracked.
+        """
         in_flight = self._in_flight.pop(correlation_id, None)
         if in_flight is not None:
             del self._busy[in_flight.peer]

@@ -187,11 +187,13 @@ class RaftCore:
 
     @property
     def can_be_candidate(self) -> bool:
-        """Whether this replica may become a candidate: it is a voter, or its removal is not yet committed.
+        """Whether this replica may become a candidate.
 
-        A removed voter may be the only replica that has the removal record, in which case no other replica can win. It
-        then leads again until the removal is committed. A replica that discarded a damaged log must also have caught up
-        to that log's former end.
+        It must be a voter, or a former voter whose removal is still uncommitted. A removed voter may be the only
+        replica that has the removal record, in which case no other replica can win. It then leads again until the
+        removal is committed.
+
+        A replica that discarded a damaged log must also have caught up to that log's former end.
         """
         log = self.log
         if self.eligibility.floor is not START and not self.eligibility.reaches_floor(log.end):
@@ -215,7 +217,10 @@ class RaftCore:
 
     @property
     def may_vote(self) -> bool:
-        """Whether this replica is a voter or could become one, and must therefore flush its log before fetching."""
+        """Whether this replica is a voter or could become one.
+
+        Such a replica must flush its log before fetching.
+        """
         return self.is_voter or bool(self.endpoints)
 
     def is_local(self, voter: ReplicaKey) -> bool:
@@ -240,7 +245,10 @@ class RaftCore:
 
     @property
     def own_endpoints(self) -> tuple[Endpoint, ...]:
-        """The endpoints at which peers reach this replica, from the configuration or else from the voter set."""
+        """The endpoints at which peers reach this replica.
+
+        The configured endpoints take precedence over those in the voter set.
+        """
         return self.endpoints or self._endpoints_of(self.key.id)
 
     # --- Effects ---
@@ -301,7 +309,10 @@ class RaftCore:
         self.send(voter.id, voter.id, self.pick_endpoint(voter.endpoints), request)
 
     def pick_endpoint(self, endpoints: tuple[Endpoint, ...]) -> Endpoint:
-        """Return the endpoint of the listener used to connect to peers, or the first endpoint if none matches."""
+        """Return the endpoint of the listener that is used to connect to peers.
+
+        If no endpoint matches, return the first one.
+        """
         return next((end for end in endpoints if end.name == self.listener), endpoints[0])
 
     def discover_leader(self) -> None:
@@ -450,7 +461,10 @@ class RaftCore:
         )
 
     def _new_tally(self) -> VoteTally:
-        """Create the vote tally for a new election, including this replica's own vote if it is a voter."""
+        """Create the vote tally for a new election.
+
+        If this replica is a voter, the tally starts with its own vote.
+        """
         return VoteTally(self.log.voters, {self.key.id} if self.is_voter else set())
 
     def become_prospective(self) -> None:

@@ -62,7 +62,10 @@ def after_append(core: RaftCore, role: Leader) -> None:
 
 
 def request_flush(core: RaftCore) -> None:
-    """Request a log flush, unless one is in progress, the log is already durable, or this replica can never vote."""
+    """Request a log flush if one is needed.
+
+    Nothing is requested if a flush is in progress, the log is already durable, or this replica can never vote.
+    """
     log = core.log
     if not core.flushing and log.durable_offset < log.end_offset and core.may_vote:
         core.flushing = True
@@ -281,10 +284,11 @@ def fetch_request(core: RaftCore) -> FetchRequest:
 
 
 def may_fetch(core: RaftCore) -> bool:
-    """Return whether this replica may send a fetch, and request a flush if that is needed first.
+    """Return whether this replica may send a fetch now.
 
-    A voter's fetch acknowledges its whole log, so the log and any downloaded snapshot must be durable. A controller
-    that is an observer also flushes, because it may have been added as a voter without knowing it yet.
+    If the log must be flushed first, this requests the flush. A voter's fetch acknowledges its whole log, so the log
+    and any downloaded snapshot must be durable. A controller that is an observer also flushes, because it may have been
+    added as a voter without knowing it yet.
     """
     if core.installing is not None:
         return False

@@ -67,7 +67,10 @@ class VoteTally:
 
 @dataclass(slots=True)
 class Unattached:
-    """The role of a replica that has no leader to follow, because none is elected or its endpoints are unknown."""
+    """The role of a replica that has no leader to follow.
+
+    Either no leader is elected, or the leader's endpoints are unknown.
+    """
 
     epoch: int
     election_deadline: float

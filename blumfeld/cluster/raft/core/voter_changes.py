@@ -197,7 +197,10 @@ def _check_leader(core: RaftCore) -> _Rejection | None:
 
 
 def _validate_voter(core: RaftCore, key: ReplicaKey, voter: Voter | None = None) -> _Rejection | None:
-    """Return INVALID_REQUEST if the voter's key, endpoints or kraft.version range is invalid, and otherwise None."""
+    """Validate a voter's key, endpoints and kraft.version range.
+
+    Return INVALID_REQUEST if one of them is invalid, and otherwise None.
+    """
     if key.id < 0 or key.directory_id == ZERO_UUID:
         return (
             ErrorCode.INVALID_REQUEST,
@@ -238,14 +241,20 @@ def _check_change_allowed(core: RaftCore) -> _Rejection | None:
 
 
 def _is_caught_up(core: RaftCore, role: Leader, key: ReplicaKey) -> bool:
-    """Return whether an observer has caught up with this leader at some point and has fetched recently."""
+    """Return whether an observer counts as caught up with this leader.
+
+    It must have caught up at some point and must have fetched recently.
+    """
     progress = role.observers.get(key)
     max_idle_ms = core.options.check_quorum_timeout_ms
     return progress is not None and progress.last_caught_up >= 0 and core.now - progress.last_fetch < max_idle_ms
 
 
 def append_voters(core: RaftCore, role: Leader, voters: VoterSet, *, kraft_version: int | None = None) -> int:
-    """Append a new voter set, and optionally a new kraft.version, and return the offset of the batch."""
+    """Append a new voter set and return the offset of its batch.
+
+    The batch can also set a new kraft.version.
+    """
     offset = core.log.end_offset
     last_offset = offset if kraft_version is None else offset + 1
     batch = BatchInfo(offset, last_offset, role.epoch, voters=voters, kraft_version=kraft_version)
@@ -258,9 +267,10 @@ def append_voters(core: RaftCore, role: Leader, voters: VoterSet, *, kraft_versi
 
 
 def poll_leader(core: RaftCore, role: Leader) -> bool:
-    """Complete the pending voter change if it is committed, or fail it if it has timed out.
+    """Check the progress of the pending voter change.
 
-    Return False if this leader must resign, because its own removal from the voter set is committed.
+    The change completes if it is committed, and fails if it has timed out. Return False if this leader must resign,
+    because its own removal from the voter set is committed.
     """
     committed = role.high_watermark or 0
     change = role.change
@@ -278,7 +288,10 @@ def poll_leader(core: RaftCore, role: Leader) -> bool:
 
 
 def complete_change(core: RaftCore, role: Leader, error: ErrorCode, message: str | None = None) -> None:
-    """End the pending voter change, if there is one, and send its response unless that was already sent."""
+    """End the pending voter change, if there is one.
+
+    Its response is sent now, unless it was sent earlier.
+    """
     change, role.change = role.change, None
     if change is not None and not change.has_responded:
         _respond(core, change.token, error, message)

@@ -20,7 +20,10 @@ def segment_files(disk: Disk, directory: str) -> list[tuple[int, str]]:
 
 
 def snapshot_files(disk: Disk, directory: str) -> dict[OffsetAndEpoch, str]:
-    """Return the path of each complete snapshot, including one that was fetched and is not installed yet."""
+    """Return the paths of all complete snapshots.
+
+    This includes a fetched snapshot that is waiting to be installed.
+    """
     found = {}
     for name in disk.list(directory):
         parsed = checkpoint.parse_name(name.removesuffix(checkpoint.FETCHED))

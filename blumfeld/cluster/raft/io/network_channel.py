@@ -55,7 +55,10 @@ class NetworkChannel:
         self.refusing: set[int] = set()
         """The ids of the nodes that refused the last connection and have sent no message since."""
         self.last_errors: dict[tuple[str, int], str | None] = {}
-        """The error of the last request to each address, or None if that request received a response."""
+        """The error of the last request to each address.
+
+        The value is None if that request received a response.
+        """
         self.accepts: Callable[[Endpoint, messages.Response], Awaitable[bool]] | None = None
         """An optional check of each response before it is passed to the Raft state machine.
 

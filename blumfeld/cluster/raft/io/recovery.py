@@ -16,7 +16,10 @@ from blumfeld.cluster.raft.listener import OffsetAndEpoch
 
 
 class InconsistentLogError(Exception):
-    """The metadata log cannot be used, for example because no snapshot covers the records before its start offset."""
+    """The metadata log is inconsistent and cannot be used.
+
+    For example, the snapshot that covers the records before the log start offset is missing.
+    """
 
 
 class SnapshotInfo(NamedTuple):
@@ -31,7 +34,10 @@ class Recovered(NamedTuple):
 
     outline: LogOutline
     reset_to: int | None
-    """The offset at which the log must start again after it is emptied, if the latest snapshot is ahead of the log."""
+    """The offset at which the log must restart after it is emptied.
+
+    This applies only if the latest snapshot is ahead of the log.
+    """
     advance_to: int | None
     """The new log start offset, if it must be advanced."""
     obsolete: tuple[OffsetAndEpoch, ...]

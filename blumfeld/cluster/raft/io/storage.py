@@ -54,7 +54,9 @@ class RaftStorage:
         self.vote_floor = marks.START
         """The end of a damaged log that this replica discarded and has not fetched again yet."""
         self._flushed_mark_lock = threading.Lock()
-        """The lock that stops a concurrent flush from raising the recorded flushed offset while the log is truncated.
+        """The lock that protects the recorded flushed offset during a truncation.
+
+        It stops a concurrent flush from raising that offset.
         """
 
     # --- Opening and closing ---
@@ -333,10 +335,10 @@ class RaftStorage:
             self._disk.remove(partial)
 
     def retention_start(self, outline: LogOutline, now_ms: int) -> OffsetAndEpoch | None:
-        """Return the snapshot to which retention should advance the log start, or None if no limit is exceeded.
+        """Return the snapshot to which retention should advance the log start.
 
-        The oldest snapshot is dropped while it is too old or the log and snapshots together are too large. The latest
-        snapshot is always kept.
+        Return None if the log is within its retention limits. The oldest snapshot is dropped while it is too old or the
+        log and snapshots together are too large. The latest snapshot is always kept.
         """
         options = self._options
         ids = outline.snapshots

@@ -25,7 +25,10 @@ class _ApiCodec(NamedTuple):
     """The functions that convert one Raft API between wire messages and core messages."""
 
     partition: Callable[[Any], Any | None]
-    """A function that returns the metadata partition's entry in a wire request, or None if the request is invalid."""
+    """A function that returns the metadata partition's entry in a wire request.
+
+    It returns None for an invalid request.
+    """
     read: Callable[[Any, Any], core.Request]
     write_response: Callable[[Any, int], Response]
     error_response: Callable[[ErrorCode], Response]
