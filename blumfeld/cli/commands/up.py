@@ -113,7 +113,7 @@ class _UpCommand(click.Command):
     is_flag=False,
     flag_value="",
     metavar="[[HOST:]PORT]",
-    help="Also serve a schema registry, by default on port 8081 or a free port.",
+    help="Also serve a schema registry, by default on port 8081, or on a free port if 8081 is taken.",
 )
 @click.option("--restart", is_flag=True, help="Restart a broker of a multi-broker cluster if it exits unexpectedly.")
 @click.option(
