@@ -45,7 +45,10 @@ handler returns None only where Kafka sends no response, which is Produce with a
 
 
 ReplicaSelector: TypeAlias = "Callable[[Partition, int, str, str], int]"
-"""A function from (partition, offset, client rack, listener) to the broker to read from, or -1 for the leader."""
+"""The type of a function that selects the replica that a consumer reads from.
+
+It takes (partition, offset, client rack, listener) and returns a broker ID, or -1 for the leader.
+"""
 
 
 class OrderedResponse(Generic[_Response]):
@@ -146,7 +149,10 @@ class Context:
 
     @classmethod
     def without_header(cls, peer: Peer, key: int, version: int) -> Context:
-        """Create the context of an ApiVersions request whose version is unknown, so its header cannot be decoded."""
+        """Create the context for an ApiVersions request with an unknown version.
+
+        The header of such a request cannot be decoded.
+        """
         from blumfeld.protocol.messages.header import RequestHeader
 
         return cls(

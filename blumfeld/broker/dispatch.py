@@ -104,7 +104,10 @@ class Api:
 
 
 class PendingResponse:
-    """A response that cannot be sent yet, because it is still being produced or is queued behind earlier ones."""
+    """A response that is waiting to be sent.
+
+    It is either still being produced or queued behind earlier responses.
+    """
 
     __slots__ = ("_correlation_id", "_future", "_parts", "_version", "allows_pipelining", "survives_half_close")
     is_timed: ClassVar[bool] = False

@@ -20,7 +20,10 @@ class Backoff:
         self._initial_s = initial_s
         self._max_s = max_s
         self.delay_s = 0.0
-        """The delay for the latest failure, or 0 if there has been no failure since the last reset."""
+        """The backoff delay for the latest failure.
+
+        It is 0 initially and after a reset.
+        """
 
     def next_delay_s(self) -> float:
         """Record a failure and return the time to wait before the next attempt."""

@@ -38,9 +38,10 @@ FETCH_SESSION_CLEANUP_PARTITIONS: Final = 1_000
 HEARTBEAT_CONNECTIONS: Final = 16
 """The number of heartbeat connections to read before the event loop polls its other sockets."""
 PRODUCE_PARTITIONS: Final = 10
-"""The number of partitions that a produce appends to before it checks whether to yield to the event loop.
+"""The number of partitions that a Produce request appends to in one step.
 
-Appending to a partition that has no files yet takes 0.2 ms.
+After each step, the request checks whether to yield to the event loop. Appending to a partition that has no files yet
+takes 0.2 ms.
 """
 
 # Replication, storage and the controller
@@ -71,7 +72,10 @@ COORDINATOR_LOAD_RECORDS: Final = 64
 COORDINATOR_TIMEOUTS: Final = 500
 """The maximum number of expired timeouts that a coordinator handles without yielding."""
 DEADLINE_HEAP_ENTRIES: Final = 1_000
-"""The maximum number of outdated timer entries that a coordinator reschedules while it looks up its next deadline."""
+"""The maximum number of outdated timer entries to reschedule in one call.
+
+A coordinator reschedules these entries while it looks up its next deadline.
+"""
 EXPIRY_TOMBSTONES: Final = 1_000
 """The maximum number of tombstones written at a time when offsets or transactional IDs expire."""
 EXPIRY_CHECKS: Final = 10_000

@@ -28,9 +28,9 @@ BURST_S: Final = 0.001
 SAMPLE_INTERVAL_S: Final = 0.01
 LATENESS_MS: Final = (1, 2, 5, 10, 20, 50, 100, 200, 500, 1000)
 FREQUENT_LAG_COUNT: Final = 10
-"""The number of event loop delays of at least 2 ms after which the loop is considered overloaded.
+"""The number of delays after which the event loop is considered overloaded.
 
-A few such delays are normal, because modules are imported on first use.
+Only delays of at least 2 ms count. A few such delays are normal, because modules are imported on first use.
 """
 
 
@@ -145,7 +145,10 @@ class LoopLagHistogram:
         self._is_watching = False
         self._due = 0.0
         self.counts = [0] * (len(LATENESS_MS) + 1)
-        """The sample count per bucket: below 1 ms, below 2 ms and so on, ending with one second or more."""
+        """The number of samples in each histogram bucket.
+
+        The buckets are below 1 ms, below 2 ms and so on. The last bucket is for one second or more.
+        """
 
     def watch(self, now: float) -> None:
         """Schedule a measurement of the event loop's lag, unless one is already scheduled."""

@@ -12,7 +12,10 @@ from functools import lru_cache
 
 
 def matcher(pattern: str) -> Callable[[str], bool] | None:
-    """Return a function that tests whether a whole text matches `pattern`, or None if the pattern cannot be used."""
+    """Return a function that tests whether a whole string matches `pattern`.
+
+    Return None if the pattern cannot be used.
+    """
     compiled = _compile(pattern)
     return None if isinstance(compiled, str) else compiled
 

@@ -72,9 +72,9 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._versions = {a.api_key: (a.min_version, a.max_version) for a in response.api_keys}
 
     async def authenticate(self, login: ClientLogin, timeout_s: float) -> int:
-        """Authenticate with SASL (KIP-43, KIP-152) and return the session lifetime in ms, or 0 if it is unlimited.
+        """Authenticate with SASL (KIP-43, KIP-152) and return the session lifetime in ms.
 
-        Raise LoginFailed if authentication fails.
+        A lifetime of 0 means unlimited. Raise LoginFailed if authentication fails.
         """
         from blumfeld.rpc.sasl_client import authenticate
 

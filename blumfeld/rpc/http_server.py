@@ -73,7 +73,10 @@ class HttpServer:
     max_connections: ClassVar[int | None] = None
     """The number of open connections above which new ones are closed at once."""
     write_timeout_s: ClassVar[float] = 10.0
-    """The time that a client may take to read each chunk of a response before its connection is aborted."""
+    """The timeout for a client to read one chunk of a response.
+
+    The connection is aborted when the timeout expires.
+    """
     cancel_on_disconnect: ClassVar[bool] = True
     """Whether a handler is cancelled when its client disconnects."""
 
@@ -103,7 +106,10 @@ class HttpServer:
         raise NotImplementedError
 
     def send_error(self, connection: HttpConnection, error: Exception) -> None:
-        """Report a malformed request, or an exception from `accept` or `handle`, and close the connection."""
+        """Send an error response and close the connection.
+
+        This is called for a malformed request and for an exception from `accept` or `handle`.
+        """
         raise NotImplementedError
 
 
@@ -200,7 +206,10 @@ class HttpConnection(asyncio.Protocol):
             await self._writable.wait()
 
     def _close(self) -> None:
-        """Close the connection when the client has read the rest of the response, or after the write timeout."""
+        """Close the connection once the client has read the rest of the response.
+
+        The write timeout limits the wait.
+        """
         self._timer.cancel()
         self._timer = asyncio.get_running_loop().call_later(self._server.write_timeout_s, self.abort)
         self._transport.close()

@@ -127,7 +127,10 @@ class NodeClient:
 
     @property
     def _ready(self) -> ClientConnection | None:
-        """The current connection, or None if there is none or it must re-authenticate first."""
+        """The connection that is ready for requests, or None.
+
+        A connection that must re-authenticate first does not count as ready.
+        """
         if self._reauthenticate_at is not None and self._env.clock.monotonic() >= self._reauthenticate_at:
             return None
         return self._connection
@@ -146,10 +149,10 @@ class NodeClient:
         return await connection.send_request(request, connection.version_of(type(request), max_version), timeout_s)
 
     async def send_without_response(self, request: Request) -> None:
-        """Send a request that has no response (Produce with acks=0), and wait until the node has handled it.
+        """Send a Produce request with acks=0 and wait until the node has handled it.
 
-        The wait ends with the response to an ApiVersions request that is sent right after it. Raise LinkError on
-        failure; `Closed` can mean that the node rejected the request.
+        Such a request has no response, so an ApiVersions request is sent right after it. The response to that request
+        ends the wait. Raise LinkError on failure; `Closed` can mean that the node rejected the request.
         """
         connection = self._ready or await self._connect()
         connection.write_request(request, connection.version_of(type(request)))
@@ -279,7 +282,10 @@ class NodeClient:
 
 
 async def probe(env: Env, host: str, port: int, *, timeout_ms: float = PROBE_TIMEOUT_MS) -> LinkError | None:
-    """Test whether a host and port accept TCP connections. Return None if so, and the error otherwise."""
+    """Test whether a host and port accept TCP connections.
+
+    Return None on success and the error on failure.
+    """
     try:
         transport, _ = await env.network.connect(host, port, asyncio.Protocol, timeout_ms / 1000)
     except ConnectionRefusedError:

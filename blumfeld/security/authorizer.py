@@ -31,11 +31,14 @@ from blumfeld.security.principal import Principal, canonical_address
 MAX_CACHE_ENTRIES: Final = 10_000
 """The maximum number of cached decisions, and of cached (principal, host) pairs."""
 MAX_CACHED_NAME_LENGTH: Final = 249
-"""The longest resource name whose decisions are cached, so that clients cannot fill memory with long names."""
-PLACEHOLDER_RESOURCE: Final = "hardcode"
-"""A placeholder resource name, used to check access to any resource that has no ACL of its own.
+"""The maximum length of a resource name in the decision cache.
 
-Apache Kafka uses the same technique.
+The limit keeps clients from filling memory with long names.
+"""
+PLACEHOLDER_RESOURCE: Final = "hardcode"
+"""A placeholder name that stands for any resource without its own ACL.
+
+It is used in access checks. Apache Kafka uses the same technique.
 """
 
 OperationMasks = tuple[int, int]
@@ -230,7 +233,10 @@ class Permissions:
         return self.rules.operations(ResourceType.GROUP, group_id)
 
     def cluster_operations(self) -> int:
-        """Return the operations allowed on the cluster, or 0 if the principal may not describe it."""
+        """Return the bit mask of the operations allowed on the cluster.
+
+        The result is 0 if the principal lacks DESCRIBE on the cluster.
+        """
         operations = self.rules.operations(ResourceType.CLUSTER, CLUSTER_NAME)
         return operations if operations >> Operation.DESCRIBE & 1 else 0
 

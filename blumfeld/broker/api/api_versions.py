@@ -43,7 +43,10 @@ def api_versions(broker: Broker, context: Context, request: ApiVersionsRequest) 
 def build_api_versions_response(
     served: Iterable[Api], context: Context, request: ApiVersionsRequest
 ) -> ApiVersionsResponse:
-    """Return a response with the version ranges of `served`, or an error response if the request is invalid."""
+    """Return an ApiVersions response with the version ranges of `served`.
+
+    An invalid request gets an error response.
+    """
     version = context.api_version
     rows = {api.key: api for api in served}
     api_versions_api = rows[ApiKey.API_VERSIONS]

@@ -31,7 +31,10 @@ _Token = DescribeDelegationTokenResponse.Token
 def describe_delegation_token(
     node: NodeContext, context: Context, request: DescribeDelegationTokenRequest
 ) -> DescribeDelegationTokenResponse | Awaitable[DescribeDelegationTokenResponse]:
-    """Return the tokens that the requested principals own or may renew, or all tokens if `owners` is null."""
+    """Return the tokens that the requested principals own or may renew.
+
+    If `owners` is null, the request matches all tokens.
+    """
     secret = node.config.optional_str("delegation.token.secret.key")
     if context.principal.by_token or context.principal == ANONYMOUS:
         return _error_response(ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED)

@@ -20,7 +20,10 @@ _Result = DescribeUserScramCredentialsResponse.Result
 def describe_user_scram_credentials(
     node: NodeContext, context: Context, request: DescribeUserScramCredentialsRequest
 ) -> DescribeUserScramCredentialsResponse:
-    """Return the SCRAM mechanisms and iteration counts of the named users, or of all if none is named."""
+    """Return the SCRAM mechanisms and iteration counts of the requested users.
+
+    An empty user list selects all users.
+    """
     known: dict[str, list[_Result.CredentialInfo]] = {}
     for (name, mechanism), credential in sorted(node.image.security.scram.items()):
         info = _Result.CredentialInfo(mechanism=mechanism, iterations=credential.iterations)

@@ -52,10 +52,10 @@ HINTS_VERSION: Final = 16
 READ_COMMITTED: Final = 1
 LARGE_BYTES: Final = 1 << 20
 NEARLY_FULL_SHIFT: Final = 6
-"""The number of bits by which the size of a Fetch response is shifted right to get 1/64 of that size.
+"""The right shift that divides the size of a Fetch response by 64.
 
-A large response counts as full once its free space is below that fraction. Otherwise every remaining partition would be
-read in search of a batch that fits.
+A large response counts as full once its free space is below 1/64 of its size. Otherwise every remaining partition would
+be read in search of a batch that fits.
 """
 INLINE_ENCODE_PARTITIONS: Final = 2000
 INLINE_ENCODE_BYTES: Final = 256 << 10
@@ -453,9 +453,10 @@ class FetchOperation:
         return self.respond()
 
     def wake(self, key: Hashable) -> Hashable | None:
-        """Return `key` if the fetch should read its partitions again, or None if the fetch should keep waiting.
+        """Return `key` if the fetch should read its partitions again.
 
-        The purgatory calls this method when a fetch is processed in time slices.
+        None means that the fetch should keep waiting. The purgatory calls this method when a fetch is processed in time
+        slices.
         """
         return key if self.is_worth_reading(key) else None
 
@@ -566,7 +567,10 @@ class FetchOperation:
             session.ready[entry] = None
 
     def _has_more(self, entry: FetchEntry) -> bool:
-        """Return whether a partition has unread records, or an unsent high watermark or log start offset."""
+        """Return whether any partition has new data to send.
+
+        New data means unread records, a new high watermark or a new log start offset.
+        """
         partition = entry.partition
         if partition is None:
             return False
@@ -641,7 +645,7 @@ def _expected_bytes(log: Log, offset: int) -> int:
 
 
 def _has_unsent_offsets(entry: FetchEntry) -> bool:
-    """Return whether a partition has a high watermark or log start offset that the follower has not seen."""
+    """Return whether the follower needs a new high watermark or log start offset for any partition."""
     partition = entry.partition
     return partition is not None and (
         partition.high_watermark > entry.sent_high_watermark

@@ -22,7 +22,10 @@ FIRST_VERSION_WITH_PRODUCER_FENCED = 4
 
 
 def init_producer_id(broker: Broker, context: Context, request: InitProducerIdRequest) -> Reply[InitProducerIdResponse]:
-    """Allocate a producer ID, or pass the request to the transaction coordinator if it has a transactional ID."""
+    """Assign a producer ID and epoch.
+
+    A request with a transactional ID is passed to the transaction coordinator.
+    """
     if (request.producer_id == -1) != (request.producer_epoch == -1):
         return _error_response(ErrorCode.INVALID_REQUEST)
     if request.transactional_id is None:

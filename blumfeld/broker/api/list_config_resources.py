@@ -24,7 +24,10 @@ _ALL = (
 def list_config_resources(
     broker: Broker, context: Context, request: ListConfigResourcesRequest
 ) -> ListConfigResourcesResponse:
-    """List the resources of the requested types, or of all types that the version supports if none is given."""
+    """List the config resources of the requested types.
+
+    An empty type list selects all types that the request version supports.
+    """
     known = _ALL if context.api_version > 0 else (ConfigResourceType.CLIENT_METRICS,)
     if any(kind not in known for kind in request.resource_types):
         return ListConfigResourcesResponse(error_code=ErrorCode.UNSUPPORTED_VERSION, config_resources=[])

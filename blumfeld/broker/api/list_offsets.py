@@ -142,9 +142,9 @@ class _ListOffsets:
         return partition_response
 
     def _special_timestamp_response(self, partition: Partition, data: _PartitionRequest) -> _PartitionResponse | None:
-        """Return the result for a special timestamp, such as earliest or latest, or an error result.
+        """Return the result for a special timestamp, such as earliest or latest.
 
-        Return None if the log must be searched.
+        The result may be an error. Return None if the log must be searched.
         """
         request, timestamp = self._request, data.timestamp
         if timestamp < 0 and self._version < SINCE_VERSION.get(timestamp, 1 << 15):

@@ -164,12 +164,15 @@ class _CacheKey(NamedTuple):
     nodes: tuple[Address, ...]
     controller_id: int
     names: tuple[str, ...] | None
-    """The requested topic names, or None if topics are requested by ID or all are requested."""
+    """The requested topic names.
+
+    The value is None for a request by topic ID and for a request for all topics.
+    """
     ids: tuple[bytes, ...]
     include_topic_operations: bool
     cluster_operations: int
     access: Permissions | None
-    """The client's permissions, or None if they do not affect the response."""
+    """The client's permissions, if they affect the response."""
     auto_create: bool
     """True if the request would create missing topics, provided that the client is authorized."""
 
@@ -209,7 +212,10 @@ def _cluster_operations(context: Context) -> int:
 
 
 def _access(context: Context, request: MetadataRequest, *, is_by_name: bool) -> Permissions | None:
-    """Return the client's permissions, or None if the client gets the same response as an unrestricted client."""
+    """Return the client's permissions if they can affect the response.
+
+    None means that the client gets the same response as an unrestricted client.
+    """
     access = context.access
     if access is None or is_by_name or request.include_topic_authorized_operations:
         return access
@@ -249,7 +255,10 @@ def _describe(image: MetadataImage, cache_key: _CacheKey) -> MetadataResponse:
 
 
 def controller_id(node: NodeContext, addresses: Iterable[Address]) -> int:
-    """Return the controller ID that clients see: this broker if it is alive, otherwise any live broker or -1."""
+    """Return the controller ID to report to clients.
+
+    This broker reports itself if it is alive. Otherwise it reports any live broker, or -1 if there is none.
+    """
     ids = [address.node_id for address in addresses]
     return node.node_id if node.node_id in ids else next(iter(ids), -1)
 

@@ -238,7 +238,10 @@ def _track_append(
     acks: int,
     operation: _ProduceOperation,
 ) -> None:
-    """Add an append to the Produce operation, with any flush or replication that the response must await."""
+    """Add an append to the Produce operation.
+
+    The operation also tracks any flush or replication that must finish before the response is sent.
+    """
     if not result.duplicate:
         operation.appended.append(partition)
     end = result.last_offset + 1

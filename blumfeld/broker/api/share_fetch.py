@@ -52,7 +52,10 @@ RECORD_LIMIT_MODE: Final = 1
 MAX_INLINE_PARTITIONS: Final = 50
 """The largest number of partitions that are processed without time slicing."""
 MAX_READ_ATTEMPTS: Final = 10
-"""How often a share fetch reads one partition at most if every read returns only aborted records."""
+"""The maximum number of times that a share fetch reads one partition.
+
+A read is repeated when it returns only aborted records.
+"""
 LEADER_HINT_ERRORS: Final = frozenset({ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH})
 CLIENT_HANDLED_ERRORS: Final = frozenset(
     {
@@ -127,7 +130,10 @@ def run_to_completion(work: Generator[None, None, T]) -> T:
 
 
 def validate_share_member(broker: Broker, group_id: str | None, member_id: str | None) -> ErrorCode:
-    """Return an error if share groups are disabled or the group or member ID is invalid, otherwise NONE."""
+    """Check that share groups are enabled and that the group and member IDs are valid.
+
+    Return the error code, which is NONE on success.
+    """
     if not broker.image.features.level(SHARE_VERSION):
         return ErrorCode.UNSUPPORTED_VERSION
     if group_id is None or not member_id or len(member_id) > MAX_MEMBER_ID_LENGTH:
@@ -136,7 +142,10 @@ def validate_share_member(broker: Broker, group_id: str | None, member_id: str |
 
 
 def topic_read_check(broker: Broker, context: Context) -> Callable[[bytes], bool] | None:
-    """Return a predicate that tells whether the client may read a topic ID, or None if it is unrestricted."""
+    """Return a predicate that checks the client's READ permission for a topic ID.
+
+    Return None for an unrestricted client.
+    """
     access, topics = context.access, broker.image.topics
     if access is None:
         return None
@@ -247,7 +256,10 @@ class ShareFetchOperation:
     def _acquire_from(
         self, share_partition: SharePartition, max_bytes: int, max_records: int
     ) -> _PartitionResponse | None:
-        """Acquire records from one partition. Return its result or error, or None if no records are available."""
+        """Acquire records from one partition and return its result or error.
+
+        Return None if no records are available.
+        """
         topic_id, index = share_partition.key.topic_id, share_partition.key.partition
         acquisition = AcquireRequest(
             self._session.key.member_id,

@@ -56,9 +56,10 @@ async def validate_certificates(broker: Broker, configs: Mapping[str, str]) -> A
 
 
 def _check_replacement(before: Config, after: Config) -> str | None:
-    """Return the reason why a new certificate may not replace the old one, or None if it may.
+    """Check that a new certificate may replace the old one.
 
-    Raise ConfigError if the certificate cannot be loaded.
+    Return the reason for a rejection, or None if the replacement is allowed. Raise ConfigError if the certificate
+    cannot be loaded.
     """
     from blumfeld.security.tls.credentials import Credentials
 

@@ -42,9 +42,10 @@ def levels() -> dict[str, str]:
 def change_levels(
     changes: Iterable[IncrementalAlterConfigsRequest.Resource.Config], *, validate_only: bool
 ) -> ApiError:
-    """Set or clear log levels atomically: if one change is invalid, apply none and return its error.
+    """Set or clear log levels atomically.
 
-    With `validate_only`, check the changes without applying them.
+    If one change is invalid, return its error and leave all levels unchanged. With `validate_only`, check the changes
+    without applying them.
     """
     changes = list(changes)
     for change in changes:

@@ -155,7 +155,10 @@ def _changes_existing_listener(static: Config, name: str, text: str) -> bool:
 
 
 def validate_broker_configs(static: Config, configs: Mapping[str, str], *, per_broker: bool) -> ApiError | None:
-    """Return an error if these dynamic configs are invalid for this broker or as cluster defaults, otherwise None."""
+    """Validate dynamic broker configs and return an error or None.
+
+    `per_broker` is true for this broker's own configs and false for cluster defaults.
+    """
     read_only, per_broker_only, unprefixed = [], [], []
     for name, text in sorted(configs.items()):
         option = find_option(name)

@@ -186,14 +186,17 @@ class FetchSession:
         self.rules: object = None
         """The ACL index that the session's partitions were last authorized with."""
         self.has_new_partitions = False
-        """True if a follower has added partitions to the session and has not yet received a response for them."""
+        """True if the follower is waiting for the first response for newly added partitions."""
         self.has_changed = False
         """True if a partition has changed since the session was last read or began to wait."""
         self.wants_high_watermarks = False
         """True if this follower's fetch returns as soon as the high watermark or log start offset changes."""
 
     def notify_changed(self) -> None:
-        """Mark the fetch session as changed, and wake its waiting fetch if it was not marked already."""
+        """Mark the fetch session as changed.
+
+        If the mark is new, the session's waiting fetch is woken.
+        """
         if not self.has_changed:
             self.has_changed = True
             self.wake(self.signal)
@@ -239,7 +242,10 @@ class FetchSession:
         self.wake(self.signal)
 
     def release_entries(self, replicas: ReplicaManager, limit: int) -> int:
-        """Remove up to `limit` partitions from a closed session, and return the unused part of the limit."""
+        """Remove up to `limit` partitions from a closed session.
+
+        Return `limit` minus the number of partitions removed.
+        """
         while self.entries and limit:
             self.entries.popitem()[1].unwatch(replicas)
             limit -= 1

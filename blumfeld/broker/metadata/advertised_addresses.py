@@ -88,9 +88,9 @@ class AdvertisedAddresses:
                     yield address
 
     def for_broker_id(self, node_id: int) -> Address | None:
-        """Return a broker's advertised address, or None if it is unknown or lacks the client's listener.
+        """Return a broker's advertised address for the client's listener.
 
-        Fenced brokers are included.
+        Return None if the broker is unknown or lacks that listener. Fenced brokers are included.
         """
         registration = self._cluster.brokers.get(node_id)
         return None if registration is None else self.for_broker(registration)

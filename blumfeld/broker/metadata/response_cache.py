@@ -74,9 +74,10 @@ class ResponseCache:
     def encode_if_deferred(
         self, response: Response | asyncio.Future[R], version: int
     ) -> Reply[Response | EncodedResponse]:
-        """Return a finished response unchanged, or encode a response that is still pending in a worker thread.
+        """Encode a pending response in a worker thread.
 
-        A pending response is being built in time slices, which means that it is large.
+        A pending response is being built in time slices, which means that it is large. A finished response is returned
+        unchanged.
         """
         return self._encode_later(response, version) if isinstance(response, asyncio.Future) else response
 
@@ -157,7 +158,10 @@ class _LazyList(Generic[S, T]):
 
 
 def lazy_list(sources: Sequence[S], describe: Callable[[S], T]) -> list[T]:
-    """Return a list-like object that creates each element during encoding, so that only one exists at a time."""
+    """Return a list-like object that creates its elements during encoding.
+
+    Only one element exists at a time.
+    """
     return cast("list[T]", _LazyList(sources, describe))
 
 

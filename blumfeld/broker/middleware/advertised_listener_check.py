@@ -88,7 +88,10 @@ class AdvertisedListenerCheck(Middleware):
         return self._track_coordinator(handler) if key is ApiKey.FIND_COORDINATOR else handler
 
     def _update_watching(self) -> None:
-        """Inspect requests of all APIs only while some client is expected to connect to the advertised address."""
+        """Turn the inspection of all APIs on or off.
+
+        It is on while some client is expected to connect to the advertised address.
+        """
         if self._is_watching != bool(self._tracked):
             self._is_watching = not self._is_watching
             self._dispatcher.set_middleware(Layer.ADVERTISED_LISTENER_CHECK, self)
@@ -177,7 +180,10 @@ class AdvertisedListenerCheck(Middleware):
         return len(tracked.requests) < REPEATED_REQUESTS  # with few requests, it may have moved to another broker
 
     def _inspect(self, peer: Peer, frame: bytearray) -> None:
-        """Inspect a request, and stop tracking its client if the request shows that it reached this broker."""
+        """Check whether a request shows that its client has reached this broker.
+
+        If so, stop tracking the client.
+        """
         size = int.from_bytes(frame[_CLIENT_ID_AT - 2 : _CLIENT_ID_AT], "big", signed=True)
         client = bytes(frame[_CLIENT_ID_AT : _CLIENT_ID_AT + size])
         tracked = self._tracked.get(client)

@@ -113,7 +113,10 @@ class Connection(asyncio.BufferedProtocol):
         self.heartbeats_required = 0
         """The number of further consecutive heartbeats after which this connection moves to the heartbeat poller."""
         self.poller_descriptor = -1
-        """The descriptor through which the heartbeat poller reads this connection, or -1 if its transport reads it."""
+        """The file descriptor through which the heartbeat poller reads this connection.
+
+        It is -1 while the connection's own transport does the reading.
+        """
 
     # Transport callbacks.
 
@@ -265,7 +268,10 @@ class Connection(asyncio.BufferedProtocol):
 
     @property
     def is_waiting(self) -> bool:
-        """True if the client is waiting for the broker, and the connection is neither closing nor muted."""
+        """True if the client is waiting for the broker.
+
+        Always false for a closing or muted connection.
+        """
         if self._replies and isinstance(self._replies[0], Pause):
             return False
         return not self.closing and not self._has_ended and bool(self._replies or self._arrived or not self._has_memory)
@@ -377,10 +383,13 @@ class Connection(asyncio.BufferedProtocol):
     # Requests and responses.
 
     def _advance(self, now: float, *, has_more: bool = False) -> None:
-        """Process this connection's requests now, or queue the connection in the scheduler if the loop is busy.
+        """Process this connection's requests.
 
-        Afterwards, flush the responses and pause or resume reading. `has_more` means that the last read filled its
-        buffer. The flush is then deferred, so that it includes the responses to the next requests.
+        If the event loop is busy, queue the connection in the scheduler instead. Afterwards, flush the responses and
+        pause or resume reading.
+
+        `has_more` means that the last read filled its buffer. The flush is then deferred, so that it includes the
+        responses to the next requests.
         """
         if not self._is_queued:
             if self._listener.scheduler.may_work(self, now):

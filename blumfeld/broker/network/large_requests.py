@@ -12,7 +12,10 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import decode_unsigned_varint
 
 LARGE_REQUEST_BYTES: Final = 64 << 10
-"""The size above which a request is decoded in a thread. A Produce request must also have many partitions."""
+"""The size above which a request is decoded in a worker thread.
+
+A Produce request is decoded there only if it also has more than `MANY_PARTITIONS` partitions.
+"""
 MANY_PARTITIONS: Final = 1000
 
 _FLEXIBLE: Final = 9

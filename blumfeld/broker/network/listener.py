@@ -82,7 +82,10 @@ class Listener:
         """
         self.name = name
         self.is_holding = False
-        """True while the node is not ready. Connections are accepted and requests are queued but not started."""
+        """True while the node is not ready.
+
+        During that time, the listener accepts connections and queues their requests without starting them.
+        """
         self.dispatcher = dispatcher
         self.warnings = RateLimitedLog(env.clock)
         self.max_frame_bytes = config.int("socket.request.max.bytes")
@@ -216,7 +219,10 @@ class Listener:
             self.heartbeat_poller = None
 
     def acquire_slot(self, connection: Connection | TlsTransport, transport: asyncio.Transport) -> bool:
-        """Count a connection against the limits until `release_slot` is called. Return False if a limit rejects it."""
+        """Count a connection against the connection limits.
+
+        Return False if a limit rejects the connection. An accepted connection counts until `release_slot` is called.
+        """
         host = str((transport.get_extra_info("peername") or ("", 0))[0])
         socket = transport.get_extra_info("socket")
         if socket is not None and is_reserved_descriptor(socket.fileno()) and not self._disable_poller():

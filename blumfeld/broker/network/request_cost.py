@@ -15,9 +15,10 @@ QUICK_S: Final = 0.0005
 SLOW_REQUESTS_THRESHOLD: Final = 4
 """The number of consecutive slow requests after which a fast API is marked as slow."""
 SHORT_BYTES: Final = 1000
-"""The size up to which a request is predicted to be fast if the connection has no timings for its API yet.
+"""The maximum size of a request that is assumed to be fast.
 
-A Fetch request with 30 partitions is larger than this.
+The assumption applies until the connection has timings for the request's API. A Fetch request with 30 partitions is
+larger than this.
 """
 
 

@@ -159,7 +159,10 @@ class TlsListener:
         self._listener.warnings.add(_KIND, "Closing connection from %s to listener %s: %s", host, self._name, reason)
 
     def principal_of(self, connection: TlsTransport, tls: ssl.SSLObject) -> Principal | None:
-        """Return a client's principal after the handshake, or log a warning and return None if mapping fails."""
+        """Return a client's principal after the TLS handshake.
+
+        If the principal mapping fails, log a warning and return None.
+        """
         mapper = self.credentials.principal_mapper
         if mapper is None:
             return ANONYMOUS

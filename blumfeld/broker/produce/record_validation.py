@@ -1,7 +1,8 @@
-"""Validate the records of a Produce request before it is appended, in a thread if that would block the event loop.
+"""Validate the records of a Produce request before they are appended.
 
-A request gets one `Budget` on the event loop. Its remaining batches go to the broker's validation thread, a few at a
-time, so that requests take turns and only one batch is held decompressed. Later requests on the connection wait.
+Validation that would block the event loop runs in a thread. A request gets one `Budget` on the event loop. Its
+remaining batches go to the broker's validation thread, a few at a time, so that requests take turns and only one batch
+is held decompressed. Later requests on the connection wait.
 """
 
 from __future__ import annotations
@@ -35,7 +36,10 @@ _CODEC_AT: Final = 22
 def validate_and_append(
     broker: Broker, request: ProduceRequest, append: Callable[[Validated], Reply], *, by_id: bool
 ) -> Reply:
-    """Validate the request's batches, except the small ones that the log validates itself, then call `append`."""
+    """Validate the request's batches, then call `append`.
+
+    Small batches are skipped, because the log validates them itself.
+    """
     replicas = broker.replicas
     pending: _Pending = deque()
     for topic in request.topic_data:
@@ -56,7 +60,7 @@ def validate_and_append(
 
 
 def is_small(records: Records | None) -> bool:
-    """Return whether a partition's records are uncompressed and so short that they cannot be slow to validate."""
+    """Return whether a partition's records are uncompressed and short enough to validate quickly."""
     if records is None or len(records) <= _CODEC_AT:
         return True
     return len(records) <= _SMALL_BATCH_BYTES and not records[_CODEC_AT] & 7

@@ -146,7 +146,10 @@ class _Acquisition:
             self._take(part_first, part_last)
 
     def _batch_end(self, offset: int) -> int:
-        """Return the last offset of the log batch that contains `offset`, or `offset` if no batch does."""
+        """Return the last offset of the log batch that contains `offset`.
+
+        If there is no such batch, return `offset` itself.
+        """
         for base, last in self._batches:
             if offset <= last:
                 return last if base <= offset else offset

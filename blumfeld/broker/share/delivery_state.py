@@ -79,7 +79,10 @@ class DeliveryState:
         """The offset after the last in-flight record."""
         self.runs = Runs()
         self.next_lock_ms: int | None = None
-        """The time of the next check for expired acquisition locks, which is no later than the earliest expiry."""
+        """The time of the next check for expired acquisition locks.
+
+        It is at or before the earliest expiry.
+        """
         self._waiting: list[StateBatch] = []
         """The acknowledgements to include in the next write to the share coordinator."""
         self._expired: list[StateBatch] = []
@@ -137,9 +140,10 @@ class DeliveryState:
     def acknowledge(
         self, member: str, acknowledgements: Iterable[Acknowledgement], limits: ShareGroupLimits, now_ms: int
     ) -> ErrorCode:
-        """Apply a member's acknowledgements, either all or none, and return an error code or NONE.
+        """Apply a member's acknowledgements atomically.
 
-        The resulting state changes are included in the next write (see `take_change`).
+        Return the error code, which is NONE on success. The resulting state changes are included in the next write (see
+        `take_change`).
         """
         parts: list[tuple[int, int, int]] = []
         is_late = False

@@ -50,7 +50,10 @@ class Run:
         self.change = change
         """The state that acquired records get once their acknowledgement is persisted."""
         self.batch = batch
-        """The offset range of the batch in which the records were first delivered, or None if they never were."""
+        """The offset range of the batch in which the records were first delivered.
+
+        It is None until the first delivery.
+        """
 
     def __repr__(self) -> str:
         change = "" if self.change is None else f" → {self.change.name}"

@@ -9,7 +9,10 @@ if TYPE_CHECKING:
     from blumfeld.config.kafka_config import Config
 
 MIN_HALVING_DELIVERIES: Final = 2
-"""The lowest delivery count at which records are redelivered in smaller groups, which isolates a poison record."""
+"""The delivery count from which records are redelivered in smaller groups.
+
+Smaller groups isolate a poison record.
+"""
 
 
 class ShareGroupLimits(NamedTuple):

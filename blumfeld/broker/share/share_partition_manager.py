@@ -77,9 +77,10 @@ class SharePartitionManager:
     # Share-partitions.
 
     def open(self, group_id: str, topic_id: bytes, index: int) -> SharePartition | ErrorCode:
-        """Return a group's share-partition, creating it if necessary, or an error code if it is unavailable.
+        """Return a group's share-partition, creating it if necessary.
 
-        The share-partition may still be loading its state.
+        Return an error code if the share-partition is unavailable. A returned share-partition may still be loading its
+        state.
         """
         if self._is_stopped:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER
@@ -112,7 +113,10 @@ class SharePartitionManager:
         return self._missing_partition_error(topic_id, index) if share_partition is None else share_partition
 
     def acquired_count(self, key: ShareKey) -> int | None:
-        """Return the number of acquired records of a share-partition, or None if it is not open and loaded."""
+        """Return the number of acquired records of a share-partition.
+
+        Return None until the share-partition is open and loaded.
+        """
         share_partition = self._share_partitions.get(key)
         return (
             None if share_partition is None or share_partition.deliveries is None else share_partition.deliveries.locked

@@ -81,9 +81,9 @@ class Expiry:
         return resume()
 
     def on_topics_deleted(self, deleted: Collection[tuple[str, bytes]]) -> Decision:
-        """Delete the offsets of deleted topics, given as (name, ID), including offsets in open transactions.
+        """Delete the offsets of deleted topics, including offsets in open transactions.
 
-        Offsets that were committed for a recreated topic with another ID are kept.
+        Each topic is given as (name, ID). Offsets that were committed for a recreated topic with another ID are kept.
         """
         store, names, topics = self._store, {name for name, _ in deleted}, {*deleted}
         offsets = [

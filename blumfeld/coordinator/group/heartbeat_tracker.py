@@ -1,7 +1,8 @@
-"""Predict the next heartbeat of classic members, so that advancing a test's clock does not expire a live member.
+"""Predict the next heartbeat of each classic group member.
 
-The classic protocol does not tell the broker a member's `heartbeat.interval.ms`, so this module measures it in real
-time. It is used only on brokers whose clock is adjustable.
+The prediction keeps a live member from expiring when a test advances the clock. The classic protocol does not tell the
+broker a member's `heartbeat.interval.ms`, so this module measures it in real time. It is used only on brokers whose
+clock is adjustable.
 """
 
 from __future__ import annotations
@@ -18,7 +19,10 @@ K = TypeVar("K")
 V = TypeVar("V")
 
 ASSUMED_INTERVAL_S: Final = 10.0
-"""The heartbeat interval that is assumed until it has been measured, if the session timeout allows it."""
+"""The default heartbeat interval, used until a member's interval has been measured.
+
+It applies only if the member's session timeout allows it.
+"""
 SLACK_S: Final = 1.5
 """How late a member's heartbeat may arrive before the member no longer counts as alive.
 

@@ -124,7 +124,10 @@ class JoinHandler:
         return group.metadata_bytes - current_bytes + max_metadata_bytes(join.protocols) <= self._max_record_bytes()
 
     def _reject_group_full(self, join: Join, group: ClassicGroup, now_ms: int) -> Decision:
-        """Reject a join because the group is full, and remove the member so that the rebalance does not wait for it."""
+        """Reject a join because the group is full.
+
+        The member is also removed, so that the rebalance does not wait for it.
+        """
         responses = [Completion(join.ticket, join_error(ErrorCode.GROUP_MAX_SIZE_REACHED, ""))]
         self._rebalances.remove_member(group, join.request.member_id, responses)
         return self._rebalances.complete_if_all_joined(group, now_ms, responses)

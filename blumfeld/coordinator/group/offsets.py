@@ -148,9 +148,10 @@ class Offsets:
         return to_write
 
     def _validate_size(self, request: OffsetCommitRequest) -> ErrorCode:
-        """Return an error code if the commit has too many partitions to fit in one record batch, or else NONE.
+        """Check that the offset commit fits in one record batch.
 
-        The size is estimated without building the records.
+        Return an error code if the commit has too many partitions, and NONE otherwise. The size is estimated without
+        building the records.
         """
         count = sum(len(topic.partitions) for topic in request.topics)
         is_too_large = count * MIN_RECORD_BYTES > self._max_record_bytes()

@@ -175,13 +175,19 @@ class Rebalances:
     def prepare_or_complete(
         self, group: ClassicGroup, now_ms: int, responses: list[Completion], reason: str
     ) -> Decision:
-        """Start a rebalance or, if one is in progress, complete its join phase once all members have rejoined."""
+        """Start a rebalance, or advance the one in progress.
+
+        A rebalance in progress completes its join phase if all members have rejoined.
+        """
         if group.state is GroupState.PREPARING_REBALANCE:
             return self.complete_if_all_joined(group, now_ms, responses)
         return self.prepare(group, now_ms, responses, reason)
 
     def complete_if_all_joined(self, group: ClassicGroup, now_ms: int, responses: list[Completion]) -> Decision:
-        """Complete the join phase if all members have rejoined and the initial rebalance delay does not apply."""
+        """Complete the join phase if all members have rejoined.
+
+        During the initial rebalance delay, the join phase stays open.
+        """
         must_wait = group.previous_state is GroupState.EMPTY or not group.has_all_joined
         if group.state is not GroupState.PREPARING_REBALANCE or must_wait:
             return Decision(responses=responses)

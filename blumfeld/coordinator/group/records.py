@@ -42,7 +42,10 @@ class CommittedOffset(NamedTuple):
     metadata: str
     commit_timestamp_ms: int
     expire_timestamp_ms: int = -1
-    """The expiry time that the client requested (OffsetCommit up to version 4), or -1 for the broker's retention."""
+    """The expiry time that the client requested (OffsetCommit up to version 4).
+
+    The value -1 means that the broker's offset retention applies.
+    """
     topic_id: bytes = ZERO_UUID
     record_offset: int = -1
     """The log offset of the commit record. Of two commits, the one with the later record wins (KIP-447)."""

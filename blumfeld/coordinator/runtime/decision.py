@@ -71,8 +71,9 @@ class Decision(NamedTuple):
     then: Callable[[], Decision] | None = None
     """A callback that runs after the records are replayed. It returns a `Decision` that must have no records."""
     committed: Callable[[], None] | None = None
-    """A callback that runs once all writes so far are committed. It has no timeout, and is dropped if leadership is
-    lost.
+    """A callback that runs once all earlier writes are committed.
+
+    It has no timeout. It is dropped if leadership is lost.
     """
 
 

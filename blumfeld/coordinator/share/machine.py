@@ -205,7 +205,10 @@ class ShareMachine:
     # --- Timers ---
 
     def on_loaded(self, now_ms: int) -> Decision:
-        """Start the timers, and delete the state of topics that were deleted before this broker became coordinator."""
+        """Start the timers and delete the state of deleted topics.
+
+        This covers topics that were deleted before this broker became the coordinator.
+        """
         self._start_timers()
         topic_ids = {key.topic_id for key in self.states}
         return self.on_topics_deleted({i for i in topic_ids if not self._context.has_partition(i, 0)})
@@ -237,7 +240,7 @@ class ShareMachine:
         return Decision(committed=lambda: self._context.delete_before(oldest))
 
     def _renew_snapshots(self, now_ms: int) -> Decision:
-        """Write a new snapshot for each share partition whose latest snapshot is old, so the log can be pruned.
+        """Replace old share partition snapshots so that the log can be pruned.
 
         Nothing is written if all share partitions have been idle since their snapshots were last rewritten.
         """

@@ -35,7 +35,10 @@ class ShareState(NamedTuple):
     """The epoch that the group coordinator sets when it initializes or resets the state."""
     leader_epoch: int = 0
     start_offset: int = NO_OFFSET
-    """The offset below which delivery is complete, or -1 if the group has not consumed the partition yet."""
+    """The offset below which delivery is complete.
+
+    It is -1 until the group first consumes the partition.
+    """
     complete_count: int = UNKNOWN_COUNT
     """The number of records at or after the start offset whose delivery is complete."""
     created_ms: int = 0

@@ -50,7 +50,7 @@ FINAL_RESULTS: Final = frozenset(
         ErrorCode.UNSUPPORTED_VERSION,
     }
 )
-"""The results of a marker write after which the marker does not have to be sent to the partition again."""
+"""The error codes that count as a final result of a marker write, so that no retry is needed."""
 
 
 class _PendingMarkers:
@@ -163,7 +163,10 @@ class MarkerSender:
     # --- Routing ---
 
     def _route(self, pending: _PendingMarkers, partitions: Iterable[TopicPartition]) -> None:
-        """Route each partition's marker to its current leader, or schedule a retry if there is no available leader."""
+        """Route each partition's marker to the partition's current leader.
+
+        If the leader is unavailable, schedule a retry.
+        """
         if pending.is_finished:
             return
         topics, own_id = self._replicas.image.topics, self._replicas.membership.node_id

@@ -65,7 +65,10 @@ class MarkerWriter:
         self._timeout_ms = config.int("request.timeout.ms")
 
     def write(self, markers: Markers) -> Errors | Awaitable[Errors]:
-        """Write the marker to each partition and return the error codes once replication has finished or failed."""
+        """Write the marker to each partition and return the error codes.
+
+        The result is available once replication has finished or failed.
+        """
         writes = _MarkerWrites()
         batch = markers.batch(self._clock.time_ms())
         for topic_partition in markers.partitions:

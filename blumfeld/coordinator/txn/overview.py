@@ -23,7 +23,10 @@ class Filters(NamedTuple):
     """The filters of a ListTransactions request. The defaults match every transaction."""
 
     states: Collection[TransactionState] | None = None
-    """The states to match, or None for any. A filter with only unknown state names is empty and matches nothing."""
+    """The transaction states to match, or None to match all states.
+
+    A filter with only unknown state names is empty and matches nothing.
+    """
     producer_ids: Collection[int] = ()
     longer_than_ms: int = -1
     """The duration that a transaction must exceed, or -1 for any duration."""

@@ -43,7 +43,10 @@ LATEST_VERSION: Final = 5
 """The AddPartitionsToTxn version with which the local coordinator is called. It allows TRANSACTION_ABORTABLE."""
 INITIAL_BACKOFF_S: Final = 0.002
 RETRY_TIMEOUT_S: Final = 0.1
-"""How long to retry while the producer's previous transaction is completing, which usually takes a few ms."""
+"""How long to retry while the producer's previous transaction is completing.
+
+Completion usually takes a few milliseconds.
+"""
 MISSING_RESULT_ERROR: Final = ErrorCode.NETWORK_EXCEPTION
 
 

@@ -58,7 +58,10 @@ class Transaction(NamedTuple):
     previous_producer_id: int = NO_ID
     """The producer ID that the transactional ID had before its last state transition."""
     next_producer_id: int = NO_ID
-    """The producer ID to use once the transaction completes, if the epochs of the current ID are exhausted."""
+    """The producer ID to use after the transaction completes.
+
+    It is set when the epochs of the current ID are exhausted.
+    """
     producer_epoch: int = NO_EPOCH
     timeout_ms: int = 0
     state: TransactionState = TransactionState.EMPTY

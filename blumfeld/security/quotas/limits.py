@@ -38,7 +38,10 @@ class Limits:
         return bool(self._rates)
 
     def find(self, user: str, client_id: str) -> Limit | None:
-        """Return the quota for a user and client ID, or None. Only user quotas apply if the client ID is empty."""
+        """Return the quota for a user and client ID, or None.
+
+        If the client ID is empty, only user quotas apply.
+        """
         for entity, quota_key in _levels(user, client_id):
             rate = self._rates.get(entity)
             if rate is not None:

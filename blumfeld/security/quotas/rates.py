@@ -124,7 +124,10 @@ class TokenBucket:
         return 0 if tokens >= 0 else _rounded(-tokens / limit * MS)
 
     def is_idle(self, now_ms: int) -> bool:
-        """Return whether the bucket has a non-negative balance and has been unused for long enough to be full."""
+        """Return whether the bucket is idle.
+
+        An idle bucket has a balance of at least zero and has been unused for long enough to refill completely.
+        """
         return self._tokens is None or (
             self._tokens >= 0 and now_ms - self._at_ms >= self._window.samples * self._window.sample_ms
         )

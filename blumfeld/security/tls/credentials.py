@@ -56,10 +56,10 @@ class Credentials:
         return any(listener_config[name] != self._config[name] for name in _DYNAMIC_PROPERTIES)
 
     def replacement_error(self, before: Credentials) -> str | None:
-        """Return the reason why this certificate may not replace the one in `before`, or None if it may.
+        """Check that this certificate may replace the one in `before`.
 
-        By default, the new certificate must keep the subject and all subject alternative names, because clients verify
-        them.
+        Return the reason for a rejection, or None if the replacement is allowed. By default, the new certificate must
+        keep the subject and all subject alternative names, because clients verify them.
         """
         new, old = self.certificate, before.certificate
         if new.subject.lower() != old.subject.lower() and not self._config.bool("ssl.allow.dn.changes"):
@@ -70,7 +70,10 @@ class Credentials:
         return None
 
     def validity_error(self, now_ms: int) -> str | None:
-        """Describe why the certificate is not valid at `now_ms`, or return None if it is valid."""
+        """Check that the certificate is valid at `now_ms`.
+
+        Return a description of the problem, or None if the certificate is valid.
+        """
         not_before, not_after = self.certificate.not_before, self.certificate.not_after
         if now_ms > not_after * 1000:
             return f"expired on {format_date(not_after)}; clients will reject it until it is renewed"

@@ -147,7 +147,10 @@ def as_pem(label: str, data: bytes) -> str:
 
 
 def _check_inline(config: Config, store: _Store, path: str | None, password: str | None) -> None:
-    """Check that an inline store has the type PEM and no location or password. Raise ConfigError otherwise."""
+    """Check that an inline store has the type PEM.
+
+    Raise ConfigError if it has another type, a location or a password.
+    """
     if config.str(store.type).upper() != PEM:
         raise config_error(config, store.type, "PEM when certificates or keys are given inline")
     if path is not None:

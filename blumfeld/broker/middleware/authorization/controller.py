@@ -211,9 +211,10 @@ def _create_partitions(call: AuthorizedRequest) -> Any:
 
 
 def _alter_configs(call: AuthorizedRequest) -> Any:
-    """Authorize a config change, which requires ALTER_CONFIGS on each topic or group, or on the cluster.
+    """Authorize a config change.
 
-    Log level changes require CLUSTER_ACTION instead.
+    The change requires ALTER_CONFIGS on each topic or group, or on the cluster. Log level changes require
+    CLUSTER_ACTION instead.
     """
 
     def operation_on(resource_type: int) -> Operation:
@@ -249,10 +250,10 @@ def _create_delegation_token(call: AuthorizedRequest) -> Any:
 
 
 class ControllerAuthorization(Middleware):
-    """The middleware that checks the ACLs of Envelope requests and of the reads that a controller serves locally.
+    """The middleware that checks ACLs on a controller listener.
 
-    `GuardedController` checks the requests that go on to the controller or to the Raft replica, including the request
-    inside an Envelope.
+    It checks Envelope requests and the reads that the controller serves locally. `GuardedController` checks the
+    requests that go on to the controller or to the Raft replica, including the request inside an Envelope.
     """
 
     def __init__(self, authorizer: Authorizer) -> None:

@@ -135,7 +135,10 @@ def _topics_of(subtopologies: Iterable[Any]) -> Iterator[str]:
 
 
 def list_groups(call: AuthorizedRequest) -> Any:
-    """List all groups if the client has DESCRIBE on the cluster, or else only the groups it may describe."""
+    """List the groups that the client may describe.
+
+    A client with DESCRIBE on the cluster sees all groups.
+    """
     rules = call.access.rules
     if rules.allows(Operation.DESCRIBE, ResourceType.CLUSTER, CLUSTER_NAME):
         return call.handle()

@@ -123,7 +123,10 @@ class ClassicMembers:
         return Decision(responses=responses, await_commit=True)
 
     def _becomes_classic(self, group: ConsumerGroup) -> bool:
-        """Return whether the group can be downgraded to a classic group once its only KIP-848 member has left."""
+        """Return whether the group can be downgraded to a classic group.
+
+        The check assumes that the group's only KIP-848 member is leaving.
+        """
         config = self._shard.config
         are_classic = group.classic_members == len(group.members) - 1
         return are_classic and config.can_downgrade and len(group.members) <= config.max_size

@@ -249,7 +249,10 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
 
 
 def _owned_all_since(member: ConsumerMember, request: OffsetCommitRequest, epoch: int) -> bool:
-    """Return whether the member has owned every partition of an offset commit since `epoch` or earlier (KIP-1251)."""
+    """Return whether the member owns all partitions in an offset commit (KIP-1251).
+
+    Each partition must have been assigned to the member in `epoch` or earlier.
+    """
     for topic in request.topics:
         owned = member.owned.get(topic.topic_id, {})
         revoking = member.revoking.get(topic.topic_id, {})

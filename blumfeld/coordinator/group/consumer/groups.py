@@ -342,7 +342,10 @@ class ConsumerGroups(ModernGroups[ConsumerGroup]):
         return self.fence(group, [member], [], _TIMEOUT_REASONS[deadline], now_ms)
 
     def topics_changed(self, names: Collection[str]) -> None:
-        """Mark the groups that subscribe to the changed topics for a metadata refresh on their next heartbeat."""
+        """Mark the groups that subscribe to the changed topics.
+
+        Each marked group refreshes its metadata on its next heartbeat.
+        """
         self._regexes.topics_changed()
         for group in self.all():
             if any(group.is_subscribed_to(name) for name in names):

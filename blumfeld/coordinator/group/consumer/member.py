@@ -27,7 +27,10 @@ NOTHING_OWNED: Owned = {}
 JOINING_EPOCH = 0
 LEAVING_EPOCH = -1
 STATIC_LEAVING_EPOCH = -2
-"""The special member epoch that a static member sends to leave the group temporarily and keep its assignment."""
+"""The member epoch that a static member sends to leave the group temporarily.
+
+The member keeps its assignment.
+"""
 
 
 class MemberState(IntEnum):

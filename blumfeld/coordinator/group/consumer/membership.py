@@ -56,7 +56,7 @@ class Membership:
         is_classic: bool,
         to_write: list[LogRecord],
     ) -> ConsumerMember:
-        """Return the existing member, or a new one if the request is allowed to join the group.
+        """Return the member that sent the request, creating it if the request may join the group.
 
         A restarted static member takes over the state of its old member ID, and the records for that change are
         appended to `to_write`. Raise RequestRejected if the member is unknown or fenced, or if its instance ID is still
@@ -181,7 +181,10 @@ class Membership:
     def _target(
         self, group: ConsumerGroup, epoch: int, member: ConsumerMember, now_ms: int, to_write: list[LogRecord]
     ) -> tuple[int, Assignment]:
-        """Return the assignment epoch and the member's target assignment, computing a new assignment if one is due."""
+        """Return the assignment epoch and the member's target assignment.
+
+        A new assignment is computed first if one is due.
+        """
         wait_ms = self._assignment_wait_ms(group, now_ms) if group.assignment_epoch < epoch else 0
         if wait_ms and (member.classic is not None or group.classic_members):
             self._timers.schedule((KIND, "assign", group.group_id), wait_ms)  # Classic heartbeats never assign.
@@ -277,7 +280,10 @@ class Assignments:
         return GroupSpec(specs, counts, len(topic_ids) <= 1)
 
     def assignor(self, group: ConsumerGroup, members: Mapping[str, ConsumerMember]) -> Assignor:
-        """Return the assignor that most members prefer, or the broker's first assignor if there is no preference."""
+        """Return the assignor that most members prefer.
+
+        The default is the broker's first assignor.
+        """
         preferences: dict[str, int] = {}
         for member in members.values():
             if member.server_assignor is not None:

@@ -36,7 +36,10 @@ class Target(NamedTuple):
 def reconciled(
     member: ConsumerMember, target: Target, reported: ReportedPartitions, *, has_subscription_changed: bool
 ) -> ConsumerMember:
-    """Return the member with its assignment moved toward the target, or unchanged if it cannot advance yet."""
+    """Return the member with its assignment moved toward the target.
+
+    A member that must wait is returned unchanged.
+    """
     if member.state is MemberState.STABLE:
         if member.member_epoch != target.epoch:
             return _next_step(member, member.member_epoch, target, reported)

@@ -72,10 +72,16 @@ class ModernGroup(Generic[M]):
     """The group type, as reported by ListGroups."""
     PROTOCOL_TYPE: ClassVar[str]
     MAY_BECOME_CLASSIC: ClassVar[bool] = False
-    """Whether an empty group of this type is replaced with a classic group when a classic-protocol member joins."""
+    """Whether a classic group may replace an empty group of this type.
+
+    The replacement happens when a classic-protocol member joins.
+    """
     GROUP_KEY: ClassVar[type]
     MEMBER_KEY: ClassVar[type]
-    """The key types of two records: the one whose tombstone deletes the group, and the one that deletes a member."""
+    """The key types of the group record and the member record.
+
+    A tombstone of the first type deletes the group. A tombstone of the second type deletes a member.
+    """
     REPLAY: ClassVar[Replays]
     """The replay function for each record key type. Tombstones for unknown entries are ignored."""
 

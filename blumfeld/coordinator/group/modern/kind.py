@@ -65,7 +65,10 @@ class GroupShardState(NamedTuple):
             self.ensure(group_id)
 
     def ensure(self, group_id: str) -> None:
-        """Create an empty classic group with this ID, unless a group of any type already has the ID."""
+        """Create an empty classic group with this ID if the ID is unused.
+
+        Groups of all types share the same IDs.
+        """
         if group_id not in self.modern:
             self.classic.setdefault(group_id, ClassicGroup(group_id))
 

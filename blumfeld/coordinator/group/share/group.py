@@ -86,9 +86,9 @@ class ShareGroup(ModernGroup[ShareMember]):
         super().__init__(group_id)
         self.states = NO_STATES
         self.fully_assigned_at: tuple[StatePartitionMetadata, int] | None = None
-        """The inputs of the last check which found that every initialized partition is assigned to a member.
+        """The state partition metadata and assignment epoch at the last successful assignment check.
 
-        They are the group's state partition metadata and its assignment epoch.
+        The check succeeds if every initialized partition is assigned to a member.
         """
 
     @property

@@ -192,7 +192,10 @@ class ShareGroups(ModernGroups[ShareGroup]):
     def _target(
         self, group: ShareGroup, epoch: int, member: ShareMember, now_ms: int, to_write: list[LogRecord]
     ) -> tuple[int, Assignment]:
-        """Return the assignment epoch and the member's target assignment, computing a new assignment if one is due."""
+        """Return the assignment epoch and the member's target assignment.
+
+        A new assignment is computed first if one is due.
+        """
         if group.assignment_epoch < epoch and self._may_assign(group, now_ms):
             computed = self._assigner.compute(group, epoch, {**group.members, member.member_id: member}, now_ms)
             if computed is not None:
@@ -371,7 +374,10 @@ class ShareGroups(ModernGroups[ShareGroup]):
         return self._remove(group, member, [], "its session timed out")
 
     def topics_changed(self, names: Collection[str]) -> None:
-        """Mark the groups that subscribe to the changed topics for a metadata refresh on their next heartbeat."""
+        """Mark the groups that subscribe to the changed topics.
+
+        Each marked group refreshes its metadata on its next heartbeat.
+        """
         for group in self.all():
             if not group.subscribers.keys().isdisjoint(names):
                 group.request_metadata_refresh()

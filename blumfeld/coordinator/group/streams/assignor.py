@@ -233,7 +233,10 @@ class _StickyAssignor:
                 heapq.heappush(by_load, entry)
 
     def _previous_owner_for_standby(self, task: Task) -> str | None:
-        """Return a previous active or standby owner of the task that can take a standby replica, if there is one."""
+        """Return a previous owner of the task that can take a standby replica.
+
+        Both active and standby owners are considered. Return None if no owner qualifies.
+        """
         previous_owner = self._previous_active.get(task)
         for member_id in (previous_owner, self._least_loaded(self._previous_standbys.get(task, ()), task)):
             if (

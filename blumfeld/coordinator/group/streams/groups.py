@@ -291,7 +291,10 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
         to_write: list[LogRecord],
         statuses: list[Status],
     ) -> tuple[int, Target]:
-        """Return the assignment epoch and the member's target assignment, computing a new assignment if one is due."""
+        """Return the assignment epoch and the member's target assignment.
+
+        A new assignment is computed first if one is due.
+        """
         if group.group_id in self._in_initial_delay:
             reason = "The assignment is delayed to let more members join (streams.initial.rebalance.delay.ms)."
             statuses.append(status(StatusCode.ASSIGNMENT_DELAYED, reason))
@@ -446,10 +449,12 @@ def _updated(member: StreamsMember, request: StreamsGroupHeartbeatRequest, clien
 
 
 def _topology(group: StreamsGroup, request: StreamsGroupHeartbeatRequest, to_write: list[LogRecord]) -> Topology:
-    """Return the topology to use for a heartbeat, and append its record if the group has none yet.
+    """Return the topology to use for a heartbeat.
 
-    Raise RequestRejected if the request's topology differs from the group's and does not have an older epoch, or if
-    neither the group nor the request has a topology.
+    If the group has no topology yet, the record for the request's topology is appended to `to_write`.
+
+    Raise RequestRejected if the request has a different topology with the same or a newer epoch. Also raise it if both
+    the group and the request lack a topology.
     """
     if request.topology is None:
         if group.topology is None:

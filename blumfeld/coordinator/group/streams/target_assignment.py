@@ -50,7 +50,10 @@ class Assignments:
         return GroupSpec(dict.fromkeys(members, MemberSpec((), {})), sizes, is_homogeneous=True)
 
     def assignor(self, group: StreamsGroup, members: Mapping[str, StreamsMember]) -> Assignor:
-        """Return the sticky assignor, or one that assigns nothing while the topology's topics are not ready."""
+        """Return the sticky assignor.
+
+        Until the topology's topics are ready, return an assignor that assigns no tasks instead.
+        """
         configured = group.configured
         if configured is None or not configured.is_ready or not members:
             return _assign_nothing

@@ -168,7 +168,10 @@ class _LoadBalancer:
         return self._members[self._next_least - 1]
 
     def next_most_loaded(self) -> int:
-        """Return the most loaded member, which gives up the next partition, or NO_MEMBER if none remains."""
+        """Return the most loaded member, which gives up the next partition.
+
+        Return NO_MEMBER if no member remains.
+        """
         if self._next_most < self._most_start:
             if self._most_end <= self._most_start and self._most_start > 0:
                 self._most_load = self._load(self._most_start - 1)
