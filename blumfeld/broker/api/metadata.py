@@ -100,7 +100,7 @@ async def _respond_after_failover(broker: Broker, context: Context, request: Met
 
 
 async def _wait_for_new_leaders(broker: Broker, request: MetadataRequest, unreachable: frozenset[int]) -> None:
-    """Wait a limited time until no requested partition has an unreachable leader.
+    """Wait a limited time for the unreachable leaders of the requested partitions to be replaced.
 
     Moving thousands of leaderships takes several steps, so the wait is extended while topics or the controller epoch
     keep changing.
@@ -108,7 +108,7 @@ async def _wait_for_new_leaders(broker: Broker, request: MetadataRequest, unreac
     waiting = list(request.topics or ())
 
     def are_replaced(image: MetadataImage) -> bool:
-        """Return whether no requested partition has an unreachable leader any longer.
+        """Return whether all unreachable leaders of the requested partitions have been replaced.
 
         This runs on every metadata update, so topics that have passed the check are removed from `waiting`.
         """

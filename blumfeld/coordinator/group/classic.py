@@ -6,7 +6,7 @@ number of members. Selecting a protocol and replaying a record take linear time.
 Invariants:
 - While the group is Empty or Stable, `generation`, `protocol_*`, `leader`, `state_timestamp_ms` and the assignments
   match the group's last record. In other states they belong to a rebalance that is not yet persisted.
-- `static_members` maps each `instance_id` to its member ID. `awaiting_join` counts the members with a join ticket.
+- `static_members` maps instance IDs to member IDs. `awaiting_join` counts members with a pending JoinGroup request.
 - `pending_joins` holds member IDs that were issued but not yet used to join (KIP-394); these are not members. Every ID
   in `pending_syncs` is a member.
 """
