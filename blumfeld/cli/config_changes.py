@@ -53,7 +53,10 @@ def parse_changes(configs: Iterable[tuple[str, str]], deleted: Iterable[str]) ->
 async def apply_changes(
     cluster: ClusterClient, owner: ConfigResourceType, name: str, changes: Mapping[str, str | None]
 ) -> dict[str, str | None]:
-    """Apply the changes, wait briefly until a broker reports them, and return the resulting value of each config."""
+    """Apply config changes and return the resulting value of each config.
+
+    Before returning, wait briefly until a broker reports the changes.
+    """
     configs = Configs(cluster)
     await configs.change(owner, name, changes)
     settings: dict[str, ConfigEntry] = {}

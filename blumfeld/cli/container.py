@@ -119,10 +119,10 @@ def normalize_listeners(environment: MutableMapping[str, str]) -> None:
 
 
 def config_file_of(path: str) -> str | None:
-    """Return `path`, or None if it is one of `GENERATED_CONFIGS` and does not exist.
+    """Return the path of the config file to read, or None.
 
-    Other Kafka images generate these files at start-up, so scripts pass their paths even though this image has no such
-    files.
+    The result is None if `path` is a missing file that is listed in `GENERATED_CONFIGS`. Other Kafka images generate
+    these files at start-up, so scripts pass their paths even though this image has no such files.
     """
     return None if os.path.abspath(path) in GENERATED_CONFIGS and not os.path.lexists(path) else path
 

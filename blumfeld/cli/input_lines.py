@@ -87,7 +87,10 @@ class InputLines:
         return lines
 
     def _begin(self, start: bytes, *, at_eof: bool) -> list[Line]:
-        """Detect the encoding from the first bytes and return their lines, or nothing if more input is needed."""
+        """Detect the encoding from the first bytes of the input, and return the lines in those bytes.
+
+        No lines are returned if the detection needs more input.
+        """
         if self.encoding != BYTES:
             if not at_eof and any(bom.startswith(start) for bom in _BOMS):
                 return []
@@ -135,7 +138,10 @@ def _replace_undecodable(error: UnicodeError) -> tuple[str, int]:
 
 
 def is_legacy_text(line: bytes) -> bool:
-    """Return whether `line` looks like text in a legacy code page: invalid UTF-8, but without binary control bytes."""
+    """Return whether `line` looks like text in a legacy code page.
+
+    Such text is invalid UTF-8 but contains no binary control bytes.
+    """
     if line.isascii():
         return False
     try:

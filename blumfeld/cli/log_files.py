@@ -71,7 +71,10 @@ class NotALogFileError(UnreadableFileError):
 
 
 def suffix_of(path: str) -> str:
-    """Return the file type: a suffix such as `.log`, or the whole name. Suffixes such as `.deleted` are ignored."""
+    """Return a file's type, which is a suffix such as `.log` or the whole file name.
+
+    Temporary suffixes such as `.deleted` are ignored.
+    """
     name = paths.name(path)
     for temporary_suffix in _TEMPORARY_SUFFIXES:
         name = name.removesuffix(temporary_suffix)

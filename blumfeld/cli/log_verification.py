@@ -149,7 +149,10 @@ def _format_entry(item: Item) -> str:
 def _verify_directory(
     disk: RealDisk, directory: str, on_read: ProgressCallback
 ) -> Generator[Problem, None, int | None]:
-    """Yield the problems in a directory tree, and return the directory's log end offset, or None if it has no log."""
+    """Yield the problems in a directory tree.
+
+    The generator returns the directory's log end offset, or None if the directory has no log.
+    """
     names = disk.list(directory)
     ends: dict[str, int] = {}
     data = sorted(name for name in names if name.endswith(_LOG_SUFFIX) and name[:20].isdigit())

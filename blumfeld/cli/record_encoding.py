@@ -139,9 +139,9 @@ class RecordEncoder:
 
 
 def _without_schemas(fields: dict[str, Any], encoded_parts: Container[str]) -> dict[str, Any]:
-    """Return a copy of a JSON record without its schema fields, and with schema-encoded values set to None.
+    """Return a copy of a JSON record without its schema fields.
 
-    The original bytes in `key_base64` and `value_base64` are kept.
+    Schema-encoded values are set to None. The original bytes in `key_base64` and `value_base64` are kept.
     """
     plain = dict(fields)
     for part in PARTS:

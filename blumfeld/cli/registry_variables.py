@@ -29,7 +29,10 @@ _WITHOUT_EFFECT: Final = (
     *("DEBUG", "LOG4J_", "HEAP_OPTS", "JMX_", "JVM_", "OPTS", "CUB_"),
     *("PORT", "SERVICE_"),
 )
-"""The prefixes that are ignored without a warning: variables for clients, for a JVM, or set by Kubernetes."""
+"""The prefixes of environment variables that are ignored without a warning.
+
+These variables configure clients or a JVM, or are set by Kubernetes.
+"""
 
 
 class Listener(NamedTuple):

@@ -48,7 +48,10 @@ def parse_pair(text: str) -> tuple[str, str]:
 
 
 def parse_escapes(text: str) -> bytes:
-    """Convert an option value to bytes, decoding the escapes for tab, newline, return, NUL, backslash and hex bytes."""
+    """Convert an option value to bytes, decoding its backslash escapes.
+
+    The supported escapes are tab, newline, carriage return, NUL, backslash and hex bytes.
+    """
 
     def byte(found: re.Match[bytes]) -> bytes:
         name = found[1]
@@ -180,10 +183,11 @@ def client_command(function: Callable[..., Awaitable[None]]) -> Callable[..., No
 
 
 async def _until_sigterm(session: Awaitable[None]) -> None:
-    """Run `session` and cancel it on SIGTERM as on Ctrl-C, so that a consumer leaves its group.
+    """Run `session` and cancel it on SIGTERM.
 
-    A command that is blocked on unread output cannot be cancelled, so SIGALRM ends it after `SHUTDOWN_TIMEOUT_S`.
-    Further SIGTERMs are ignored, because `timeout` sends the signal twice.
+    As with Ctrl-C, the cancellation lets a consumer leave its group. A command that is blocked on unread output cannot
+    be cancelled, so SIGALRM ends it after `SHUTDOWN_TIMEOUT_S`. Further SIGTERMs are ignored, because `timeout` sends
+    the signal twice.
     """
     alarm = getattr(signal, "alarm", None)
     if alarm is None or current_thread() is not main_thread():
@@ -251,7 +255,9 @@ def show(
     empty_message: str = "No results.",
     headings: Mapping[str, str] | None = None,
 ) -> None:
-    """Print rows as JSON objects, as a table on a terminal, or otherwise as tab-separated lines with a header.
+    """Print rows as JSON objects, as a table or as tab-separated lines.
+
+    Unless JSON is requested, a terminal gets a table, and other output gets tab-separated lines with a header.
 
     Scripts depend on `titles`, which are the JSON keys and the tab-separated header. `headings` maps some of them to
     more descriptive headings for the table. `empty_message` is printed on a terminal if there are no rows.

@@ -157,7 +157,10 @@ class ClusterClient:
         await yield_to_loop()
 
     async def retry(self, attempt: Callable[[], Awaitable[T]]) -> T:
-        """Call `attempt` until it succeeds. Raise the last error if it is fatal or the timeout expires."""
+        """Call `attempt` until it succeeds.
+
+        A fatal error is raised immediately. If the timeout expires, the last error is raised.
+        """
         started = self._env.clock.monotonic()
         backoff = Backoff(RETRY_S, MAX_RETRY_S)
         while True:
@@ -277,7 +280,10 @@ class ClusterClient:
     async def topic(
         self, name: str, *, create: bool = False, leading: Container[int] | None = None
     ) -> MetadataResponse.Topic:
-        """Return a topic's metadata, retrying until the partitions in `leading` (default: all) have leaders."""
+        """Return a topic's metadata, retrying until its partitions have leaders.
+
+        `leading` selects the partitions that must have a leader. The default is all partitions.
+        """
 
         return await self.retry(lambda: self.topic_now(name, create=create, leading=leading))
 
@@ -353,7 +359,10 @@ class ClusterClient:
         await self.retry(attempt)
 
     async def coordinator(self, name: str, *, of_transactions: bool = False) -> int:
-        """Return the node ID of the coordinator of a group or, with `of_transactions`, of a transactional ID."""
+        """Return the node ID of a group's coordinator.
+
+        With `of_transactions`, return the coordinator of a transactional ID instead.
+        """
 
         async def attempt() -> int:
             request = FindCoordinatorRequest(key_type=int(of_transactions), coordinator_keys=[name])

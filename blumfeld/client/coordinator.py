@@ -1,6 +1,7 @@
-"""A connection to the coordinator of one group, which is discovered on demand and again after it moves.
+"""A connection to the coordinator of one group.
 
-The connection is dedicated because brokers respond in order, and a JoinGroup response can take a long time.
+The coordinator is discovered on first use, and again after it moves. The connection is dedicated because brokers
+respond in order, and a JoinGroup response can take a long time.
 """
 
 from __future__ import annotations

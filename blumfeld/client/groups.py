@@ -234,7 +234,10 @@ class Groups:
         return await self._cluster.retry(attempt)
 
     async def lags(self, group_id: str, extra_partitions: Iterable[tuple[str, int]] = ()) -> list[Lag]:
-        """Return the lag in each partition for which the group has committed, and in the extra partitions given."""
+        """Return a group's lag per partition.
+
+        The result covers the partitions in which the group has committed an offset, and the extra partitions given.
+        """
         committed = {**dict.fromkeys(extra_partitions, -1), **await self.committed(group_id)}
         consumer = Consumer(self._cluster)
         lags = []

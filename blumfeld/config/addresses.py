@@ -1,4 +1,4 @@
-"""Derives the listener and metrics addresses that the user did not configure from those that were configured.
+"""Derive default listener and metrics addresses from the addresses that the user configured.
 
 This covers `listeners` when only `advertised.listeners` is set, the `--port` option, and several brokers that are
 started from one configuration.

@@ -61,9 +61,10 @@ def _uses_only_acls(authorizer: str, config: Config) -> bool:
 
 
 def check_authorization(config: Config, *, alone: bool) -> None:
-    """Raise ConfigError if the authorizer settings are invalid or would keep the controllers from forming a quorum.
+    """Validate the authorizer settings.
 
-    `alone` is whether the cluster plan has no other nodes.
+    Raise ConfigError if they are invalid or would prevent the controllers from forming a quorum. `alone` is true if
+    this is the only node in the cluster plan.
     """
     found = authorization(config)
     if found is None or found.allow_everyone or _ANONYMOUS in found.super_users:

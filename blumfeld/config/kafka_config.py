@@ -268,7 +268,10 @@ class Config(Mapping[str, Value]):
     # Values that are derived from several properties.
     @property
     def node_id(self) -> _Int | None:
-        """The value of node.id, or of broker.id if only that is set, or None if neither is set."""
+        """The configured node ID, or None.
+
+        `node.id` takes precedence over `broker.id`.
+        """
         value = self._values["node.id"]
         if value is None and self.int("broker.id") >= 0:
             return self.int("broker.id")

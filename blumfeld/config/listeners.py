@@ -170,7 +170,10 @@ def _check_names(config: Config, endpoints: list[Endpoint]) -> None:
 
 
 def _check_ports(config: Config, endpoints: list[Endpoint]) -> None:
-    """Check that no port is used twice, except by one IPv4 and one IPv6 listener (KIP-797)."""
+    """Check that each listener has its own port.
+
+    As an exception, one IPv4 listener and one IPv6 listener may share a port (KIP-797).
+    """
     seen: dict[int, set[bool]] = {}
     for endpoint in endpoints:
         is_v6 = ":" in endpoint.host

@@ -78,7 +78,10 @@ def redact_value(name: str, text: str) -> str:
 
 
 def find_option(name: str) -> Option | None:
-    """Return the option that a property sets, ignoring any listener and mechanism prefix, or None if it is unknown."""
+    """Return the option that a property sets, or None for an unknown property.
+
+    A listener or SASL mechanism prefix in the property name is ignored.
+    """
     if not name.startswith(LISTENER_PREFIX):
         return BROKER_OPTIONS.get(name)
     base = name[len(LISTENER_PREFIX) :].partition(".")[2]

@@ -42,9 +42,10 @@ def parse_properties(content: bytes, source: str = "properties file") -> dict[st
 
 
 def decode(content: bytes) -> str:
-    """Decode a text file, detecting a byte-order mark or UTF-16, and otherwise trying UTF-8 and then Latin-1.
+    """Decode a text file, detecting its encoding.
 
-    Latin-1 accepts every byte, so the ASCII parts of a file in another code page are still decoded correctly.
+    A byte-order mark or UTF-16 is detected first. Otherwise UTF-8 is tried, and then Latin-1. Latin-1 accepts every
+    byte, so the ASCII parts of a file in another code page are still decoded correctly.
     """
     from json import detect_encoding
 

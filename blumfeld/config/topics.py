@@ -35,7 +35,10 @@ def internal_segment_bytes(config: Config, name: str) -> str:
 
 
 def topic_default(config: Config, option: Option) -> Value:
-    """Return the default of a topic option, taken from the first of its broker properties that has a value."""
+    """Return the default value of a topic option.
+
+    The default comes from the option's broker properties. The first one that has a value is used.
+    """
     for name, factor in option.synonyms:
         value = config[name]
         if value is not None:

@@ -236,7 +236,10 @@ def _invalid_value(option: Option, text: str | None, source: str) -> ConfigError
 
 
 def has_trailing_comment(text: str) -> bool:
-    """Return whether a value seems to end in a `#` comment, which YAML and shells allow but properties do not."""
+    """Return whether a value seems to end in a `#` comment.
+
+    YAML and shells allow trailing comments, but a properties file treats them as part of the value.
+    """
     return " #" in text or "\t#" in text
 
 

@@ -15,7 +15,10 @@ PREFIX = "KAFKA_"
 LONG_PREFIX = "KAFKA_CFG_"
 DEFAULT_PREFIX = "BLUMFELD_DEFAULT_"
 MOUNTED_CONFIG = "BLUMFELD_MOUNTED_CONFIG"
-"""The variable that names a properties file to read if it exists and no other file is specified."""
+"""The environment variable that names the default properties file.
+
+The file is optional, and any explicitly specified file takes precedence.
+"""
 MOUNTED_DATA = "BLUMFELD_MOUNTED_DATA"
 """The environment variable that lists candidate data directories. One of them is used if log.dirs is not set."""
 CLUSTER_ID = "CLUSTER_ID"
@@ -49,7 +52,10 @@ MOUNTED_CONF_DIR = "KAFKA_MOUNTED_CONF_DIR"
 The directory holds server.properties, kafka_jaas.conf and certs/.
 """
 ALLOW_PLAINTEXT = "ALLOW_PLAINTEXT_LISTENER"
-"""The variable of Bitnami's image that, if set to `no`, requires a listener with SASL or TLS."""
+"""The environment variable of Bitnami's image that allows plaintext listeners.
+
+The value `no` requires a listener with SASL or TLS.
+"""
 _BITNAMI_ONLY = ("KAFKA_TLS_", "KAFKA_CERTIFICATE_PASSWORD", MOUNTED_CONF_DIR, ALLOW_PLAINTEXT)
 FILE_VARIABLES = (
     *(name for name in USERS if name.endswith("_FILE")),

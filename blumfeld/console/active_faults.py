@@ -20,7 +20,10 @@ if TYPE_CHECKING:
 
 REFRESH_WAIT_S: Final = 0.3
 CLOCK_TOLERANCE_MS: Final = 1000
-"""The largest offset of a node's clock from real time that is not reported as a fault."""
+"""The tolerance for the difference between a node's clock and real time.
+
+A larger difference is reported as a fault.
+"""
 FAULT, CLUSTER_FAULT, CLOCK = "fault", "trouble", "clock"
 _UNDO: Final = {FAULT: "faults/remove", CLUSTER_FAULT: "troubles/end", CLOCK: "clock/resume"}
 

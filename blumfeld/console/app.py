@@ -95,7 +95,10 @@ class _SecurityMiddleware:
                 await PlainTextResponse(reason, status)(scope, receive, send_with_headers)
 
     def _rejection(self, request: Request) -> Response | None:
-        """Return a 403 response or a login redirect if the request is not allowed, or None if it is."""
+        """Return the response that rejects a request, or None if the request is allowed.
+
+        The response is a 403 error or a redirect to the login page.
+        """
         auth = self._console.auth
         reason = auth.check_origin(request.method, request.headers)
         if reason:

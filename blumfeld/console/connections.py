@@ -100,7 +100,7 @@ class Client:
 
     @property
     def last_ms(self) -> int:
-        """The time of the client's last request, or 0 if it has sent none since request logging began."""
+        """The time of the client's last logged request, or 0 if the log has none."""
         return max(item.last_ms for item in self.connections)
 
     def throttled_ms(self, now_ms: int) -> int:

@@ -28,7 +28,10 @@ MAX_RESPONSE_BYTES: Final = 16 << 20
 SHORT_TIMEOUT_S: Final = 2.0
 """The timeout of a control request that goes to all nodes. Pages are rendered without the nodes that time out."""
 BACKOFF_S: Final = 10.0
-"""How long a node is left out of the control requests to all nodes after a request to it has timed out."""
+"""How long an unresponsive node is skipped after a control request to it times out.
+
+This applies only to requests that are sent to all nodes.
+"""
 
 
 class NodeResponses(NamedTuple):

@@ -39,13 +39,19 @@ _log = logging.getLogger(__name__)
 MIN_INTERVAL_S: Final = 4.0
 """The minimum interval between refreshes."""
 REST_FACTOR: Final = 10.0
-"""The factor by which the time that a result stays cached exceeds the time that was needed to fetch it."""
+"""The ratio of a result's cache lifetime to the time that it took to fetch."""
 RETRY_DELAY_S: Final = 1.0
 """The delay before retrying a failed refresh."""
 PAGE_WAIT_S: Final = 0.3
-"""How long a page waits for the first refresh, or for the refresh that follows a change."""
+"""How long a page waits for the cluster overview to be refreshed.
+
+This applies to the first refresh and to the refresh that follows a change.
+"""
 IDLE_S: Final = 10.0
-"""The time without page views after which the next page waits for a refresh of the cached data."""
+"""The idle time after which the cached overview is considered stale.
+
+If no page was viewed for this long, the next page waits for a refresh.
+"""
 RETRY_TIMEOUT_S: Final = 2.0
 BATCH_TIMEOUT_MS: Final = 3000
 """The timeout of the broker requests for one batch of partitions or groups.
@@ -124,7 +130,10 @@ class Overview:
         self._refresh_task: asyncio.Task[None] | None = None
         self._refresh_requested = asyncio.Event()
         self._is_fresh = asyncio.Event()
-        """An event that is set when a refresh finishes, and cleared when the cached data becomes stale."""
+        """An event that is set while the cached data is fresh.
+
+        A finished refresh sets the event. It is cleared when the data becomes stale.
+        """
         self._last_view_at = 0.0
         self._invalidated = asyncio.Event()
         self._fetched_at: dict[str, float] = {}
@@ -219,7 +228,7 @@ class Overview:
     async def _refresh_part(self, part: str, fetch: Callable[[], Awaitable[None]]) -> None:
         """Refresh one part of the overview: the offsets, the sizes or the groups.
 
-        Do nothing if the part's cached data has not expired and no page is waiting for fresh data.
+        The part is fetched only if its cached data has expired or a page is waiting for fresh data.
         """
         started_at = self._clock.monotonic()
         if started_at < self._due_at.get(part, started_at) and self._is_fresh.is_set():

@@ -53,10 +53,11 @@ def initial_values(serde: Serde, topic: str, record: Consumed | None) -> dict[st
 
 
 def encode(serde: Serde, topic: str, part: str, text: str, record: Consumed | None) -> tuple[bytes, Headers]:
-    """Encode a key or value with its schema. Return the bytes and, if one is needed, the header that names the schema.
+    """Encode a key or value with its schema, and return the bytes and an optional schema header.
 
-    An unchanged copy keeps its bytes. An edited copy keeps its schema if the text is valid for that schema. Otherwise
-    the schema is the latest version of the topic's subject. Raises ValueError.
+    The header is returned only if it is needed to identify the schema. An unchanged copy keeps its bytes. An edited
+    copy keeps its schema if the text is valid for that schema. Otherwise the schema is the latest version of the
+    topic's subject. Raises ValueError.
     """
     original = _original(serde, record, part)
     if record is not None and original is not None and text == original.text:

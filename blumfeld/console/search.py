@@ -429,7 +429,10 @@ def _remaining(at: int, extent: Extent | None, is_backward: bool) -> int:
 
 
 def missing_partitions_notice(search: Search, topic: Topic) -> str:
-    """Return a notice that lists the partitions whose leader did not respond, or an empty string if there are none."""
+    """Return a notice that lists the partitions with an unresponsive leader.
+
+    The notice is empty if all leaders responded.
+    """
     requested = range(topic.partitions) if search.partition is None else (search.partition,)
     missing = [index for index in requested if index not in topic.extents]
     more = f" and {len(missing) - 5} more" if len(missing) > 5 else ""

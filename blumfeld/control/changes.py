@@ -17,7 +17,10 @@ if TYPE_CHECKING:
     from blumfeld.control.node import Node
 
 MAX_CHANGES: Final = 1_000
-"""The maximum number of metadata changes in the history, and the maximum that one metadata delta adds to it."""
+"""The maximum number of metadata changes in the history.
+
+The same limit applies to the changes that one metadata delta adds.
+"""
 
 
 class ChangeRecorder:

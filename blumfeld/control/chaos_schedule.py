@@ -23,9 +23,10 @@ from blumfeld.env.entropy import SeededEntropy
 from blumfeld.protocol.keys import ApiKey
 
 MAX_STREAMS: Final = 1_000
-"""The maximum number of (API, topic or group or transactional ID) pairs whose requests are counted.
+"""The maximum number of request counters that the chaos schedule keeps.
 
-The least recently used pair is evicted first.
+There is one counter per API and resource, where a resource is a topic, group or transactional ID. The least recently
+used counter is evicted first.
 """
 MAX_CLIENTS_PER_STREAM: Final = 100
 MIN_PROBABILITY: Final = 0.005

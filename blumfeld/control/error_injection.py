@@ -69,7 +69,10 @@ def name_of(broker: Broker, topic_id: bytes) -> str | None:
 
 
 def affected_partitions(broker: Broker, request: Request) -> Iterable[PartitionRef] | None:
-    """Return a request's partitions, including those of its fetch session, or None if it covers all topics."""
+    """Return the partitions that a request affects, or None if it affects all topics.
+
+    The partitions of the request's fetch session are included.
+    """
     if request.KEY is ApiKey.FETCH:
         return ((topic, index) for topic, _, index in _fetch_partitions(broker, request))
     return request_partitions(request, lambda topic_id: name_of(broker, topic_id))

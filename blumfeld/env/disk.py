@@ -53,7 +53,10 @@ class File(Protocol):
         ...
 
     def read_cached(self, position: int, size: int) -> Buffer | None:
-        """Read a byte range only if it is in the page cache, and return None if it is not or may not be."""
+        """Read a byte range from the page cache.
+
+        Return None unless the range is known to be cached.
+        """
         ...
 
     def is_cached(self, position: int, size: int) -> bool:
@@ -96,7 +99,10 @@ class Disk(Protocol):
     """A file system. Paths are plain strings; `blumfeld.env.paths` joins and splits them."""
 
     def open(self, path: str, *, create: bool = False, exclusive: bool = False, read_only: bool = False) -> File:
-        """Open a file. With `create`, create it if it is missing; with `exclusive` as well, fail if it exists."""
+        """Open a file.
+
+        With `create`, a missing file is created. If `exclusive` is also set, an existing file is an error.
+        """
         ...
 
     def exists(self, path: str) -> bool:
@@ -211,11 +217,20 @@ _MAX_PARTS = 1024  # IOV_MAX on all supported platforms
 _NOWAIT_UNSUPPORTED = frozenset({errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL})
 _monotonic = time.monotonic
 RECENT_S = 5.0
-"""Without `RWF_NOWAIT`, written bytes count as cached for at least this long, and for at most four times as long."""
+"""The minimum time for which written bytes are assumed to stay in the page cache.
+
+The maximum is four times as long. This estimate is used only if `RWF_NOWAIT` is unavailable.
+"""
 RECENT_BYTES = 16 << 20
-"""Without `RWF_NOWAIT`, only this many of the most recently written bytes of a file count as cached."""
+"""The number of most recently written bytes per file that are assumed to be in the page cache.
+
+This estimate is used only if `RWF_NOWAIT` is unavailable.
+"""
 LOOK_BEHIND_BYTES = 16 << 10
-"""The bytes before a recent write that also count as cached, because a read starts at the preceding index entry."""
+"""The number of bytes before a recent write that are also assumed to be in the page cache.
+
+This margin is needed because a read starts at the preceding index entry.
+"""
 
 
 def _with_path(error: OSError, path: str) -> OSError:

@@ -132,9 +132,10 @@ def _put(content: bytearray, position: int, data: bytes) -> None:
 
 
 def _next_truncation(pending: list[_Write], start: int, size: int) -> int:
-    """Return the index of the first unsynced truncation at or after `start`, or `len(pending)` if none.
+    """Return the index of the first unsynced truncation at or after `start`.
 
-    A later change can survive a power loss only if this truncation does too.
+    The result is `len(pending)` if there is no such truncation. A later change can survive a power loss only if this
+    truncation does too.
     """
     for index, (position, data) in enumerate(pending):
         if data is None:
@@ -329,10 +330,11 @@ class FaultyDisk(TreeDisk[FaultyNode]):
         after: int = 0,
         times: int | None = 1,
     ) -> Fault:
-        """Make matching calls fail with errno `code`, or silently do nothing (like a missing fsync) if it is None.
+        """Make matching disk calls fail with errno `code`.
 
-        `operation` is a method name of `File` or `Disk`, or None for any method. `path` is a substring of the path.
-        Reads cannot be made no-ops. `recover` removes the rule.
+        If `code` is None, the calls silently do nothing, which can simulate a missing fsync. `operation` is a method
+        name of `File` or `Disk`, or None for any method. `path` is a substring of the path. Reads cannot be made
+        no-ops. `recover` removes the rule.
         """
         fault = Fault(code, operation, path, after, times)
         self._faults.append(fault)

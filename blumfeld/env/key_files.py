@@ -37,7 +37,10 @@ def file_url_path(url: str) -> str | None:
 
 
 def file_fingerprint(path: str) -> FileFingerprint | None:
-    """Return a fingerprint that changes when the file is written or replaced, or None if the file is missing."""
+    """Return a file's fingerprint, or None if the file is missing.
+
+    The fingerprint changes when the file is written or replaced.
+    """
     try:
         stat = os.stat(path)
     except OSError:

@@ -28,11 +28,17 @@ class Threads(Protocol):
         ...
 
     def voluntary_switches(self) -> int:
-        """Return how often the calling thread has blocked, mostly on disk I/O, or 0 if the OS does not report it."""
+        """Return how often the calling thread has blocked, which is mostly on disk I/O.
+
+        The result is 0 if the OS does not report this count.
+        """
         ...
 
     def tune_for_load(self) -> None:
-        """Prepare the process for heavy load by making it return large freed memory blocks to the OS, if it can."""
+        """Prepare the process for heavy load.
+
+        Where the platform supports it, large freed memory blocks are then returned to the OS.
+        """
         ...
 
 

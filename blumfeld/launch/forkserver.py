@@ -306,7 +306,10 @@ def serve_forks(master: int | None = None, worker: int | None = None) -> list[st
 
 
 def _open_pidfd(pid: int | None) -> list[int]:
-    """Return a list with a pidfd that becomes readable when `pid` exits, or an empty list if none is available."""
+    """Open a pidfd that becomes readable when the process `pid` exits.
+
+    Return it in a one-element list, or return an empty list if no pidfd is available.
+    """
     if pid is None or not hasattr(os, "pidfd_open"):
         return []
     try:

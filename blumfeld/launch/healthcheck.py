@@ -22,9 +22,9 @@ READY_MESSAGE = "BLUMFELD_READY_MESSAGE"
 The placeholder `{node_id}` in these lines is replaced with the node's ID.
 """
 REGISTRY_SUFFIX = ".registry"
-"""The suffix that is added to the ready file's path to name the file that holds a schema registry's URL.
+"""The suffix of the file that holds a schema registry's URL.
 
-It is used in a container that runs only a schema registry.
+The suffix is added to the ready file's path. It is used in a container that runs only a schema registry.
 """
 TIMEOUT_S = 2.5
 WILDCARD_ADDRESSES = ("", "0.0.0.0", "::")  # noqa: S104  compared, not bound
@@ -97,7 +97,10 @@ def check_nodes(nodes: Iterable[tuple[str, int, bool]], timeout_s: float = TIMEO
 
 
 def check_registry(url_file: str) -> str:
-    """Check that the registry whose URL is in a file responds, and return the URL. Raises `HealthCheckError`."""
+    """Check that the schema registry responds, and return its URL.
+
+    The URL is read from a file. Raises `HealthCheckError`.
+    """
     try:
         with open(url_file, encoding="utf-8") as file:
             url = file.read().strip()

@@ -56,7 +56,10 @@ class Inputs(NamedTuple):
         return [_with_copied_paths(layer, self.environment) for layer in resolved]
 
     def check(self, config: Config) -> None:
-        """Raise ConfigError if a variable or Java option restricts access and the configuration does not apply it."""
+        """Check that the configuration applies every access restriction in variables and Java options.
+
+        Raise ConfigError for a restriction that would be ignored.
+        """
         if ALLOW_PLAINTEXT in self.environment or any(name in self.environment for name in JAVA_OPTIONS):
             from blumfeld.launch.container.variable_checks import check_variables
 

@@ -99,7 +99,10 @@ class BrokerProcess:
 
     @property
     def exit_code(self) -> int | None:
-        """The child's exit code (the negated signal number if it was killed), or None while it is running."""
+        """The child's exit code, or None while it is running.
+
+        If a signal killed the child, the code is the negated signal number.
+        """
         return None if self._child is None else self._child.poll()
 
     def command(self) -> list[str]:

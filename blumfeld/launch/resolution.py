@@ -45,9 +45,9 @@ if TYPE_CHECKING:
 
 DEFAULT_PORT = 9092
 SHARED_CLUSTER_ID = "5L6g3nShT-eMCtK--X86sw"
-"""The default cluster ID of a node that is configured with a quorum but without a cluster ID.
+"""The default cluster ID of a node that is configured with a quorum.
 
-As in Apache Kafka's image, it is a constant, so that all such nodes use the same ID.
+As in Apache Kafka's image, it is a constant, so that all nodes without a configured cluster ID use the same one.
 """
 _NODE_PROPERTIES = ("node.id", "process.roles", "listeners", "controller.quorum.voters")
 _FACTORS = (
@@ -144,7 +144,11 @@ class _Sources(NamedTuple):
 
     @property
     def profile(self) -> str | None:
-        """The profile that is given or saved, or else the command's default profile, or None."""
+        """The configuration profile, or None.
+
+        A profile on the command line takes precedence over the saved profile. The command's default profile is used
+        last.
+        """
         return self.request.profile or self.inherited.profile or self.request.default_profile
 
     def config(
@@ -334,7 +338,10 @@ def resolve_planned(
 
 
 def _cluster_directory(request: StartOptions, given: Config) -> str | None:
-    """Return the cluster directory that holds or will hold the plan and the nodes' logs, or None if there is none."""
+    """Return the directory for the cluster plan and the nodes' logs, or None if there is none.
+
+    The directory may not exist yet.
+    """
     directories = given.log_dirs if given.keeps_data else []
     is_multi_broker = (request.brokers or 1) > 1
     data = request.data

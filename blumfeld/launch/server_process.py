@@ -1,6 +1,7 @@
-"""A child process that serves HTTP for a cluster, is restarted if it exits, and stops with its parent.
+"""A supervised child process that serves HTTP for a cluster.
 
-The parent owns the listening socket, so the address stays the same and connections queue during a restart.
+The child is restarted if it exits, and it stops with its parent. The parent owns the listening socket, so the address
+stays the same and connections queue during a restart.
 """
 
 from __future__ import annotations

@@ -16,9 +16,10 @@ if TYPE_CHECKING:
 
 
 def install_shutdown_handlers(stopping: asyncio.Event, stop_with_stdin: bool) -> None:
-    """Set `stopping` on SIGTERM or SIGINT and, with `stop_with_stdin`, when the parent closes standard input.
+    """Install handlers that set `stopping` on SIGTERM or SIGINT.
 
-    A SIGINT that arrives when `stopping` is already set exits the process immediately with code 1.
+    With `stop_with_stdin`, `stopping` is also set when the parent closes standard input. A SIGINT that arrives when
+    `stopping` is already set exits the process immediately with code 1.
     """
     from asyncio import get_running_loop
 

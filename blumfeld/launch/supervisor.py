@@ -74,7 +74,10 @@ class Supervisor:
         return [SupervisedBroker(self, node_id, child) for node_id, child in self._children.items()]
 
     def expect_exit(self, node_id: int) -> None:
-        """Stop monitoring a child until `start_child` is called, so that its exit is not treated as a failure."""
+        """Stop monitoring a child, so that its exit is not treated as a failure.
+
+        `start_child` resumes the monitoring.
+        """
         with self._lock:
             self._stopped_on_request.add(node_id)
 
@@ -152,10 +155,10 @@ class Supervisor:
                 return
 
     def _replace_directory_id(self, node_id: int) -> None:
-        """Give an in-memory node a new directory ID before its restart, because it lost its log and votes.
+        """Give an in-memory node a new directory ID before its restart.
 
-        If the remaining nodes are too few to elect a leader, the node keeps its ID, so that it can vote for the most
-        up-to-date replica.
+        The node needs a new ID because it lost its log and votes. If the remaining nodes are too few to elect a leader,
+        the node keeps its ID, so that it can vote for the most up-to-date replica.
         """
         if self._plan.node(node_id).directory is None and 2 * self._ready_count > len(self._children):
             from blumfeld.env.entropy import SystemEntropy

@@ -108,10 +108,11 @@ async def check_controller_reachable(config: Config, listeners: Listeners, node_
 
 
 async def check_broker_reachable(cluster: ClusterImage, own_id: int, own: RegisteredEndpoint, names: Resolver) -> None:
-    """Raise StartError if this broker registered a loopback address although another broker is on a different host.
+    """Check that brokers on other hosts can reach this broker's registered address.
 
-    A broker is on a different host if its inter-broker or controller listener is, or if it registered the same loopback
-    address and port as this broker.
+    Raise StartError if the address is a loopback address and another broker is on a different host. A broker is on a
+    different host if its inter-broker or controller listener is, or if it registered the same loopback address and port
+    as this broker.
     """
     if not is_loopback(own.host):
         return

@@ -188,7 +188,10 @@ class BrokerRole:
             await self._transactions.stop()
 
     def _registered_endpoints(self) -> list[RegisteredEndpoint]:
-        """Return the endpoints to register: each listener's advertised address, or else its bound address."""
+        """Return the endpoints that this broker registers with the controller.
+
+        Each listener uses its advertised address if it has one, and its bound address otherwise.
+        """
         known = with_advertised_host(
             (self._listeners.advertised.get(end.name, end) for end in self._open.bound), self._host
         )
@@ -286,7 +289,10 @@ class BrokerRole:
             self._throttling = None
 
     def set_middleware(self, layer: Layer, middleware: Middleware | None) -> None:
-        """Install the middleware of one layer on all current and future listeners, or remove it with None."""
+        """Install the middleware of one layer on all current and future listeners.
+
+        Passing None removes that layer's middleware.
+        """
         self._middleware[layer] = middleware
         for listener in self._serving:
             listener.dispatcher.set_middleware(layer, middleware)
@@ -410,7 +416,10 @@ class BrokerRole:
         await asyncio.wait([shutdown])
 
     def _is_last(self) -> bool:
-        """Return whether all other brokers are fenced or shutting down, so that none can take over leadership."""
+        """Return whether this is the last broker that can lead partitions.
+
+        That is the case if all other brokers are fenced or shutting down.
+        """
         others = self.broker.image.cluster.brokers.values()
         return all(
             broker.fenced or broker.in_controlled_shutdown for broker in others if broker.id != self.broker.node_id

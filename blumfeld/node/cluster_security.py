@@ -208,9 +208,9 @@ class PortRegistration:
 
 
 def security_directory_for_port(port: int) -> str | None:
-    """Return the directory with the security files of the local cluster that has a broker on `port`, or None.
+    """Return the security directory of the local cluster that has a broker on `port`.
 
-    Raises OSError.
+    Return None if there is no such directory. Raises OSError.
     """
     try:
         return (_runtime_directory() / str(port)).read_text()

@@ -122,7 +122,10 @@ def _initial_directory_id(plan: Plan, node_id: int, config: Config) -> bytes:
 
 
 def format_quorum(env: Env, directory: str, voters: VoterSet) -> None:
-    """Write the bootstrap snapshot with `voters`, unless there are none or a metadata log already exists."""
+    """Write the bootstrap snapshot that lists the quorum's initial `voters`.
+
+    Do nothing if `voters` is empty or a metadata log already exists.
+    """
     if len(voters) and is_blank(env.disk, directory):
         write_bootstrap_checkpoint(env.disk, directory, voters, now_ms=env.clock.time_ms())
 
@@ -191,9 +194,10 @@ def require_unformatted(disk: Disk, directories: Sequence[str]) -> None:
 
 
 def initial_voters(plan: Plan, node_id: int, config: Config, directory_id: bytes, *, is_alone: bool = True) -> VoterSet:
-    """Return the initial voters from the plan and the configuration, or none if this node is not an initial voter.
+    """Return the quorum's initial voters from the plan and the configuration.
 
-    `is_alone` is true if the configuration of a single node lists no other controller.
+    The result is empty unless this node is an initial voter. `is_alone` is true if the configuration of a single node
+    lists no other controller.
     """
     initial = initial_controllers(plan, config)
     if len(initial):

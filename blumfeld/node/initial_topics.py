@@ -26,9 +26,10 @@ _log = logging.getLogger("blumfeld")
 
 TIMEOUT_S = 30.0
 SINGLE_BROKER_WAIT_S = 1.0
-"""How long to wait for other brokers before creating a startup topic with fewer replicas than requested.
+"""How long to wait for enough brokers to replicate a startup topic.
 
-This applies to a broker whose configuration names no other nodes.
+After this time, the topic is created with fewer replicas than requested. This applies to a broker whose configuration
+names no other nodes.
 """
 RETRY_BACKOFF_S = 0.1
 RETRIABLE_ERRORS = frozenset(

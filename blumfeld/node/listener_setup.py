@@ -95,9 +95,9 @@ def check_encryption(endpoints: Iterable[Endpoint], config: Config) -> None:
 
 
 def with_controller_ports(listeners: Listeners) -> Listeners:
-    """Replace port 0 in controller listeners with a free port, because the quorum needs the port before it is bound.
+    """Replace port 0 in controller listeners with a free port.
 
-    Raises OSError if no port is free.
+    The quorum needs to know the port before it is bound. Raises OSError if no port is free.
     """
     taken: set[int] = set()
     ports = {}

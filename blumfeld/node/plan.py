@@ -27,9 +27,10 @@ if TYPE_CHECKING:
 
 PLAN_FILE = "cluster.json"
 FORMATTED_MARKER_SUFFIX = ".begun"
-"""The suffix of a marker file, such as `DIR/3.begun`, that records that a node's directory was once formatted.
+"""The suffix of the marker file that shows that a node's directory has been formatted.
 
-If that directory is lost, the node's earlier votes are lost too, so it must not return as the same voter.
+An example is `DIR/3.begun`. If the node's directory is lost, its earlier votes are lost too, so it must not return as
+the same voter.
 """
 LOOPBACK = "127.0.0.1"
 HIGHEST_PORT = 65_535
@@ -262,9 +263,9 @@ class Plan:
         return NoSyncDisk()
 
     def _relative_security_path(self, path: str) -> str:
-        """Return the security directory's path for the plan file, relative if it is inside the data directory.
+        """Return the security directory's path as it is stored in the plan file.
 
-        A relative path allows the data directory to be moved.
+        A path inside the data directory is made relative, so that the data directory can be moved.
         """
         assert self.guard is not None
         home = os.path.dirname(os.path.abspath(path))
@@ -320,7 +321,10 @@ class Plan:
 
 
 def _added_node(nodes: tuple[NodePlan, ...], data: str, pick: Callable[[str, set[int]], int]) -> NodePlan:
-    """Return the plan for a node that joins an existing cluster, with the next port if that is free."""
+    """Return the plan for a node that joins an existing cluster.
+
+    The node gets the next port number if that port is free.
+    """
     taken = {port for node in nodes for port in (node.port, node.controller_port)}
     node_id, host, port = max(node.id for node in nodes) + 1, nodes[0].host, nodes[0].port + len(nodes)
     if port in taken or port > HIGHEST_PORT or not is_free(host, port):

@@ -25,9 +25,9 @@ _claims: deque[int] = deque()
 
 
 def free_port(host: str, taken: set[int] | None = None) -> int:
-    """Return a port on `host` that is free, is not in `taken`, and is not reserved by a Blumfeld process.
+    """Return a free port on `host`.
 
-    Raises OSError if none is found.
+    Ports in `taken` and ports that a Blumfeld process has reserved are skipped. Raises OSError if no port is found.
     """
     rng = random.SystemRandom()
     for _ in range(MAX_ATTEMPTS):

@@ -11,7 +11,10 @@ from blumfeld.env.platform import system
 
 @contextmanager
 def naming_errors(path: str) -> Iterator[None]:
-    """Add `path` to an OSError that has no file name, such as the one that a write to a full disk raises."""
+    """Add `path` to an OSError that has no file name.
+
+    For example, a write to a full disk raises such an error.
+    """
     try:
         yield
     except OSError as error:

@@ -115,7 +115,10 @@ class Node:
 
     @property
     def host(self) -> str:
-        """The host of the first broker listener, or of the first controller listener on a controller-only node."""
+        """The host of the node's first broker listener.
+
+        A controller-only node uses its first controller listener instead.
+        """
         host = (self._client_endpoints or self._listeners.controller)[0].host
         return LOOPBACK if is_wildcard_address(host) else host
 

@@ -1,6 +1,7 @@
-"""Log messages that explain what a node is waiting for, at increasing intervals and once when the wait ends.
+"""Log messages that explain what a node is waiting for.
 
-Short waits, such as an election or a simultaneous start of several nodes, are not logged.
+The messages repeat at increasing intervals, and a final message reports the end of the wait. Short waits, such as an
+election or a simultaneous start of several nodes, are not logged.
 """
 
 from __future__ import annotations

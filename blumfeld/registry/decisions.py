@@ -209,7 +209,7 @@ def set_mode(state: State, scope: str, mode: str, *, force: bool) -> Decision[No
 
 
 def delete_mode(state: State, scope: str) -> Decision[str]:
-    """Return the decision that removes the mode set on a subject, a context or the whole registry.
+    """Return the decision that removes the mode of a subject, a context or the whole registry.
 
     Its result is the removed mode.
     """

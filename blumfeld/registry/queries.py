@@ -140,7 +140,7 @@ def is_normalized(state: State, candidate: Candidate) -> bool:
 
 
 def identify(state: State, results: Results, candidate: Candidate) -> tuple[Content, list[Version]]:
-    """Return the canonical form of a submitted schema, and the versions of its subject that are equal to it.
+    """Return a submitted schema's canonical form and the matching versions of its subject.
 
     Soft-deleted versions are included.
     """
@@ -185,7 +185,10 @@ def check_compatibility(state: State, results: Results, candidate: Candidate, nu
 def incompatibilities(
     state: State, results: Results, subject: str, content: Content, earlier: Sequence[Version]
 ) -> list[str]:
-    """Return the ways in which a new schema violates a subject's compatibility level, given the earlier versions."""
+    """Return the reasons why a new schema violates a subject's compatibility level.
+
+    The schema is checked against the subject's earlier versions.
+    """
     config = state.config(subject)
     level = config["compatibilityLevel"]
     if group := config.get("compatibilityGroup"):

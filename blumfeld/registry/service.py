@@ -32,11 +32,15 @@ T = TypeVar("T")
 
 REQUEST_TIMEOUT_S: Final = 30.0
 CATCH_UP_WAIT_S: Final = 3.0
-"""How long a read waits for the latest records of the schemas topic before it uses the state in memory."""
-CACHED_WAIT_S: Final = 0.25
-"""How long a lookup by schema ID or GUID waits for the schemas topic before it uses the state in memory.
+"""How long a read waits for the latest records of the schemas topic.
 
-The wait is short because only a permanent delete can change the result of such a lookup.
+After this time, the read uses the state in memory.
+"""
+CACHED_WAIT_S: Final = 0.25
+"""How long a lookup by schema ID or GUID waits for the latest records of the schemas topic.
+
+After this time, the lookup uses the state in memory. The wait is short because only a permanent delete can change the
+result of such a lookup.
 """
 CACHED_MAX_AGE_S: Final = 1.0
 """The maximum age of the in-memory state with which a lookup by schema ID or GUID is served directly."""

@@ -128,7 +128,7 @@ def assert_not_produced(kafka: Kafka, topic: str, matcher: Matcher, *, timeout_s
 
 
 def assert_committed(kafka: Kafka, group: str, topic: str, offset: int | None, partition: int, timeout_s: float) -> int:
-    """Wait until a group has committed the expected offset for a partition, and return the committed offset.
+    """Wait until a group has committed the expected offset for a partition, and return that offset.
 
     The expected offset is `offset` or, if that is None, an offset after the partition's last record. Raises
     AssertionError if the group commits a different offset or none.

@@ -39,7 +39,10 @@ def stopping(broker: BrokerHandle) -> None:
 
 @contextmanager
 def observed_by(observer: Observer) -> Iterator[None]:
-    """Send events to an observer during a `with` block, starting with the brokers that are already running."""
+    """Send broker events to an observer during a `with` block.
+
+    The observer is first notified of the brokers that are already running.
+    """
     _observers.append(observer)
     try:
         for broker in list(_ready):

@@ -851,7 +851,10 @@ class Cluster:
 
     @property
     def active_controller(self) -> int | None:
-        """The node ID of the active controller according to a majority of brokers, or None during an election."""
+        """The node ID of the active controller, or None during an election.
+
+        A majority of the brokers must report the same controller.
+        """
         from blumfeld.testing import troubles
 
         return troubles.active_controller(self)

@@ -210,7 +210,10 @@ class ClusterEndpoints:
         return [{"broker": broker_id, **entry} for broker_id, entries in responses for entry in entries or ()]
 
     def _call_all(self, name: str, node_id: int | None, arguments: dict[str, Any]) -> Any:
-        """Call all brokers and return the first response. A paused broker handles the request when it resumes."""
+        """Call all brokers and return the first response.
+
+        A paused broker handles the request when it resumes.
+        """
         first, *others = self._ready(node_id)
         response = _control(first).call(name, **arguments)
         for broker in others:
@@ -262,7 +265,10 @@ class ClusterEndpoints:
         return [self._brokers[node_id]]
 
     def _ready(self, node_id: int | None) -> list[ManagedBroker]:
-        """Return the given broker, or all brokers that are ready, with the paused ones last."""
+        """Return the brokers that are ready, with the paused ones last.
+
+        If a broker is given, return only that broker.
+        """
         found = [broker for broker in self._select(node_id) if node_id is not None or _read_ready(broker)]
         if not found:
             raise BadRequest("no broker is running: start them with brokers/start")

@@ -106,9 +106,10 @@ class Isolation:
         request.addfinalizer(lambda: self._clusters.pop(key, None))
 
     def prepare(self, item: pytest.Item) -> None:
-        """Reset the shared clusters before a test, or record the state that earlier tests left in them.
+        """Prepare the shared clusters for a test.
 
-        Further calls for the same test do nothing.
+        Either the clusters are reset, or the state that earlier tests left in them is recorded. Further calls for the
+        same test do nothing.
         """
         if _LEFTOVERS in item.stash:
             return

@@ -400,7 +400,10 @@ class Kafka:
         return (adjusted_time_ms(self._controlled) if self._controlled else None) or self._env.clock.time_ms()
 
     async def _track_creation(self, topic: str) -> None:
-        """Record a topic as created by this client if it does not exist before the first produce request."""
+        """Record a topic as created by this client's first produce request.
+
+        A topic that already exists before that request is not recorded.
+        """
         if topic not in self._produced_to:
             if await self._is_unknown(topic):
                 self._created.add(topic)
@@ -843,9 +846,9 @@ class Kafka:
 
 
 def _blocked_loop_hint() -> str:
-    """Return advice to add to a timeout message if the wait blocked the calling coroutine's event loop.
+    """Return advice for the timeout message of a wait that blocked an event loop.
 
-    Return an empty string otherwise.
+    The result is an empty string unless the wait blocked the calling coroutine's loop.
     """
     try:
         asyncio.get_running_loop()

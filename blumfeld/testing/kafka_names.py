@@ -20,7 +20,10 @@ PLUGIN: Final = "blumfeld-kafka-names"
 
 
 def register(config: pytest.Config, own_plugin: ModuleType) -> None:
-    """Add a short alias for each of the plugin's fixtures, unless another plugin has a fixture with that name."""
+    """Add a short alias for each of the plugin's fixtures.
+
+    An alias is skipped if another plugin has a fixture with that name.
+    """
     others = (plugin for plugin in config.pluginmanager.get_plugins() if plugin is not own_plugin)
     taken = {name for plugin in others for name, _, _ in _fixtures(plugin)}
     names = ModuleType(PLUGIN)
@@ -37,7 +40,10 @@ def is_own_fixture(name: str) -> bool:
 
 
 def fixture_value(request: pytest.FixtureRequest, long: str) -> Any:
-    """Return a fixture's value through its short alias if that is registered, so that conftest overrides apply."""
+    """Return a fixture's value.
+
+    If the fixture's short alias is registered, the lookup uses the alias, so that conftest overrides apply.
+    """
     short = long.replace(LONG, SHORT, 1)
     has_alias = hasattr(request.config.pluginmanager.get_plugin(PLUGIN), short)
     return request.getfixturevalue(short if has_alias else long)

@@ -14,7 +14,7 @@ POLL_S: Final = 0.02
 
 
 def poll(condition: Callable[[], T], timeout_s: float) -> T:
-    """Call `condition` until its result is true or the timeout has passed, and return the last result.
+    """Call `condition` until its result is true or the timeout expires, and return the last result.
 
     The last call starts after the deadline, so that a slow call cannot miss an event from within the period.
     """

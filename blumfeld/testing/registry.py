@@ -233,7 +233,10 @@ class SchemaRegistry:
         )
 
     def _try_decode(self, record: Consumed, part: str, *, as_json: bool = False) -> Decoded | None:
-        """Decode a record's key or value, or return None if it has no known schema or does not match it."""
+        """Decode a record's key or value with its schema.
+
+        Return None if the schema is unknown or the data does not match it.
+        """
         try:
             return self._serde.decode(getattr(record, part), part, record.headers, as_json=as_json)
         except RegistryError:
@@ -260,7 +263,10 @@ class SchemaRegistry:
 
 
 def _parsed(encoder: Encoder, value: object) -> object:
-    """Parse text as JSON unless the schema accepts it as a string. Other values are returned unchanged."""
+    """Parse a text value as JSON.
+
+    Text that the schema accepts as a string is returned unchanged, and so are values of other types.
+    """
     return encoder.parse(value) if isinstance(value, str) and not encoder.accepts(value) else value
 
 

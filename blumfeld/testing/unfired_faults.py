@@ -43,7 +43,10 @@ class UnfiredFaults:
 
     @pytest.hookimpl(trylast=True)
     def pytest_runtest_teardown(self, item: pytest.Item) -> None:
-        """Report the faults that never fired in a failed test, or in the fixtures that were just torn down."""
+        """Report the request faults that never fired.
+
+        This covers the faults of a failed test and those of the fixtures that were just torn down.
+        """
         __tracebackhide__ = True
         self._check(item)
 

@@ -224,9 +224,10 @@ def _explain_corruption(group: str | None = None) -> Iterator[None]:
 async def _consume_in_group(
     cluster: ClusterClient, topic: str, group: str, reset: int, count: int | None, *, read_committed: bool
 ) -> AsyncGenerator[Consumed, None]:
-    """Consume `topic` as a member of `group` and yield `count` records, or indefinitely if `count` is None.
+    """Consume `topic` as a member of `group` and yield its records.
 
-    Offsets are committed after the caller has processed each batch.
+    Stop after `count` records, or continue indefinitely if `count` is None. Offsets are committed after the caller has
+    processed each batch.
     """
     from blumfeld.client.consumer.group_consumer import MAX_RECORDS, GroupConsumer
     from blumfeld.client.errors import Rebalanced

@@ -91,7 +91,10 @@ async def command(
 async def _wait_for_leaders(
     cluster: ClusterClient, elected: list[TopicPartition], *, unclean: bool
 ) -> dict[TopicPartition, PartitionState]:
-    """Wait until the metadata shows the new leaders or the timeout expires, and return the partition states."""
+    """Wait until the metadata shows the new leaders, and return the partition states.
+
+    If the timeout expires first, return the latest states.
+    """
     states: dict[TopicPartition, PartitionState] = {}
 
     async def attempt() -> None:

@@ -277,7 +277,10 @@ async def command(
 
 
 async def _warn_of_similar_topic(cluster: ClusterClient, topic: str) -> None:
-    """Warn of a likely typo if `topic` does not exist but a topic with a similar name does."""
+    """Warn if `topic` looks like a misspelling of an existing topic.
+
+    The warning is printed only if `topic` itself does not exist.
+    """
     known = {found.name or "" for found in (await cluster.retry(cluster.metadata)).topics}
     close_matches = get_close_matches(topic, known, n=1, cutoff=0.8)
     if close_matches and topic not in known:
@@ -295,7 +298,10 @@ def _from_line(
     *,
     has_warned: bool,
 ) -> LineConverter:
-    """Return a function that converts a line into a message, splitting off the key if there is a separator."""
+    """Return a function that converts an input line into a message.
+
+    If there is a key separator, the function splits the line into a key and a value.
+    """
     pairs = tuple((name, os.fsencode(value)) for name, value in headers)
     default_key = None if key is None else os.fsencode(key)
 
@@ -326,10 +332,10 @@ def _with_encoder(to_message: LineConverter, encoder: RecordEncoder) -> LineConv
 def _from_json(
     partition: int | None, partitions: int, quiet: bool, from_fields: Callable[[dict[str, Any]], Message]
 ) -> LineConverter:
-    """Return a function that converts a JSON line into a message, or into None if the line is blank.
+    """Return a function that converts a JSON line into a message.
 
-    A record keeps the partition given in its line, so that a copied topic has the same layout. If the topic has no such
-    partition, the record is partitioned by key.
+    The function returns None for a blank line. A record keeps the partition given in its line, so that a copied topic
+    has the same layout. If the topic has no such partition, the record is partitioned by key.
     """
     has_warned = quiet
 
@@ -356,7 +362,10 @@ def _from_json(
 
 
 async def _send_all(source: AsyncIterator[Sequence[Line]], to_message: LineConverter, sender: LineSender) -> None:
-    """Send the lines in order, and report each line that cannot be converted to a message as a failure."""
+    """Send the input lines in order.
+
+    A line that cannot be converted to a message is reported as a failure.
+    """
     number = 0
     async for lines in source:
         batch: list[NumberedMessage] = []

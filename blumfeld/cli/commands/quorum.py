@@ -20,7 +20,10 @@ if TYPE_CHECKING:
 TOPIC = "__cluster_metadata"
 RETRY_BACKOFF_S = 0.2
 MAX_RETRIES = 150
-"""The maximum number of retries while the quorum elects a leader, as it does after its leader is removed."""
+"""The maximum number of retries while the quorum elects a leader.
+
+An election follows the removal of the current leader, for example.
+"""
 
 
 def _parse_voter(context: click.Context, parameter: click.Parameter, text: str | None) -> tuple[int, str, int] | None:

@@ -34,7 +34,10 @@ if TYPE_CHECKING:
 START_TIMEOUT_S: Final = 90.0
 SETTINGS_TAIL_LINES: Final = 200
 NOT_FOUND, SIGNALLED = 127, 128
-"""The shell's exit code for a missing command, and the base to which it adds the number of a fatal signal."""
+"""The shell's exit code for a missing command, and its base exit code for signals.
+
+A process that a signal kills is reported with the base plus the signal number.
+"""
 _INTERNAL_OPTIONS: Final = frozenset(
     {"ready_file", "plan_file", "stop_with_stdin", "own_foreground", "default_profile"}
 )
@@ -295,7 +298,10 @@ class _SignalForwarder:
 
 
 def _with_run_default(option: click.Parameter) -> click.Parameter:
-    """Return an option of `blumfeld up`, with its help text adjusted if `blumfeld run` has a different default."""
+    """Return an option of `blumfeld up` for use in `blumfeld run`.
+
+    The help text is adjusted if `blumfeld run` has a different default.
+    """
     if not isinstance(option, click.Option) or option.name not in _DEFAULTS:
         return option
     option = copy.copy(option)

@@ -78,7 +78,10 @@ class ToolParser(ArgumentParser):
         return options
 
     def allow_only_with(self, options: Namespace, actions: Sequence[str], *names: str) -> None:
-        """Exit with a usage error if an option in `names` is used with an action that is not in `actions`."""
+        """Check that the options in `names` are used only with the actions in `actions`.
+
+        Exit with a usage error otherwise.
+        """
         for name in names:
             attribute = name.replace("-", "_")
             if options.action not in actions and getattr(options, attribute) != self.get_default(attribute):

@@ -58,9 +58,10 @@ class PartitionLag(NamedTuple):
 async def partition_lags(
     cluster: ClusterClient, group_id: str, kind: str, extra_partitions: Iterable[_Partition] = ()
 ) -> list[PartitionLag]:
-    """Return the group's lag in each partition for which it has an offset, and in the extra partitions given.
+    """Return a group's lag per partition.
 
-    `kind` is the group type, as reported by ListGroups.
+    The result covers the partitions in which the group has an offset, and the extra partitions given. `kind` is the
+    group type, as reported by ListGroups.
     """
     share_positions = {(p.topic, p.partition): p for p in (await positions(cluster, group_id) if kind == SHARE else ())}
     committed = (

@@ -26,7 +26,10 @@ CLIENT_QUOTA_KEYS: Final = (
 IP_QUOTA_KEYS: Final = ("connection_creation_rate",)
 
 Entity: TypeAlias = Mapping[str, str | None]
-"""A quota entity as names by entity type, with None for the default: `{"user": "alice", "client-id": None}`."""
+"""A quota entity, as a mapping from entity type to name.
+
+The name None stands for the default entity, as in `{"user": "alice", "client-id": None}`.
+"""
 
 
 class Quota(NamedTuple):

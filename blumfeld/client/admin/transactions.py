@@ -186,7 +186,10 @@ class Transactions:
         return await self._cluster.retry(attempt)
 
     async def blocked_partitions(self, transaction: Transaction) -> list[BlockedPartition]:
-        """Return the partitions in which the transaction is open, with the groups that it blocks in each."""
+        """Return the partitions in which the transaction is open.
+
+        Each partition is listed with the groups that the transaction blocks there.
+        """
         open_producers = [
             o for o in await self.open(transaction.partitions) if o.producer_id == transaction.producer_id
         ]

@@ -70,10 +70,10 @@ class ClassicMembership:
         heartbeat_interval_ms: int = 3_000,
     ) -> None:
         self.member = Member(instance_id=instance_id)
-        """The member ID and generation that offset commits carry, from the last time that the member joined.
+        """The member ID and generation that are sent with offset commits.
 
-        They are kept even after the member is removed from the group, because brokers do not check a transactional
-        commit that has no member ID.
+        They come from the member's last join. They are kept even after the member is removed from the group, because
+        brokers do not check a transactional commit that has no member ID.
         """
         self._joining = self.member
         """The identity used for the next JoinGroup request."""

@@ -123,7 +123,10 @@ class Term(NamedTuple):
         return _as_text(value) == self.text
 
     def may_match(self, lowercase_payload: bytes) -> bool:
-        """Return False if no record of a batch can match this term, given the batch's lowercased bytes."""
+        """Return whether a batch may contain a record that matches this term.
+
+        The check uses the batch's lowercased bytes. Only a result of False is certain.
+        """
         if self.operator not in (":", "=") or self.text == "null":
             return True
         is_json = self.field.path and self.field.part != "header"
@@ -146,7 +149,10 @@ class Group(NamedTuple):
         return any(results) if self.operator == "OR" else all(results) != (self.operator == "NOT")
 
     def may_match(self, lowercase_payload: bytes) -> bool:
-        """Return False if no record of a batch can match these conditions, given the batch's lowercased bytes."""
+        """Return whether a batch may contain a record that matches these conditions.
+
+        The check uses the batch's lowercased bytes. Only a result of False is certain.
+        """
         results = (operand.may_match(lowercase_payload) for operand in self.operands)
         return self.operator == "NOT" or (any(results) if self.operator == "OR" else all(results))
 
@@ -173,9 +179,10 @@ class Filter:
             return False
 
     def may_match(self, payload: bytes) -> bool:
-        """Return False if the raw bytes of a batch show that none of its records can match the filter.
+        """Return whether a batch may contain a record that matches the filter.
 
-        The result is not valid for records that a subclass of `Content` decodes.
+        The check uses the batch's raw bytes. Only a result of False is certain. The result is not valid for records
+        that a subclass of `Content` decodes.
         """
         return self._root.may_match(payload.lower())
 

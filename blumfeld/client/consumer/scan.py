@@ -127,9 +127,10 @@ async def describe_topic(cluster: ClusterClient, name: str) -> Topic:
 async def positions_at(
     cluster: ClusterClient, topic: Topic, time_ms: int, *, is_stable: bool = False
 ) -> dict[int, int]:
-    """Return each partition's first offset at or after `time_ms`, or its end offset if there is none.
+    """Return each partition's first offset at or after `time_ms`.
 
-    If `is_stable` is true, LATEST is the last stable offset instead of the high watermark.
+    A partition without such an offset gets its end offset. If `is_stable` is true, LATEST is the last stable offset
+    instead of the high watermark.
     """
     positions = {partition: extent.end for partition, extent in topic.extents.items()}
 
@@ -144,7 +145,10 @@ async def positions_at(
 
 
 async def _gather(*requests: Awaitable[T]) -> list[T]:
-    """Run requests concurrently. Raise the first error only after all have ended, so that none is left running."""
+    """Run requests concurrently and wait for all of them.
+
+    The first error is raised only after every request has finished, so that none is left running.
+    """
     results = []
     for result in await asyncio.gather(*requests, return_exceptions=True):
         if isinstance(result, BaseException):
@@ -372,9 +376,10 @@ class Scan(Generic[T]):
     def _collect(
         self, cursor: _PartitionScan[T], records: Sequence[tuple[Record, Outcome]], reached: list[int], limit: int
     ) -> None:
-        """Add matching records to a partition's results, in the given order, until it has `limit` results.
+        """Add matching records to a partition's results, up to `limit` results.
 
-        `reached` contains the timestamp up to which the partition was scanned, or is empty if that is unknown.
+        The records are added in the given order. `reached` contains the timestamp up to which the partition was
+        scanned, or is empty if that is unknown.
         """
         sign, later = (-1, 1) if self._is_backward else (1, 0)
         for record, outcome in records:

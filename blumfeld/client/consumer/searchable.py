@@ -118,7 +118,10 @@ class Needle:
         )
 
     def may_be_in(self, lowercase_payload: bytes) -> bool:
-        """Return False if no record of a batch can contain the search text, given the batch's lowercased bytes."""
+        """Return whether a batch may contain a record with the search text.
+
+        The check uses the batch's lowercased bytes. Only a result of False is certain.
+        """
         return any(trace in lowercase_payload for trace in self._traces) or bool(
             _ESCAPED_ALPHANUMERIC.search(lowercase_payload)
         )

@@ -188,9 +188,10 @@ class PartitionQueue(Generic[B]):
 
     @property
     def _needs_new_epoch(self) -> bool:
-        """Whether the sequence must restart, because the broker rejected it or a dropped batch may have left a gap.
+        """Whether the producer needs a new epoch to restart its sequence numbers.
 
-        The value is false while responses are pending, because they may show that a batch was written.
+        A restart is needed if the broker rejected a sequence number, or if a dropped batch may have left a gap. The
+        value is false while responses are pending, because they may show that a batch was written.
         """
         if self._has_sequence_error:
             return not any(batch.on_wire for batch in self.in_flight)

@@ -45,7 +45,10 @@ class Outcome:
     topic: str
     partition: int
     offset: int = -1
-    """The record's offset, or -1 if unknown: with acks=0, or for a duplicate that the broker no longer tracks."""
+    """The record's offset, or -1 if it is unknown.
+
+    The offset is unknown with acks=0, and for a duplicate that the broker no longer tracks.
+    """
     error: Exception | None = None
     """The last error, if the record was not acknowledged."""
 

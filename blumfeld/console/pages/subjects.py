@@ -35,7 +35,10 @@ _NO_REGISTRY: Final = Failure(
 
 
 def _with_registry(handler: Handler) -> Handler:
-    """Wrap a page handler so that it renders an error page if the schema registry is missing or a request fails."""
+    """Wrap a page handler that needs the schema registry.
+
+    The wrapper renders an error page if the registry is missing or a request to it fails.
+    """
 
     @wraps(handler)
     async def wrapper(visit: Visit) -> Response:

@@ -66,9 +66,10 @@ def copied_path(path: str, environment: Mapping[str, str]) -> str:
 
 
 def _may_exist(path: str) -> bool:
-    """Return whether `path` exists, even as a broken link, or cannot be checked for lack of permission.
+    """Return whether a file may exist at `path`.
 
-    In those cases the caller's read fails with an error, so the file is not silently ignored.
+    A broken link counts as existing, and so does a path that cannot be checked for lack of permission. In those cases
+    the caller's read fails with an error, so the file is not silently ignored.
     """
     try:
         os.lstat(path)

@@ -49,7 +49,10 @@ _CERTIFICATE_LIMITS: Final = {
 
 
 def check_variables(config: Config, environment: Mapping[str, str]) -> None:
-    """Raise ConfigError if an environment variable restricts access in a way that this node would not enforce."""
+    """Check that this node enforces every access restriction in the environment variables.
+
+    Raise ConfigError for a restriction that would be ignored.
+    """
     listeners = parse_listeners(config)
     endpoints = (*listeners.broker, *listeners.controller)
     allowed = environment.get(ALLOW_PLAINTEXT, "")
@@ -103,7 +106,10 @@ def check_mounted_file(path: str, from_file: Mapping[str, str], environment: Map
 
 
 def check_unread_files() -> None:
-    """Raise ConfigError if a properties file with security settings is mounted where this image does not read it."""
+    """Check for mounted security settings that this image would ignore.
+
+    Raise ConfigError if a properties file with security settings is mounted at a path that the image does not read.
+    """
     for path in filter(os.path.isfile, UNREAD_FILES):
         if _restricts_access(parse_properties(read_text_file(path).encode(), path)):
             reason = (

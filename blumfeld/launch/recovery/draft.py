@@ -70,7 +70,10 @@ class Draft:
         self.keep_records(name)
 
     def keep_records(self, name: str) -> None:
-        """Set `retention.ms=-1` on a topic that does not override it, so that no records are deleted."""
+        """Disable time-based retention for a topic, so that its records are kept.
+
+        This sets `retention.ms=-1`, unless the topic has its own value.
+        """
         if name not in _COMPACTED:
             self.configs.setdefault(ConfigResource.topic(name), {}).setdefault(RETENTION, "-1")
 

@@ -1,4 +1,7 @@
-"""Checks that no controller of a cluster is running, because a rebuild would otherwise create a second quorum."""
+"""Check that all controllers of a cluster are stopped before its quorum is rebuilt.
+
+A rebuild with a running controller would create a second quorum.
+"""
 
 from __future__ import annotations
 

@@ -109,7 +109,10 @@ def remove_from_checkpoints(disk: Disk, log_dir: str, keys: Collection[tuple[str
 
 
 def free_log_name(env: Env, log: PartitionLog) -> None:
-    """Move a partition log out of the way: delete it if it is empty, and otherwise rename it to a stray log."""
+    """Move a partition log out of the way, so that its directory name can be reused.
+
+    An empty log is deleted. Any other log is renamed to a stray log.
+    """
     if log.is_empty:
         env.disk.remove_tree(log.path)
     else:

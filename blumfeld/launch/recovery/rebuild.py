@@ -131,7 +131,10 @@ def _restore_known_strays(repair: Repair, draft: Draft, nodes: Sequence[StoppedN
 
 
 def compensate_for_lost_metadata(repair: Repair, draft: Draft, nodes: Sequence[StoppedNode]) -> None:
-    """Recreate topics that have logs but no metadata, and disable retention in case a retention config was lost."""
+    """Protect the partition logs from the effects of lost metadata.
+
+    Topics that have logs but no metadata are recreated. Retention is disabled, in case a retention config was lost.
+    """
     holders: dict[tuple[str, int], list[StoppedNode]] = {}
     for node in nodes:
         for log in node.logs.values():

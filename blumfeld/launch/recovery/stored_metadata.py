@@ -53,7 +53,10 @@ class StoredMetadata(NamedTuple):
 
     @property
     def rank(self) -> tuple[int, int, bool]:
-        """The sort key for choosing the best copy of the metadata: the newest, and then an undamaged one."""
+        """The sort key for choosing the best copy of the metadata.
+
+        The newest copy is best. Among equally new copies, an undamaged one is preferred.
+        """
         return (*marks.in_log_order(self.found.end), not self.found.losses)
 
 

@@ -1,7 +1,7 @@
-"""Assembly of a cluster's security settings from the current options and those saved by an earlier start.
+"""Assembly of a cluster's security settings.
 
-Both `blumfeld up` and the test clusters use this module. The modules for users, tokens and certificates are imported
-only when they are needed.
+The current options are combined with those saved by an earlier start. Both `blumfeld up` and the test clusters use this
+module. The modules for users, tokens and certificates are imported only when they are needed.
 """
 
 from __future__ import annotations

@@ -42,8 +42,9 @@ CLUSTER_SPECIFIC_CONFIGS: Final = (
 
 
 async def export_seed(cluster: ClusterClient, topics: Collection[str], records: int) -> tuple[Seed, str | None]:
-    """Return a seed of the given topics, or of all topics, with up to `records` latest records per partition.
+    """Export a cluster's topics as a seed.
 
+    If no topics are given, all topics are exported. The seed has up to `records` of the latest records per partition.
     The second result is the error message if the ACLs could not be read. Raises ClientError and LinkError.
     """
     metadata = await cluster.metadata(topics or None)

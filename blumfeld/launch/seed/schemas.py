@@ -44,7 +44,10 @@ def register_schemas(client: RegistryClient, schemas: Sequence[SeedSchema]) -> N
 
 
 def encode_records(client: RegistryClient, topic: SeedTopic, schemas: Sequence[SeedSchema]) -> SeedTopic:
-    """Encode a topic's keys and values if the seed has the subject `TOPIC-key` or `TOPIC-value`. Raises ValueError."""
+    """Encode a topic's keys and values with the schemas in the seed.
+
+    Keys are encoded if the seed has the subject `TOPIC-key`, and values if it has `TOPIC-value`. Raises ValueError.
+    """
     records = list(topic.records)
     for part in PARTS:
         subject = f"{topic.name}-{part}"

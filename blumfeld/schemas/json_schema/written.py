@@ -57,9 +57,10 @@ class Written:
         return None if self.enum is None else [item for item in self.enum.values() if type_of(item) in types]
 
     def alternatives(self) -> list[Node]:
-        """Return the branches of the first `anyOf` or `oneOf` that is not yet narrowed to one branch.
+        """Return the branches of the first unresolved `anyOf` or `oneOf`.
 
-        Return an empty list if there is no such keyword.
+        A keyword is resolved once it has been narrowed to one branch. Return an empty list if all such keywords are
+        resolved.
         """
         unions = (node.lists.get(keyword) for node in self.nodes for keyword in ("anyOf", "oneOf"))
         return next((branches for branches in unions if branches and self._members.isdisjoint(branches)), [])

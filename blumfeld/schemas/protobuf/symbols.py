@@ -26,7 +26,10 @@ class Symbols:
         """For each file, the files whose definitions become visible when it is imported."""
         self._visible: set[str] = set()
         self.spellings: dict[tuple[str, str], str] = {}
-        """Each type name as it is written in the most recently linked file, by (scope, fully qualified name)."""
+        """The spelling of each type name in the most recently linked file.
+
+        The keys are (scope, fully qualified name) pairs.
+        """
 
     def link(self, file: Proto) -> None:
         """Add the definitions of a file, and replace its type names with fully qualified ones."""
@@ -53,7 +56,10 @@ class Symbols:
                 method.output_type = self._qualify(method.output_type, file.package, ("message",), user)
 
     def resolve(self, name: str, scope: str, kinds: tuple[str, ...], user: str) -> str:
-        """Resolve `name`, as used in a scope of the most recently linked file, to its fully qualified name."""
+        """Resolve a Protobuf name to its fully qualified name.
+
+        `name` is looked up from a scope of the most recently linked file.
+        """
         full_name = name[1:]
         if not name.startswith("."):
             # The innermost scope that defines the first component decides, even if it lacks the other components.

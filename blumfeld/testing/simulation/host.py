@@ -62,7 +62,10 @@ class Host:
     # --- The process ---
 
     def ensure_process(self) -> SimulatedLoop:
-        """Return the event loop of the host's process, powering the host on and starting a process if necessary."""
+        """Return the event loop of the host's process.
+
+        If necessary, the host is powered on and a process is started first.
+        """
         if self.loop is None:
             self.loop = SimulatedLoop(self)  # type: ignore[abstract]  # the missing methods raise NotImplementedError
             if not self.is_on:

@@ -214,7 +214,10 @@ class SimulatedTransport(asyncio.Transport):
         self._schedule_read()
 
     def _schedule_read(self) -> None:
-        """Schedule a read callback if data or an end of stream is pending and reading is not paused."""
+        """Schedule a read callback if data or an end of stream is pending.
+
+        Do nothing while reading is paused.
+        """
         if self._is_read_scheduled or not self._is_reading or self._protocol is None or self._is_closing:
             return
         if self._received or self._has_eof or self._has_reset:
