@@ -96,7 +96,8 @@ class Supervisor:
     def start(self, on_ready: Callable[[], object] = lambda: None) -> Ready | None:
         """Start all brokers and wait until they are ready. `on_ready` is called once for each broker.
 
-        Returns None if a signal interrupts the start. Raises StartFailed if a broker exits or times out, and OSError.
+        Returns None if a signal interrupts the start. Raises StartFailed if a broker exits or times out, and
+        OSError if a process cannot be started.
         In all these cases, no broker is left running.
         """
         for number in (signal.SIGINT, *system.TERMINATION_SIGNALS):

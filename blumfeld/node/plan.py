@@ -272,7 +272,10 @@ class Plan:
         return os.path.relpath(self.guard, home) if self.guard.startswith(home + os.sep) else self.guard
 
     def save_in(self, data: str) -> None:
-        """Save the plan in `data`. Raises PlanError if one of its nodes is running, and OSError."""
+        """Save the plan to `cluster.json` in the directory `data`.
+
+        Raises PlanError if one of the plan's nodes is running, and OSError if the file cannot be written.
+        """
         for node in self.nodes:
             lock = None if node.directory is None else os.path.join(node.directory, LOCK)
             if lock is None or not os.path.exists(lock):

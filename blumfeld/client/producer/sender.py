@@ -170,7 +170,7 @@ class Sender:
             await asyncio.wait(pending)
 
     async def wait_for_oldest(self) -> None:
-        """Wait until the oldest pending batch of one partition has completed."""
+        """Wait for the oldest batch of the first partition that has pending batches, if there is one."""
         if pending := self._pending():
             await asyncio.wait(pending[:1])
 

@@ -49,7 +49,7 @@ class AvroCodec(Codec):
             _min_encoded_bytes(self._schema, sizes)
             _check_expansion(named, sizes)
         except (SchemaParseException, UnknownType, ValueError, TypeError, LookupError, AttributeError) as error:
-            raise InvalidSchemaError(f"Invalid Avro schema: {error or type(error).__name__}") from None
+            raise InvalidSchemaError(f"Invalid Avro schema: {str(error) or type(error).__name__}") from None
         except RecursionError:
             raise InvalidSchemaError("The Avro schema is nested too deeply") from None
         self._named = named

@@ -133,7 +133,7 @@ def mark_missing_logs(directories: list[DataDirectory], logs: list[Log]) -> None
 def open_intact_part(directory: DataDirectory, key: tuple[str, int], damage: CorruptLog, config: LogConfig) -> Log:
     """Open a damaged log up to its first bad batch. The rest is saved as a stray log.
 
-    Raises `CorruptLog` if even that fails, and OSError.
+    Raises `CorruptLog` if even that fails, and OSError if the disk fails.
     """
     return Log.open(
         f"{directory.path}/{key[0]}-{key[1]}",
