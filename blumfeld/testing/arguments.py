@@ -7,6 +7,7 @@ dict or a list is encoded as JSON. Numbers are not serialized implicitly, becaus
 from __future__ import annotations
 
 import json
+import math
 import os
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -140,6 +141,8 @@ def seconds(label: str, argument: object) -> float:
     if isinstance(argument, timedelta):
         return argument.total_seconds()
     if isinstance(argument, int | float) and not isinstance(argument, bool):
+        if math.isnan(argument):  # a deadline of NaN never passes
+            raise ValueError(f"{label}: expected seconds or a timedelta, got NaN")
         return argument
     raise TypeError(f"{label}: expected seconds or a timedelta, got {_describe(argument)}")
 

@@ -165,7 +165,7 @@ def assert_consumed(kafka: Kafka, group: str, topic: str, timeout_s: float) -> N
     The assertion also fails if the topic is empty or has only aborted records.
     """
     __tracebackhide__ = True
-    ends = kafka.offsets(topic)
+    ends = dict(sorted(kafka.offsets(topic).items()))
     status = waiting.Observation(False, "")
 
     def is_consumed() -> bool:

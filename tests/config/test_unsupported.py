@@ -33,15 +33,15 @@ def test_internal_topic_segment_size_is_raised_to_the_minimum() -> None:
 
 
 @pytest.mark.parametrize(
-    ("listeners", "mended"),
+    ("listeners", "expected"),
     [(b"", "PLAINTEXT://:9092,"), (b"listeners=PLAINTEXT://10.0.0.1:9095", "PLAINTEXT://10.0.0.1:9095,")],
 )
-def test_zookeeper_config_error_lists_the_missing_kraft_properties(listeners: bytes, mended: str) -> None:
+def test_zookeeper_config_error_lists_the_missing_kraft_properties(listeners: bytes, expected: str) -> None:
     with pytest.raises(ConfigError) as raised:
         check_supported(load(file=("old.properties", ZOOKEEPER + listeners)))
     assert "(old.properties)" in str(raised.value)
     assert "process.roles is missing" in str(raised.value)
-    assert str(raised.value).endswith(KRAFT_PROPERTIES.format(mended))
+    assert str(raised.value).endswith(KRAFT_PROPERTIES.format(expected))
 
 
 def test_zookeeper_properties_are_accepted_alongside_kraft_properties() -> None:

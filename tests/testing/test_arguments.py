@@ -81,6 +81,8 @@ def test_times() -> None:
         arguments.timestamp(1577836800.5)
     with pytest.raises(TypeError, match="timeout: expected seconds or a timedelta"):
         arguments.seconds("timeout", "5")
+    with pytest.raises(ValueError, match="timeout: expected seconds or a timedelta, got NaN"):
+        arguments.seconds("timeout", float("nan"))
 
 
 @pytest.mark.parametrize(("given", "sent"), [("all", -1), (-1, -1), (1, 1), ("0", 0)])

@@ -173,6 +173,7 @@ def test_consumed_covers_all_partitions(kafka: Kafka, kafka_group: str) -> None:
     kafka.assert_consumed(kafka_group, orders)
 
 
+@pytest.mark.usefixtures("kafka_broker")  # skips the test on an external cluster
 def test_markers_and_aborted_records_need_no_commit(kafka: Kafka, kafka_topic: str, kafka_group: str) -> None:
     def assert_not_consumed() -> None:
         with pytest.raises(TimeoutError):

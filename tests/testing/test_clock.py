@@ -183,6 +183,7 @@ def test_the_clock_by_the_command_line(kafka_broker: Cluster) -> None:
         kafka_broker.clock.advance(-1)
 
 
+@pytest.mark.usefixtures("kafka_broker")  # skips the test on an external cluster
 def test_new_records_get_the_time_of_the_test_clock(kafka: Kafka) -> None:
     orders = kafka.topic(config={"retention.ms": timedelta(hours=1)})
     kafka.cluster.clock.freeze()
@@ -196,6 +197,7 @@ def test_new_records_get_the_time_of_the_test_clock(kafka: Kafka) -> None:
     assert [record.timestamp for record in (*kafka.consume(orders), *kafka.consume(seeded))] == [now_ms] * 3
 
 
+@pytest.mark.usefixtures("kafka_broker")  # skips the test on an external cluster
 @pytest.mark.parametrize("advance_s", [3600, pytest.param(43, marks=pytest.mark.full)])
 def test_live_member_with_a_long_heartbeat_interval_keeps_its_session(
     kafka: Kafka, kafka_topic: str, kafka_group: str, advance_s: int

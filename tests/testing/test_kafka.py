@@ -58,7 +58,8 @@ def test_a_misspelt_topic_is_refused_with_those_like_it(kafka: Kafka, monkeypatc
             assert caught.value.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 
-def test_what_brokers_have_is_named_where_somebody_looks_for_it_here(kafka: Kafka) -> None:
+@pytest.mark.usefixtures("kafka_broker")  # skips the test on an external cluster
+def test_attribute_error_points_to_the_cluster_attribute(kafka: Kafka) -> None:
     with pytest.raises(AttributeError, match=r"no attribute 'clock'; use kafka\.cluster\.clock"):
         kafka.clock  # noqa: B018
     with pytest.raises(AttributeError, match=r"no attribute 'clocks'$"):
