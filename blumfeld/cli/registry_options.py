@@ -9,16 +9,16 @@ from __future__ import annotations
 import functools
 import os
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 from click.core import ParameterSource
 
+from blumfeld.launch.registry_environment import CA_FILE, CERT_FILE, OWN_URL, USER_INFO
+from blumfeld.launch.registry_environment import URL as SHARED_URL
+
 if TYPE_CHECKING:
     from blumfeld.schemas.registry_client import RegistryClient
-
-USER_INFO: Final = "SCHEMA_REGISTRY_BASIC_AUTH_USER_INFO"
-SHARED_URL: Final = "SCHEMA_REGISTRY_URL"
 
 
 class RegistryOptions(NamedTuple):
@@ -66,7 +66,7 @@ def registry_options(function: Callable[..., None]) -> Callable[..., None]:
 
     @click.option(
         "--registry",
-        envvar="BLUMFELD_SCHEMA_REGISTRY",
+        envvar=OWN_URL,
         show_envvar=True,
         metavar="URL",
         help=(
@@ -79,14 +79,14 @@ def registry_options(function: Callable[..., None]) -> Callable[..., None]:
     @click.option("--no-registry", is_flag=True, help="Do not use a schema registry, even if one is configured.")
     @click.option(
         "--registry-ca",
-        envvar="SCHEMA_REGISTRY_CA_FILE",
+        envvar=CA_FILE,
         show_envvar=True,
         metavar="FILE",
         help="PEM file with the CA certificates of the schema registry.",
     )
     @click.option(
         "--registry-cert",
-        envvar="SCHEMA_REGISTRY_CERT_FILE",
+        envvar=CERT_FILE,
         show_envvar=True,
         metavar="FILE",
         help="PEM file with the client certificate and key for the schema registry.",

@@ -32,6 +32,7 @@ from blumfeld.env.environment import Env
 from blumfeld.env.platform import system
 from blumfeld.launch.console import HOST, is_loopback, open_socket, url_of
 from blumfeld.launch.healthcheck import READY_FILE
+from blumfeld.launch.registry import PASSWORD, PORT
 from blumfeld.launch.shutdown_signals import install_shutdown_handlers
 from blumfeld.launch.text_files import read_text_file
 from blumfeld.node.errors import StartError
@@ -43,8 +44,6 @@ from blumfeld.registry.store import REPLICATION_FACTOR, TOPIC, Store
 if TYPE_CHECKING:
     from ssl import SSLContext
 
-PORT: Final = 8081
-PASSWORD: Final = "BLUMFELD_REGISTRY_PASSWORD"  # noqa: S105  a variable name, not a secret
 REQUEST_TIMEOUT_MS: Final = 5_000
 CONNECT_TIMEOUT_MS: Final = 3_000
 CONTAINER_START_TIMEOUT_MS: Final = 60_000
