@@ -1,10 +1,10 @@
-"""Headless Chromium, and pages that must not complain.
+"""Headless Chromium for console tests.
 
     async def test_topics(browser: Browser) -> None:
         page = await browser.open("/topics", width=375, is_dark=True)
 
-The test fails where a page wrote an error to its console, or failed to load something. `BLUMFELD_SCREENSHOTS=DIR` keeps
-a picture of every page that a test leaves open.
+A test fails if a page logs an error or fails to load a resource. `BLUMFELD_SCREENSHOTS=DIR` saves a screenshot of every
+page that a test leaves open.
 """
 
 from __future__ import annotations
@@ -23,16 +23,16 @@ QUIETLY = (
     *("--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-quic"),
     *("--no-first-run", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"),
 )
-"""Options with which it asks nobody but our console."""
+"""Chromium options that disable all network traffic except to the console."""
 
 
 def program() -> str | None:
-    """The browser that is used, if there is one."""
+    """Return the path of the browser, or None if none is installed."""
     return os.environ.get(PROGRAM) or next(filter(None, map(shutil.which, NAMES)), None)
 
 
 class Browser:
-    """What one test sees of a console, and of others whose whole addresses it opens."""
+    """The browser windows of one test. Relative paths resolve against the console's URL."""
 
     def __init__(self, chromium: Chromium, url: str, name: str) -> None:
         self._chromium = chromium
@@ -40,10 +40,10 @@ class Browser:
         self._name = name
         self._open: list[Page] = []
         self.complaints: list[str] = []
-        """What pages wrote to their consoles; a test that wants a page to fail clears it."""
+        """Page errors, warnings and failed responses. A test that expects a failure clears the list."""
 
     async def open(self, path: str, *, width: int = 1440, is_dark: bool = False, has_script: bool = True) -> Page:
-        """A page in a window of its own."""
+        """Open a page in a new browser context."""
         context = await self._chromium.new_context(
             base_url=self.url,
             viewport={"width": width, "height": 900},
@@ -68,7 +68,7 @@ class Browser:
             self.complaints.append(f"{response.status} {response.url}")
 
     async def keep_picture(self, page: Page) -> None:
-        """Of the whole page, where pictures are wanted."""
+        """Save a full-page screenshot if `BLUMFELD_SCREENSHOTS` is set."""
         pictures = os.environ.get(PICTURES)
         if pictures:
             name = f"{self._name}-{len(list(Path(pictures).glob(f'{self._name}-*'))):02}.png"

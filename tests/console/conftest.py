@@ -1,4 +1,4 @@
-"""A console of the session's broker: for somebody without a script, and for a browser."""
+"""Fixtures that serve a console for the session's broker to an HTTP client and to a browser."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 @pytest.fixture(autouse=True)
 def whole_pages(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A piece of a search comes as far as it can on a slow machine; who tests pieces has them end at once."""
+    """Raise the scan time limit so that a slow machine returns full pages. Tests of partial scans set it to 0."""
     monkeypatch.setattr(search, "SCAN_TIME_S", 60)
 
 
@@ -33,7 +33,7 @@ async def surfer(kafka_broker: Cluster) -> AsyncIterator[Surfer]:
 
 @pytest_asyncio.fixture(scope="session", loop_scope="session")
 async def site(kafka_broker: Cluster) -> AsyncIterator[str]:
-    """The console of the session's broker."""
+    """Serve a console for the session's broker and yield its URL."""
     async with site_of(kafka_broker.bootstrap_servers) as url:
         yield url
 
@@ -58,7 +58,7 @@ async def chromium() -> AsyncIterator[Chromium]:
 async def browser(
     chromium: Chromium, site: str, kafka: Kafka, request: pytest.FixtureRequest
 ) -> AsyncIterator[Browser]:
-    """Opens pages; the test fails if one of them complained. They are closed before `kafka` deletes its topics."""
+    """Yield a browser and fail the test on page errors. Pages close before `kafka` deletes its topics."""
     from tests.console.browser import Browser
 
     found = Browser(chromium, site, request.node.originalname)

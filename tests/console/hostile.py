@@ -1,4 +1,4 @@
-"""Records that somebody may have sent to do harm, or by mistake: pages and files show them as what they are."""
+"""Malicious and malformed records that pages and downloads must render safely."""
 
 from __future__ import annotations
 

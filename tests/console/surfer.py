@@ -1,4 +1,4 @@
-"""A browser without a window: it keeps cookies, follows redirects, and sends forms as they stand on the page."""
+"""An HTTP client for the console that keeps cookies, follows redirects and submits forms."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ ORIGIN = "http://127.0.0.1:9080"
 
 
 class Page:
-    """What was answered."""
+    """A parsed HTML response."""
 
     def __init__(self, response: Response) -> None:
         self.status = response.status_code
@@ -36,16 +36,16 @@ class Page:
 
     @property
     def text(self) -> str:
-        """What one reads."""
+        """The page's text with whitespace collapsed."""
         return " ".join(self.soup.get_text(" ").split())
 
     @property
     def main(self) -> str:
-        """The same without the frame."""
+        """The text of the `main` element."""
         return " ".join(self.soup.select_one("main").get_text(" ").split())
 
     def rows(self, table: str = "table") -> list[dict[str, str]]:
-        """The rows of a table, by the titles of its columns. `table`: its id."""
+        """Return the rows of the table with the ID `table`, keyed by column title."""
         return [
             {cell["data-title"]: cell.get_text() for cell in row.select("td")}
             for row in self.soup.select(f"[id='{table}'] tbody tr")
@@ -53,18 +53,18 @@ class Page:
 
     @property
     def command(self) -> list[str]:
-        """The last command line that it shows, as words."""
+        """The last command line on the page, split into arguments."""
         return shlex.split(self.soup.select(".command code")[-1].get_text())
 
     def form(self, button: str) -> Tag:
-        """The form with that button."""
+        """Return the last form that contains the button."""
         found = [each for each in self.soup.select("form") if button in each.get_text()]
         assert found, f"no form with the button {button!r}: {self.main}"
         return found[-1]
 
 
 class Surfer:
-    """Somebody at a console of their own, in this process; `options` are those of `Console`."""
+    """An HTTP client with its own in-process console. `options` are passed to `Console`."""
 
     def __init__(
         self,
@@ -78,7 +78,7 @@ class Surfer:
         env = env or Env.real()
         access = client_security_from_properties(dict(security), "security", env) if security else PLAINTEXT_SECURITY
         self.of_pages = unique_name("pages")
-        """The client id of what pages ask."""
+        """The client ID of the Kafka requests that pages send."""
         names = iter((self.of_pages, unique_name("overview")))
         self.console = Console(
             lambda: ClusterClient(
@@ -113,7 +113,7 @@ class Surfer:
         return Page(await self._http.get(url, headers={name.replace("_", "-"): text for name, text in headers.items()}))
 
     async def send(self, page: Page, button: str, **fields: str) -> Page:
-        """Fill in a form of a page, and press its button."""
+        """Fill in and submit the form that contains the button."""
         form = page.form(button)
         assert form["method"] == "post"
         sent = "input[name]:not([type=checkbox]), input[name][checked]"
@@ -128,7 +128,7 @@ class Surfer:
         return Page(await self._http.post(url, data=data, headers=headers))
 
     async def until(self, url: str, holds: Callable[[Page], object]) -> Page:
-        """Look again until a page is as it should become."""
+        """Reload a page until the predicate holds."""
         async with asyncio.timeout(60):
             while not holds(page := await self.get(url)):
                 await asyncio.sleep(0.05)
@@ -137,7 +137,7 @@ class Surfer:
 
 @asynccontextmanager
 async def site_of(servers: str, **options: Any) -> AsyncIterator[str]:
-    """A console that browsers reach: its address. `options` are those of `Console`."""
+    """Serve a console on a free port and yield its URL. `options` are passed to `Console`."""
     from blumfeld.console.server import serve
     from blumfeld.launch.console import HOST, open_socket, url_of
 

@@ -1,4 +1,4 @@
-"""ACLs, users, quotas and tokens, on a cluster where people log in; and what one is told elsewhere."""
+"""Tests the ACL, user, quota and token pages on secured and unsecured clusters."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ PAGES = ("acls", "users", "quotas", "tokens")
 
 @pytest.fixture(scope="module")
 def guarded() -> Iterator[Cluster]:
-    """Alice may consume one topic, and nothing else."""
+    """Start a secured cluster in which alice may only consume one topic."""
     seed = {
         "topics": {"orders": {"records": ["two coffees"]}},
         "users": {"alice": "secret"},
@@ -30,12 +30,12 @@ def guarded() -> Iterator[Cluster]:
 
 
 def root(cluster: Cluster) -> Surfer:
-    """Somebody who may do everything."""
+    """Return a console client that authenticates as a super user."""
     return Surfer(cluster.bootstrap_servers, security=cluster._security())
 
 
 def run(command: list[str], cluster: Cluster, directory: Path) -> None:
-    """A command line as a page shows it, by who may do everything."""
+    """Run a command line from a page as a super user."""
     file = directory / "root.properties"
     file.write_text("".join(f"{name}={value}\n" for name, value in cluster._security().items()))
     variables = {**os.environ, "BLUMFELD_COMMAND_CONFIG": str(file), "BLUMFELD_PASSWORD": "by command"}
@@ -57,7 +57,7 @@ async def test_displayed_commands_carry_the_client_properties(guarded: Cluster, 
 
 
 def rules(page: Page) -> list[str]:
-    """The ACLs of a page, a line each."""
+    """Return the ACLs on a page, one string per row."""
     tables = page.soup.select("main tbody tr")
     return sorted(" ".join(cell.get_text() for cell in row.select("td")) for row in tables)
 
@@ -95,7 +95,7 @@ async def test_acls_are_shown_before_they_are_made_and_before_they_go(guarded: C
                 assert "Removed 1 ACL." in (await surfer.send(farewell, "Remove")).main
             assert not rules(await surfer.get("/access/acls?q=bob"))
         shown = await surfer.send(form, "Preview", who="bob", what="consume", name="pay", group="b")
-        run(shown.command, guarded, tmp_path)  # the command line makes the same
+        run(shown.command, guarded, tmp_path)  # the command line creates the same ACLs
         surfer.console.cache.invalidate()
         same = await surfer.get("/access/acls?q=bob")
         assert rules(same) == rules(shown)

@@ -1,4 +1,4 @@
-"""Who is answered, and who is not."""
+"""Tests the console's origin checks, sessions and password checks."""
 
 from __future__ import annotations
 
@@ -32,17 +32,17 @@ def made(password: str = "") -> tuple[Authenticator, ManualClock]:
 @pytest.mark.parametrize(
     ("method", "headers", "is_answered"),
     [
-        ("GET", {}, True),  # programs of this machine
+        ("GET", {}, True),  # a local program
         ("GET", {"host": "localhost"}, True),
         ("GET", {"host": "[::1]:9080"}, True),
         ("GET", {"host": "192.0.2.7"}, True),
-        ("GET", {"host": "evil.example"}, False),  # a name that was made to lead here
+        ("GET", {"host": "evil.example"}, False),  # DNS rebinding
         ("GET", {"host": "127.0.0.1.evil.example"}, False),
         ("GET", {"host": "localhost.evil.example:9080"}, False),
         ("GET", {"host": ""}, False),
         ("GET", HERE, True),
         ("POST", {**HERE, "origin": f"http://{HOST}"}, True),
-        ("GET", {**ELSEWHERE, **LINK}, True),  # a link in a chat
+        ("GET", {**ELSEWHERE, **LINK}, True),  # a link from another site
         ("GET", {**ELSEWHERE, **LINK, "sec-fetch-dest": "iframe"}, False),
         ("GET", ELSEWHERE, False),
         ("GET", {"sec-fetch-site": "same-site"}, False),  # another port of this host

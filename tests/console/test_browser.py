@@ -1,6 +1,6 @@
-"""The pages in a browser: every width, both colours, by keyboard alone, and without a complaint.
+"""Tests the pages in a browser: both widths and color schemes, keyboard use, and no page errors.
 
-A new page of a menu is looked at here without further ado; what it does by script is a test of its own.
+New menu pages are covered automatically. Behavior that needs JavaScript requires its own test.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ OTHERS = (
 )
 """Pages that are in no menu."""
 WINDOWS = (("light", 1440), ("dark", 375))
-"""A monitor in daylight, and a phone in the dark."""
+"""Color schemes and widths: a light desktop window and a dark phone window."""
 LOOK = """() => ({
     titles: document.querySelectorAll("h1").length,
     beyond: Math.max(document.documentElement.scrollWidth - document.documentElement.clientWidth, 0),
@@ -42,11 +42,11 @@ LOOK = """() => ({
         .filter((each) => !(each.textContent.trim() || each.labels?.length || each.ariaLabel))
         .map((each) => each.outerHTML),
 })"""
-"""How many titles a page has, by how much it is too wide, and what a screen reader has no name for."""
+"""A script that returns the number of h1 headings, the horizontal overflow and the controls without a label."""
 
 
 async def addresses(servers: str, topic: str) -> list[str]:
-    """Of all pages; those of a group are about one that has read the topic."""
+    """Return the paths of all pages. Group pages use a new group with a committed offset for the topic."""
     cluster, group = ClusterClient(Env.real(), servers), unique_name("group")
     await GroupOffsets(cluster, group, "").reset([OffsetReset(topic, 0, -1, 0, 0)])
     await cluster.close()

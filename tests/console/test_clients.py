@@ -1,4 +1,4 @@
-"""Pages about clients: what our own brokers tell, and what is said where nobody tells."""
+"""Tests the client pages with and without control ports."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def test_connections_of_one_client_are_one() -> None:
 
 
 class Tells(Controls):
-    """Control ports of two brokers that answer all questions alike."""
+    """Fake control ports of two brokers that return the same responses."""
 
     def __init__(self, **answers: Any) -> None:
         super().__init__(lambda: {1: "", 2: ""})

@@ -1,4 +1,4 @@
-"""What bytes are taken for, and how they are written out."""
+"""Tests content type detection and the rendering and export of record data."""
 
 from __future__ import annotations
 
@@ -89,7 +89,7 @@ def test_large_values_are_written_in_pieces_that_are_the_same_again(data: bytes 
 
 
 def test_records_cannot_end_the_reader_of_avro() -> None:
-    """Not even those of a schema that contains itself, or that claim billions of elements."""
+    """Cover recursive schemas and arrays that could claim billions of zero-size elements."""
     pytest.importorskip("fastavro")
     node = {"type": "record", "name": "a.Node", "fields": [{"name": "next", "type": ["null", "Node"]}]}
     read = avro(json.dumps(node))

@@ -1,4 +1,4 @@
-"""What our own brokers tell beside Kafka's protocol."""
+"""Tests the console's client for broker control ports."""
 
 from __future__ import annotations
 

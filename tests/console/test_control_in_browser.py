@@ -1,4 +1,4 @@
-"""Pages that need control ports, in a browser: they fit, do not complain, and a fault comes and goes by keyboard."""
+"""Tests the pages that need control ports in a browser: layout, page errors and keyboard use."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Faults, the clock and snapshots as buttons; and that every page says what is not as it would be."""
+"""Tests the fault, clock and snapshot controls, and that every page shows active faults."""
 
 from __future__ import annotations
 

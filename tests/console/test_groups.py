@@ -1,4 +1,4 @@
-"""Groups of every kind: seen, moved, ended; with others' consumers in them."""
+"""Tests listing, resetting and deleting groups of every type, with third-party consumers as members."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ AN_HOUR_S = 3600
 
 @contextmanager
 def reading(servers: str, group: str, topic: str, **settings: Any) -> Iterator[None]:
-    """A consumer of librdkafka that reads, and commits nothing."""
+    """Run a librdkafka consumer that polls but never commits."""
     how = {"bootstrap.servers": servers, "group.id": group, "client.id": "ada", "auto.offset.reset": "earliest"}
     consumer, stopping = Consumer({**how, "enable.auto.commit": False, **settings}), Event()
     consumer.subscribe([topic])
@@ -54,7 +54,7 @@ def reading(servers: str, group: str, topic: str, **settings: Any) -> Iterator[N
 
 
 def run(command: list[str]) -> str:
-    """A command line as a page shows it."""
+    """Run a command line from a page and return its output."""
     assert command[0] == "blumfeld"
     done = subprocess.run([sys.executable, "-m", *command], capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == 0, done.stderr
@@ -113,7 +113,7 @@ async def test_groups_of_every_kind_are_listed_and_opened(surfer: Surfer, kafka:
         readers = (await surfer.get(f"/topics/{topic}/groups")).rows()
         assert (readers[0]["group"], readers[0]["lag"]) == (f"{prefix}-simple", "1")
 
-        # a member is sent away: librdkafka's joins again, under another id
+        # A removed librdkafka member rejoins with a new member ID.
         page = await surfer.get(f"/groups/group?id={prefix}-classic")
         member = page.rows("members")[0]["member"]
         farewell = await surfer.get(f"/groups/member?id={prefix}-classic&member={member}")
@@ -140,7 +140,7 @@ async def test_a_group_is_moved_as_it_was_shown_and_ended(surfer: Surfer, kafka:
     row = next(row for row in page.rows("partitions") if row["topic"] == topic)
     assert (row["committed offset"], row["end offset"], row["lag"], row["time lag"]) == ("2", "5", "3", "1 h")
     link = page.soup.select_one(f"td[data-title='committed offset'] a[href*='{topic}']")["href"]
-    form = await surfer.get(link)  # it has the present offset already
+    form = await surfer.get(link)  # prefilled with the current offset
     shown = await surfer.send(form, "Preview", value="4")
     assert [(row["current offset"], row["new offset"], row["new lag"]) for row in shown.rows("main")] == [
         ("2", "4", "1")
@@ -247,7 +247,7 @@ def test_a_member_is_removed_by_the_command_line(kafka: Kafka) -> None:
         kafka.wait_for_assignment(group)
         refused = blumfeld("groups", group, "--remove-member", "bob", bootstrap=kafka.bootstrap_servers)
         assert f"bob is not a member of group {group}. Members: ada" in refused.stderr
-    assert kafka.members(group)  # a static member may come back
+    assert kafka.members(group)  # a static member stays in the group after it closes
     done = blumfeld("groups", group, "--remove-member", "ada", bootstrap=kafka.bootstrap_servers)
     assert done.stdout == "Removed member ada\n", done.stderr
     assert not kafka.members(group)

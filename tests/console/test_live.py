@@ -1,4 +1,4 @@
-"""A cluster as it lives: how far copies are, who leads, and what happened, for who looks."""
+"""Tests the live view of replicas, leaders and cluster events."""
 
 from __future__ import annotations
 

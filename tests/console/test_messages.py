@@ -1,4 +1,4 @@
-"""A topic's records on pages and in files, and those that are sent from there."""
+"""Tests browsing, searching, downloading and producing records in the console."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def values(page: Page) -> list[str]:
 
 
 async def follow(surfer: Surfer, page: Page, most: int = 1000) -> list[str]:
-    """What all pages have, up to the end."""
+    """Follow the "Load more" links and return the values of all pages."""
     found = values(page)
     while link := page.soup.find("a", string="Load more"):
         assert (most := most - 1) > 0
@@ -69,7 +69,7 @@ async def test_newest_first_and_from_wherever_one_wants(surfer: Surfer, kafka: K
     assert await follow(surfer, page) == newest
     assert await follow(surfer, await surfer.get(url(name, **{"from": "start"}))) == newest[::-1]
     since = await surfer.get(url(name, **{"from": "time", "at": "2001-09-09 01:50:40"}))
-    assert since.url.endswith("at=2001-09-09T01%3A50%3A40.000Z")  # a link that says the same tomorrow
+    assert since.url.endswith("at=2001-09-09T01%3A50%3A40.000Z")  # an absolute time keeps the link stable
     assert values(since) == newest[::-1][240:]
     one = await surfer.get(url(name, **{"from": "offset", "at": "80", "partition": 1}))
     assert values(one) == ["order 241", "order 244", "order 247"]
@@ -237,12 +237,12 @@ async def test_a_file_of_all_has_all_or_is_not_made(
     for partition in range(3):
         kafka.produce(name, "tea", partition=partition)
     everything = f"/topics/{name}/messages/download?format=jsonl&all=1"
-    monkeypatch.setattr(search, "MAX_PARTITIONS", 2)  # of a page
+    monkeypatch.setattr(search, "MAX_PARTITIONS", 2)  # the limit for one page
     assert len((await surfer.get(everything)).html.splitlines()) == 3
 
     async def told(*asked: Any) -> AsyncIterator[PartitionValue]:
         async for known in list_offsets(*asked):
-            if known.partition != 1 or asked[-1] != LATEST:  # as by a leader that was elected just now
+            if known.partition != 1 or asked[-1] != LATEST:  # like a newly elected leader
                 yield known
 
     monkeypatch.setattr(scan, "list_offsets", told)

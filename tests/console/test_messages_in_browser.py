@@ -1,4 +1,4 @@
-"""Records in a browser: what comes by itself, what is searched to the end, and what must not do harm there."""
+"""Tests the record pages in a browser: live tail, search and hostile records."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The pages, as somebody without a script uses them, on a broker that others use too."""
+"""Tests the pages without JavaScript, on a broker shared with other tests."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ async def test_a_topic_from_its_beginning_to_its_end(surfer: Surfer, kafka: Kafk
     assert [(row["topic"], row["partitions"], row["replicas"], row["state"]) for row in found.rows()] == [
         (name, "2", "1", "healthy")
     ]
-    assert f"Created topic {name}." not in found.main  # that was said once
+    assert f"Created topic {name}." not in found.main  # the notice is shown only once
 
     grown = await surfer.send(await surfer.get(f"/topics/{name}"), "Add partitions", partitions="5")
     assert len(grown.rows()) == 5
@@ -204,7 +204,7 @@ async def test_a_password_is_asked_for_before_anything_is_shown(
 
 
 async def test_no_host_opens_the_door(monkeypatch: pytest.MonkeyPatch, refusing_address: str) -> None:
-    """Starlettes that we allow, as 0.46, put any Host before the path, and take apart what comes of it."""
+    """Some supported Starlette versions, such as 0.46, build `request.url` from the unvalidated Host header."""
     url = property(lambda request: URL(f"http://{request.headers['host']}{request.scope['path']}"))
     monkeypatch.setattr(Request, "url", url)
     async with Surfer(refusing_address, password="secret") as surfer:
@@ -229,7 +229,7 @@ async def test_a_cluster_that_goes_away_is_shown_as_it_was(refusing_address: str
 
 async def test_ten_browsers_cost_what_one_does(surfer: Surfer, kafka_broker: Cluster, kafka: Kafka) -> None:
     name = kafka.topic()
-    kafka_broker.requests()  # are written down from now on
+    kafka_broker.requests()  # start recording requests
     pages = await asyncio.gather(*(surfer.get(f"/topics/{name}") for _ in range(10)))
     assert {page.status for page in pages} == {200}
     asked = kafka_broker.requests(client_id=surfer.of_pages, api="list_offsets")

@@ -1,4 +1,4 @@
-"""`blumfeld up --console` and `blumfeld console`, as processes."""
+"""Tests `blumfeld up --console` and `blumfeld console` as processes."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.launch.brokers import running
 
 
 def get(url: str, path: str = "/topics") -> tuple[int, str]:
-    """A page, or where it leads."""
+    """Return the status and either the redirect location or the body."""
     connection = HTTPConnection(urlsplit(url).hostname, urlsplit(url).port, timeout=TIMEOUT_S)
     try:
         connection.request("GET", path)
@@ -34,7 +34,7 @@ def get(url: str, path: str = "/topics") -> tuple[int, str]:
 
 @contextmanager
 def serving(*arguments: str, **variables: str) -> Iterator[str]:
-    """`blumfeld console ARGUMENTS`: its address."""
+    """Run `blumfeld console ARGUMENTS` and yield its URL."""
     with subprocess.Popen(
         [sys.executable, "-m", "blumfeld", "console", "--port", "0", *arguments],
         stdout=subprocess.PIPE,
@@ -50,7 +50,7 @@ def serving(*arguments: str, **variables: str) -> Iterator[str]:
 
 
 def consoles(of: int) -> list[int]:
-    """Processes that one has started, by /proc."""
+    """Return the child process IDs of a process, read from /proc."""
     return [int(pid) for pid in Path(f"/proc/{of}/task/{of}/children").read_text().split()] + [
         int(pid)
         for task in Path(f"/proc/{of}/task").iterdir()
@@ -68,7 +68,7 @@ def test_it_comes_with_a_broker_stays_at_its_address_and_goes_with_it(tmp_path: 
         wait_until(lambda: topic in get(url)[1], "the new topic is shown", TIMEOUT_S)
         (console,) = consoles(broker.process.pid)
         os.kill(console, signal.SIGKILL)
-        assert topic in get(url)[1]  # the next one answers, and so long the address waits
+        assert topic in get(url)[1]  # the connection waits for the restarted console
         (again,) = consoles(broker.process.pid)
         assert again != console
     wait_until(lambda: not Path(f"/proc/{again}").exists(), "it is gone", TIMEOUT_S)

@@ -1,4 +1,4 @@
-"""Tables of thousands of rows, as URLs ask for them."""
+"""Tests sorting, filtering and paging of large tables by query parameters."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def names(table: Table[Row]) -> list[str]:
     [
         ({}, 1234, "topic-0000"),
         ({"sort": "-lag"}, 1234, "topic-1230"),
-        ({"sort": "lag", "page": "13"}, 1234, "topic-1196"),  # nobody knows theirs: the last in either order
+        ({"sort": "lag", "page": "13"}, 1234, "topic-1196"),  # unknown values sort last in both orders
         ({"sort": "-name"}, 1234, "topic-1233"),
         ({"q": "TOPIC 12"}, 66, "topic-0012"),
         ({"q": "nothing"}, 0, None),

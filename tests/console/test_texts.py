@@ -1,4 +1,4 @@
-"""Numbers, times and the texts of others."""
+"""Tests the formatting of numbers, times and untrusted text."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Three brokers, of which one is lost, in simulated time."""
+"""Tests the console on a simulated three-broker cluster that loses a broker."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ async def test_a_broker_that_is_lost_is_seen_on_every_page_and_holds_up_none(wor
         await asyncio.sleep(10)
         await surfer.until("/topics", lambda page: page.rows()[0]["state"] == "healthy" and "3 brokers" in page.text)
 
-        world.brokers[3].host.pause()  # its connections stay, and nothing comes
+        world.brokers[3].host.pause()  # its connections stay open but never respond
         pages = ("/topics", "/topics/orders", "/topics/orders/messages", "/topics/orders/configs", "/brokers")
         before = env.clock.monotonic()
         for page in pages:

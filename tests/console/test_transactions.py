@@ -1,4 +1,4 @@
-"""Transactions in the console: who waits for one, how it ends, and those that no coordinator knows."""
+"""Tests finding and aborting open and hanging transactions in the console."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ async def test_a_transaction_that_hangs_is_looked_for_and_ended(surfer: Surfer, 
         client, topic = ClusterClient(Env.real(), cluster.bootstrap_servers), cluster.kafka.topic()
         careless = TransactionalProducer(client, "careless", old_protocol=True)
         await careless.begin()
-        careless._added.add((topic, 0))  # it never tells the coordinator
+        careless._added.add((topic, 0))  # skip AddPartitionsToTxn
         await careless.send(topic, [Message(b"hangs")], now_ms=1)
         await client.close()
         async with Surfer(cluster.bootstrap_servers) as other:

@@ -1,4 +1,4 @@
-"""Why a group does not get on: sentences on its page."""
+"""Tests the group page's explanations of why a group makes no progress."""
 
 from __future__ import annotations
 

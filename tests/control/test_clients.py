@@ -1,4 +1,4 @@
-"""What a broker tells of its clients: who they are, what they write and read, and what it refused them."""
+"""Tests the broker's record of its clients: identity, topics and errors."""
 
 from __future__ import annotations
 
@@ -48,7 +48,8 @@ def test_clients_are_known_by_their_own_words_and_by_what_they_do(kafka_broker: 
 
     producer = Producer({"bootstrap.servers": kafka.bootstrap_servers, "client.id": name})
     producer.list_topics(timeout=20)
-    assert told()[name]["software"] in ("confluent-kafka-python", "librdkafka")  # it came before anybody looked, maybe
+    # it may have connected before tracking started
+    assert told()[name]["software"] in ("confluent-kafka-python", "librdkafka")
     producer.produce(topic, b"two coffees")
     assert producer.flush(20) == 0
     reader = KafkaConsumer(topic, bootstrap_servers=kafka.bootstrap_servers, client_id=f"{name}-2", group_id=name)
@@ -62,7 +63,7 @@ def test_clients_are_known_by_their_own_words_and_by_what_they_do(kafka_broker: 
     assert "blumfeld-testing" not in told()
     reader.close()
     while told(topic=topic)[f"{name}-2"]["open"]:
-        pass  # a broker hears a moment later that somebody has gone
+        pass  # the broker notices the disconnect asynchronously
     lines = control.ask("requests", client_id=name, last=1)
     assert [each["api"] for each in lines] == [control.ask("requests", client_id=name)[-1]["api"]]
 

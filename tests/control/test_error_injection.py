@@ -1,4 +1,4 @@
-"""Every API that is served can be answered with an error, in each version, where clients look for it."""
+"""Tests that an injected error reaches the error fields of every served API and version."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ from blumfeld.protocol.schema import StructMeta
 
 CODE = ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
 CHANGED = {ApiKey.METADATA, ApiKey.FETCH, ApiKey.DESCRIBE_TOPIC_PARTITIONS}
-"""Their answers are made by handlers, and changed."""
+"""APIs whose errors are injected by modifying the handler's response."""
 BEFORE_ERRORS = {(ApiKey.DESCRIBE_LOG_DIRS, 1), (ApiKey.DESCRIBE_LOG_DIRS, 2)}
 ID = bytes(range(16))
 
 
 def filled(struct: StructMeta, version: int) -> Any:
-    """A message with one thing in each list."""
+    """Return a message with one element in each array."""
     values: dict[str, Any] = {}
     for field in struct.fields:
         if version not in field.versions or field.tag is not None:
@@ -41,7 +41,7 @@ def filled(struct: StructMeta, version: int) -> Any:
 
 
 def surroundings(version: int) -> tuple[Any, Any]:
-    """A broker that knows a topic, and a request's context."""
+    """Return a fake broker with one topic, and a fake request context."""
     topics = SimpleNamespace(get_by_id=lambda topic_id: SimpleNamespace(name="x") if topic_id == ID else None)
     return SimpleNamespace(image=SimpleNamespace(topics=topics)), SimpleNamespace(api_version=version, access=None)
 

@@ -1,4 +1,4 @@
-"""Whose requests a fault meets, and when."""
+"""Tests which requests a fault matches and when it fires."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def fault(seed: int = 1, **what: Any) -> Fault:
 
 
 def met(fault: Fault, requests: int, client_id: str = "waiter") -> str:
-    """Which of so many requests meet it: `.x.`."""
+    """Return one character per request: `x` if the fault fires and `.` otherwise."""
     return "".join(".x"[fault.should_fire(ApiKey.PRODUCE, client_id, lambda: [("orders", 1)])] for _ in range(requests))
 
 

@@ -1,4 +1,4 @@
-"""The control port: who is answered, and how."""
+"""Tests HTTP handling and access control on the control port."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from blumfeld.testing.control_client import Control, ControlRefused
 
 
 def said(cluster: Cluster, request: str) -> tuple[int, dict[str, object]]:
-    """What is answered to the bytes of a request, in which `|` ends a line."""
+    """Send a raw HTTP request, in which `|` stands for CRLF, and return the status and the JSON body."""
     place = urlsplit(cluster.control().url)
     assert place.port
     with socket.create_connection(("127.0.0.1", place.port), 10) as connection:

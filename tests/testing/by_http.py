@@ -1,4 +1,4 @@
-"""The control port as programs in any language use it: HTTP and JSON, and nothing of `blumfeld.testing`."""
+"""Helpers that use the control port with plain HTTP and JSON, as a program in any language would."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from blumfeld.testing import Cluster
 
 
 def post(cluster: Cluster, verb: str, *, at: int | None = None, **arguments: Any) -> Any:
-    """What a broker answers, the first one unless told otherwise."""
+    """Post to the control port of broker `at` (by default the first broker) and return the JSON response."""
     with urlopen(Request(f"{cluster.control(at).url}/{verb}", json.dumps(arguments).encode())) as answer:
         return json.load(answer)
 
 
 @contextmanager
 def fault(cluster: Cluster, api: str = "", **what: Any) -> Iterator[None]:
-    """As `Cluster.fault`, of one broker."""
+    """Inject a fault into one broker, like `Cluster.fault`."""
     added = post(cluster, "faults/add", api=api, **what)
     yield
     assert post(cluster, "faults/remove", id=added["id"])
@@ -27,7 +27,7 @@ def fault(cluster: Cluster, api: str = "", **what: Any) -> Iterator[None]:
 
 @contextmanager
 def troubles(cluster: Cluster, verb: str, asked: dict[int, dict[str, Any]]) -> Iterator[None]:
-    """What a verb breaks at several brokers, one after the other."""
+    """Start a cluster fault on several brokers in order, and end the faults after the block."""
     begun = [(at, post(cluster, verb, at=at, **what)) for at, what in asked.items()]
     yield
     for at, trouble in begun:
@@ -35,18 +35,18 @@ def troubles(cluster: Cluster, verb: str, asked: dict[int, dict[str, Any]]) -> I
 
 
 def cut(cluster: Cluster, one: int, other: int) -> AbstractContextManager[None]:
-    """As `Cluster.cut`."""
+    """Cut the link between two brokers, like `Cluster.cut`."""
     return troubles(cluster, "links/cut", {one: {"to": other}, other: {"to": one}})
 
 
 def delay(cluster: Cluster, one: int, other: int, seconds: float) -> AbstractContextManager[None]:
-    """As `Cluster.delay`."""
+    """Delay the link between two brokers, like `Cluster.delay`."""
     late = {"seconds": seconds}
     return troubles(cluster, "links/delay", {one: {"to": other, **late}, other: {"to": one, **late}})
 
 
 def hold_isr(cluster: Cluster, topic: str, partition: int, isr: list[int]) -> AbstractContextManager[None]:
-    """As `Cluster.hold_isr`, where these brokers lead: the others come first."""
+    """Restrict the ISR like `Cluster.hold_isr`, starting with the excluded replicas. The leader must be in `isr`."""
     held = {"topic": topic, "partition": partition, "isr": isr}
     replicas = sorted(cluster.kafka.replicas(topic, partition), key=lambda broker: broker in isr)
     return troubles(cluster, "isr/hold", dict.fromkeys(replicas, held))
@@ -54,7 +54,7 @@ def hold_isr(cluster: Cluster, topic: str, partition: int, isr: list[int]) -> Ab
 
 @contextmanager
 def disk_fails(cluster: Cluster, broker: int) -> Iterator[None]:
-    """As `Disk.fails`: whoever started the broker starts it again."""
+    """Fail a broker's disk like `Disk.fail`, and restart the broker after the block."""
     assert post(cluster, "disk/fail", at=broker)
     cluster.kafka.wait_until(lambda: not cluster.brokers[broker].is_running, "the broker has stopped")
     yield

@@ -84,12 +84,12 @@ def run_shell_examples(steps: Sequence[Step], directory: Path, bash: Sequence[st
 
 
 def examples(page: Path) -> list[str]:
-    """All blocks marked as Python."""
+    """Return the Python code blocks of a page."""
     return re.findall(r"^```python\n(.*?)^```$", page.read_text(), re.MULTILINE | re.DOTALL)
 
 
 def main(page: str) -> None:
-    """Run each in a file of its own, tests together; end with the number of runs that failed."""
+    """Run each example from its own file, tests in one pytest run, and exit with the number of failed runs."""
     failed = 0
     with tempfile.TemporaryDirectory() as scratch:
         broker = BrokerProcess(["up"], ready_file=f"{scratch}/ready", log_file=f"{scratch}/log")

@@ -1,4 +1,4 @@
-"""Brokers under a test's control."""
+"""Tests starting, configuring and stopping a `Cluster`."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ OTHERS = {
     "KAFKA_LOG_DIRS": "/nowhere/to/be/found",
     "KAFKA_NODE_ID": "8",
 }
-"""What a job around the tests says of its own broker."""
+"""Environment variables that a CI job sets for its own broker."""
 
 
 @pytest.fixture

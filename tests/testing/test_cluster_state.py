@@ -1,4 +1,4 @@
-"""Clusters that are emptied, saved and there again, while others' clients are connected."""
+"""Tests cluster reset and snapshots while third-party clients are connected."""
 
 from __future__ import annotations
 
@@ -104,7 +104,7 @@ def test_each_case_begins_with_the_same(brokers: int) -> None:
 
 
 def test_snapshots_by_the_command_line(tmp_path: Path) -> None:
-    with Cluster(data=tmp_path) as cluster:  # what is on a disk is remembered, too
+    with Cluster(data=tmp_path) as cluster:  # snapshots also work with data on disk
         cluster.kafka.produce("orders", "two coffees")
 
         def run(*arguments: str) -> str:

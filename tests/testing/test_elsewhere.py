@@ -1,4 +1,4 @@
-"""The fixtures' own suite against Apache Kafka: all but what controls brokers holds there, too."""
+"""Runs the fixture tests against Apache Kafka, skipping those that control brokers."""
 
 from __future__ import annotations
 

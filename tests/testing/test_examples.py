@@ -1,4 +1,4 @@
-"""What README and manual print works as printed."""
+"""Tests that the Python examples in the README and the testing guide run as printed."""
 
 from __future__ import annotations
 
@@ -25,7 +25,6 @@ def test_python_examples_run_as_printed(page: Path) -> None:
 
 
 def test_the_package_says_how_to_begin(tmp_path: Path) -> None:
-    """The example in the docstring of `blumfeld.testing`, as `help()` shows it."""
     import inspect
 
     import blumfeld.testing

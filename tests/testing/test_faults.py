@@ -1,4 +1,4 @@
-"""Faults over the wire, as others' clients take them; and what the broker saw."""
+"""Tests injected request faults with third-party clients, and the broker's request log."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def test_not_leader_twice_then_success(kafka_broker: Cluster, kafka: Kafka, prod
 def test_librdkafka_writes_once_with_one_request_in_flight_though_leaders_move(
     kafka_broker: Cluster, kafka: Kafka
 ) -> None:
-    """With several, the last record of partition 1 is out of order, and librdkafka then writes partition 0's again."""
+    """With several requests in flight, partition 1 gets a sequence error and librdkafka duplicates partition 0."""
     orders = kafka.topic(partitions=2)
     moved = {"api": "produce", "error": "NOT_LEADER_OR_FOLLOWER", "topic": orders}
     config = {"enable.idempotence": True, "max.in.flight": 1, "batch.num.messages": 1, "retry.backoff.ms": 10}
@@ -124,7 +124,7 @@ def test_a_transaction_counts_once_though_its_end_got_lost(
 
 
 def test_what_follows_an_aborted_record_is_not_taken_for_it(kafka_broker: Cluster, kafka: Kafka) -> None:
-    """librdkafka does not know that the record was written, and gives its sequence number to the next one."""
+    """The librdkafka producer does not know that the record was written, so it reuses the sequence number."""
     orders = kafka.topic()
     slow = {"retry.backoff.ms": 1_000, "linger.ms": 0}
     producer = Producer({"bootstrap.servers": kafka.bootstrap_servers, "transactional.id": orders, **slow})
@@ -143,7 +143,7 @@ def test_what_follows_an_aborted_record_is_not_taken_for_it(kafka_broker: Cluste
                 producer.commit_transaction(20)
                 is_committed = True
             except KafkaException:
-                producer.abort_transaction(20)  # refused where the client does not have to abort
+                producer.abort_transaction(20)  # the broker rejected the reused sequence number
     assert [record.value for record in kafka.consume(orders, read_committed=True)] == ORDERS
 
 

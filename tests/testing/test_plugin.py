@@ -1,4 +1,4 @@
-"""The fixtures in suites as people have them, each run by a pytest of its own."""
+"""Tests the pytest plugin by running sample suites in pytest subprocesses."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from blumfeld.testing import Cluster, Kafka, unique_name
 
 PATIENCE_S = 200.0
 PYTEST = [sys.executable, "-m", "pytest", "-c", os.devnull, "-p", "no:hypothesispytest"]
-"""Hypothesis would take more than half of what a start takes."""
+"""The pytest command, without the Hypothesis plugin, which would more than double the start-up time."""
 
 
 NEIGHBOUR = """
@@ -29,11 +29,11 @@ NEIGHBOUR = """
     def kafka_broker():
         return "theirs"
 """
-"""What the plugin `pytest-kafka-broker` declares."""
+"""A plugin with the same option and fixture names as `pytest-kafka-broker`."""
 
 
 def run(directory: Path, *arguments: str, conftest: str = "", code: int = 0, **files: str) -> str:
-    """What pytest says of a suite whose tests must all pass, unless another exit code is right."""
+    """Write the files, run pytest, assert that it exits with `code`, and return its output."""
     for name, text in {"conftest": conftest, **files}.items():
         (directory / f"{name}.py").write_text(dedent(text))
     command = [*PYTEST, "--rootdir", str(directory), "-rs", *arguments]
@@ -336,7 +336,7 @@ def test_a_failure_shows_what_the_cluster_had(tmp_path: Path) -> None:
         assert words in said
     assert "value b'1'" not in said
     assert "did you mean NOT_LEADER_OR_FOLLOWER" in said
-    assert "/blumfeld/" not in said  # the report ends at the line of the test
+    assert "/blumfeld/" not in said  # the traceback ends in the test's own code
     assert "waiter" not in said
 
 
@@ -435,7 +435,7 @@ def test_a_killed_broker_serves_the_next_test(tmp_path: Path) -> None:
 
 
 def test_projects_may_have_modules_named_as_pythons(tmp_path: Path) -> None:
-    """The broker's process starts in the directory of the tests, and takes nothing from there."""
+    """The broker process starts in the working directory of the tests but must not import from it."""
     names = ("asyncio", "click", "logging", "queue", "secrets", "struct")
     for name in names:
         (tmp_path / "app").mkdir(exist_ok=True)

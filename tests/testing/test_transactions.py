@@ -1,4 +1,4 @@
-"""Transactions as a test uses them."""
+"""Tests the test kit's transactions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What breaks inside a cluster, as others' clients live through it."""
+"""Tests link, ISR and disk faults inside a cluster with third-party clients."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def _nothing_stays(three: Cluster) -> Iterator[None]:
 
 
 def topic_on(cluster: Cluster, *replicas: int, **config: str) -> str:
-    """A topic with one partition, on these brokers; the first leads."""
+    """Create a topic with one partition on the given replicas. The first replica is the leader."""
     name = unique_name("orders")
     admin = AdminClient({"bootstrap.servers": cluster.bootstrap_servers})
     configs = {key.replace("_", "."): value for key, value in config.items()}
@@ -43,13 +43,13 @@ def topic_on(cluster: Cluster, *replicas: int, **config: str) -> str:
 
 
 def no_controllers(cluster: Cluster) -> list[int]:
-    """Two brokers that reach the active controller also where they don't reach each other."""
+    """Return the two brokers that are not the active controller. Both still reach it if their own link is cut."""
     cluster.kafka.wait_until(lambda: cluster.active_controller, "there is a controller")
     return [broker for broker in cluster.brokers if broker != cluster.active_controller]
 
 
 class Idempotent:
-    """A producer of librdkafka that remembers what it was told."""
+    """An idempotent librdkafka producer that records its delivery reports."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.told: list[Any] = []
@@ -82,7 +82,7 @@ def test_too_few_replicas_by_a_cut_then_healed_and_nothing_lost(three: Cluster, 
     assert waiter.all_told() == [None]
     with cut(three, leader, follower):
         assert {(each["broker"], each["to"]) for each in three.troubles()} == {(leader, follower), (follower, leader)}
-        three.kafka.produce(orders, "a tea", acks=1)  # the follower misses it: without, it would lag behind nothing
+        three.kafka.produce(orders, "a tea", acks=1)  # the follower needs a missing record to fall behind
         three.kafka.wait_until(lambda: three.kafka.isr(orders) == [leader], "the follower is out of sync")
         waiter.send(orders, b"a cake")
         three.kafka.wait_until(
@@ -135,7 +135,7 @@ def test_leaders_move_under_a_consumer(three: Cluster) -> None:
 
 
 def test_an_unclean_election_loses_what_it_says(three: Cluster) -> None:
-    """What was confirmed by the only replica in sync is gone when another one has to lead."""
+    """Records acknowledged by the only in-sync replica are lost when another replica becomes the leader."""
     orders = topic_on(three, 1, 2, min_insync_replicas="1")
     three.kafka.produce(orders, "two coffees")
     with pytest.raises(RequestFailed, match="ELECTION_NOT_NEEDED"):
@@ -202,7 +202,7 @@ def test_a_producer_is_refused_for_too_few_replicas_at_once(three: Cluster, hold
 
 @pytest.mark.parametrize("trouble", ["delay", "requests", "answers"])
 def test_a_slow_link_and_a_link_cut_one_way(three: Cluster, trouble: str) -> None:
-    """A follower's requests, or what the leader answers, are late: so is who waits for all replicas."""
+    """Delaying or dropping a follower's requests or the leader's responses delays a producer with acks=all."""
     leader, follower = no_controllers(three)
     orders = topic_on(three, leader, follower)
     three.requests()
@@ -233,7 +233,7 @@ def test_what_is_answered_by_http(three: Cluster) -> None:
 
 
 def test_nobody_waits_for_a_broker_that_is_paused(three: Cluster) -> None:
-    """What it is told meanwhile it does when it goes on."""
+    """The broker applies the queued control requests when it resumes."""
     fault = three.fault("produce", delay=0.01)
     paused = three.brokers[no_controllers(three)[0]]
     paused.pause()
@@ -264,7 +264,7 @@ def test_what_cannot_be_broken(three: Cluster, verb: str, arguments: dict[str, A
 
 
 def test_what_is_left_behind_is_mended_and_nothing_that_has_ended_comes_back() -> None:
-    """Without blocks: as the plugin does behind each test, here also behind the cluster's end."""
+    """Call `undo_all` as the plugin does after each test, both before and after the cluster stops."""
     with Cluster(brokers=2) as two:
         orders = topic_on(two, 1, 2)
         two.cut(1, 2)

@@ -1,4 +1,4 @@
-"""What a test did is taken back once: by its block, or at the test's end, the last first."""
+"""Tests that each action is undone once: at the end of its block, or in reverse order after the test."""
 
 from __future__ import annotations
 

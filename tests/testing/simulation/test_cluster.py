@@ -1,4 +1,4 @@
-"""A simulated cluster: it serves, comes back from what its disks kept, and does the same again from the same seed."""
+"""Tests that a simulated cluster recovers from its disks and is deterministic for a seed."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from blumfeld.testing.simulation import SimulatedCluster, Universe
 
 
 class _World:
-    """Three nodes, a producer, and each of the nodes gone once."""
+    """A scenario that produces to three nodes and takes each node down once."""
 
     def __init__(self, seed: int, **cluster: int) -> None:
         self.universe = Universe(seed)

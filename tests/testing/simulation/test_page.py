@@ -1,6 +1,6 @@
-"""The manual's page on simulation is true: its examples do what it says, and the same each time.
+"""Tests that the examples in the simulation guide work as described and are deterministic.
 
-Its ten minutes run whole with `--full`; always, the first of them does.
+The ten-minute example runs in full with `--full`; otherwise only its first minute runs.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from tests.testing.examples import examples
 PAGE = Path(__file__).parents[3] / "docs" / "guides" / "simulation.md"
 CPU_S = 30.0
 PATIENCE_S = 900.0
-"""Of real time, where others use the machine, too."""
+"""The wall-clock timeout, with headroom for a loaded machine."""
 
 _TWICE = """
 import sys, time

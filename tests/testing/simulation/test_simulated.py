@@ -1,4 +1,4 @@
-"""Services in a simulated world: their lives, what goes wrong, and how a test tells of it."""
+"""Tests the `simulated` decorator: seeds, service lifecycle, faults and failure reports."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ def test_a_service_lives_on_a_host_of_its_own() -> None:
 
 @pytest.mark.parametrize("is_restarted", [False, True])
 def test_a_test_that_has_used_up_its_time_ends(is_restarted: bool) -> None:
-    """pytest-timeout raises it wherever the program is."""
+    """The pytest-timeout plugin raises its exception in whichever task or callback is running."""
 
     async def busy() -> None:
         await asyncio.sleep(1)

@@ -1,4 +1,4 @@
-"""Time and chance of Python's library belong to the universe while it runs, in its thread alone."""
+"""Tests that standard library time and randomness are simulated, but only in the simulation's thread."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from time import monotonic
 from blumfeld.testing.simulation import Universe
 
 YEAR = 2023
-"""Of all universes."""
+"""The year in which every simulation starts."""
 
 
 def _found(seed: int) -> list[object]:

@@ -1,4 +1,4 @@
-"""Simulated hosts: time, connections, threads and what ends them; and that a seed is one universe."""
+"""Tests simulated hosts: time, connections, threads, kills and power loss."""
 
 from __future__ import annotations
 
@@ -106,7 +106,7 @@ def test_a_cut_link_delays_and_a_power_cut_is_silent(universe: Universe) -> None
         with pytest.raises(TimeoutError):
             await asyncio.wait_for(asyncio.open_connection("server", PORT), 10)
         server.run(asyncio.sleep(0))
-        writer.write(b"anybody there?")  # the host is, but knows no such connection
+        writer.write(b"anybody there?")  # the host is back but has lost the connection
         with pytest.raises(ConnectionResetError):
             await reader.read(1)
 
@@ -148,7 +148,7 @@ def test_who_has_much_to_send_to_a_killed_process_is_told(seed: int) -> None:
         await asyncio.sleep(1)
         transport, sender = await asyncio.get_running_loop().create_connection(Sender, "server", PORT)
         server.kill()
-        transport.write(bytes(4 << 20))  # more than any kernel takes
+        transport.write(bytes(4 << 20))  # more than the socket buffers hold
         assert isinstance(await asyncio.wait_for(sender.lost, 10), ConnectionResetError)
 
     try:
@@ -163,7 +163,7 @@ def test_a_paused_process_goes_on_where_it_was(universe: Universe) -> None:
         server.run(_serve())
         await asyncio.sleep(1)
         server.pause()
-        reader, writer = await asyncio.open_connection("server", PORT)  # its kernel answers
+        reader, writer = await asyncio.open_connection("server", PORT)  # the kernel still accepts connections
         writer.write(b"hello")
         universe.after(30, server.resume)
         assert await reader.readexactly(5) == b"hello"
