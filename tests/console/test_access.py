@@ -62,7 +62,7 @@ def rules(page: Page) -> list[str]:
     return sorted(" ".join(cell.get_text() for cell in row.select("td")) for row in tables)
 
 
-async def test_acls_are_shown_before_they_are_made_and_before_they_go(guarded: Cluster, tmp_path: Path) -> None:
+async def test_acls_are_previewed_before_they_are_added_or_removed(guarded: Cluster, tmp_path: Path) -> None:
     async with root(guarded) as surfer:
         listed = await surfer.get("/access")
         assert listed.url == "/access/acls"
@@ -119,7 +119,7 @@ async def test_acls_are_shown_before_they_are_made_and_before_they_go(guarded: C
         assert [rule for rule in rules(await surfer.get("/access/acls")) if "alice" in rule] == before
 
 
-async def test_users_get_passwords_that_are_never_shown(
+async def test_user_passwords_are_set_but_never_shown(
     guarded: Cluster, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     def may_log_in(name: str, password: str) -> bool:
@@ -155,7 +155,7 @@ async def test_users_get_passwords_that_are_never_shown(
     assert "open sesame" not in caplog.text
 
 
-async def test_quotas_are_set_and_taken_away(guarded: Cluster, tmp_path: Path) -> None:
+async def test_quotas_are_set_and_removed(guarded: Cluster, tmp_path: Path) -> None:
     async with root(guarded) as surfer:
         new = await surfer.get("/access/quotas/quota")
         made = await surfer.send(new, "Save", **{"user": "alice", "client-id": "*", "producer_byte_rate": "1,500,000"})
@@ -180,7 +180,7 @@ async def test_quotas_are_set_and_taken_away(guarded: Cluster, tmp_path: Path) -
             assert (refused.status, complaint in refused.main) == (400, True)
 
 
-async def test_a_token_is_shown_once_renewed_and_ended(guarded: Cluster) -> None:
+async def test_token_is_shown_once_and_can_be_renewed_and_expired(guarded: Cluster) -> None:
     async with Surfer(guarded.bootstrap_servers, security=guarded.clients.security) as alice:
         made = await alice.send(await alice.get("/access/tokens"), "Create", renewers="User:bob", lifetime="1h")
         secret = made.command[1]
@@ -202,7 +202,7 @@ def _quoted(words: list[str]) -> Iterator[str]:
         yield f'{name}="{value}"'
 
 
-async def test_who_may_not_see_something_is_told_why(surfer: Surfer, guarded: Cluster) -> None:
+async def test_unavailable_access_pages_explain_why(surfer: Surfer, guarded: Cluster) -> None:
     assert "This cluster has no authorizer" in (await surfer.get("/access/acls")).main
     assert "Delegation tokens require a connection that is authenticated" in (await surfer.get("/access/tokens")).main
     for path in ("users", "quotas"):

@@ -52,18 +52,18 @@ def made(password: str = "") -> tuple[Authenticator, ManualClock]:
         ("POST", {"origin": "null"}, False),
     ],
 )
-def test_other_sites_are_refused(method: str, headers: dict[str, str], is_answered: bool) -> None:
+def test_cross_site_requests_are_rejected(method: str, headers: dict[str, str], is_answered: bool) -> None:
     door, _ = made()
     assert (door.check_origin(method, {"host": HOST, **headers}) == "") is is_answered
 
 
-def test_with_a_password_a_console_has_any_name() -> None:
+def test_any_host_name_is_accepted_if_a_password_is_set() -> None:
     door, _ = made("secret")
     assert door.check_origin("GET", {"host": "kafka.test"}) == ""
     assert door.check_origin("POST", {"host": "kafka.test", "origin": "https://evil.example"}) != ""
 
 
-def test_cookies_end_and_cannot_be_made() -> None:
+def test_session_cookies_expire_and_cannot_be_forged() -> None:
     door, clock = made("secret")
     cookie = door.create_session()
     assert door.is_valid_session(cookie)
@@ -75,7 +75,7 @@ def test_cookies_end_and_cannot_be_made() -> None:
     assert not door.is_valid_session(cookie)
 
 
-async def test_passwords_are_tried_one_after_the_other(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_concurrent_login_attempts_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(door_module, "FAILED_LOGIN_DELAY_S", 0.001)
     door, _ = made("sécret")
     assert await door.check_password("sécret")
@@ -85,7 +85,7 @@ async def test_passwords_are_tried_one_after_the_other(monkeypatch: pytest.Monke
     assert await door.check_password("sécret")
 
 
-async def test_who_says_nothing_keeps_nobody_out_for_long(
+async def test_idle_connections_time_out_and_free_their_slots(
     monkeypatch: pytest.MonkeyPatch, refusing_address: str
 ) -> None:
     monkeypatch.setattr(server, "MAX_CONNECTIONS", 3)

@@ -67,19 +67,19 @@ async def look_at_every_page(browser: Browser, kafka: Kafka, url: str = "") -> N
             assert await page.evaluate(LOOK) == {"titles": 1, "beyond": 0, "unnamed": []}, (path, width)
 
 
-async def test_every_page_fits_and_does_not_complain(browser: Browser, kafka: Kafka) -> None:
+async def test_every_page_fits_the_window_and_logs_no_errors(browser: Browser, kafka: Kafka) -> None:
     await look_at_every_page(browser, kafka)
 
 
 @pytest.mark.full
 @pytest.mark.java
-async def test_apache_kafka(browser: Browser, tmp_path: Path) -> None:
+async def test_every_page_works_against_apache_kafka(browser: Browser, tmp_path: Path) -> None:
     with ApacheKafka(tmp_path, require_java()) as apache, Kafka(apache.bootstrap_servers, timeout_s=60) as kafka:
         async with site_of(apache.bootstrap_servers) as url:
             await look_at_every_page(browser, kafka, url)
 
 
-async def test_a_broker_that_is_killed_is_seen_and_holds_up_no_page(browser: Browser) -> None:
+async def test_killed_broker_is_reported_and_blocks_no_page(browser: Browser) -> None:
     with Cluster(brokers=3) as cluster:
         topic = cluster.kafka.topic(partitions=6)
         async with site_of(cluster.bootstrap_servers) as url:
@@ -95,7 +95,7 @@ async def test_a_broker_that_is_killed_is_seen_and_holds_up_no_page(browser: Bro
             await browser.close()
 
 
-async def test_a_topic_by_keyboard_alone(browser: Browser, kafka: Kafka) -> None:
+async def test_topic_can_be_created_and_changed_by_keyboard(browser: Browser, kafka: Kafka) -> None:
     name = unique_name("by-keyboard")
     page = await browser.open("/new-topic")
     await page.keyboard.type(name)  # the first field has the focus
@@ -113,7 +113,7 @@ async def test_a_topic_by_keyboard_alone(browser: Browser, kafka: Kafka) -> None
     assert len(kafka.offsets(name)) == 3
 
 
-async def test_a_search_shows_what_it_finds_and_pages_renew_themselves(browser: Browser, kafka: Kafka) -> None:
+async def test_search_filters_topics_and_the_page_refreshes_itself(browser: Browser, kafka: Kafka) -> None:
     names = [kafka.topic(unique_name(f"search-{number}")) for number in range(12)]
     page = await browser.open("/topics")
     await page.get_by_role("searchbox").wait_for()
@@ -144,7 +144,7 @@ async def test_lag_chart_has_axes(browser: Browser, kafka: Kafka, monkeypatch: p
         assert (await page.evaluate(LOOK))["beyond"] == 0
 
 
-async def test_without_a_script_all_is_there(browser: Browser, kafka: Kafka) -> None:
+async def test_topic_can_be_deleted_without_javascript(browser: Browser, kafka: Kafka) -> None:
     name = kafka.topic()
     page = await browser.open(f"/topics/{name}/delete", has_script=False)
     await page.get_by_label("Type the topic name").fill(name)

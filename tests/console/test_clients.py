@@ -26,7 +26,7 @@ def told(port: int, **what: Any) -> dict[str, Any]:
     return {**who, **where, **deeds, "throttled_ms": 7, "throttled_at_ms": port, "refusals": [], **what}
 
 
-def test_connections_of_one_client_are_one() -> None:
+def test_connections_of_one_client_are_merged() -> None:
     refused = {"api": "PRODUCE", "error": "NOT_ENOUGH_REPLICAS", "topics": ["orders"], "times": 2}
     first = told(1, writes={"orders": 5}, refusals=[{**refused, "first_ms": 3, "last_ms": 4}])
     second = told(2, writes={"orders": 9}, refusals=[{**refused, "first_ms": 1, "last_ms": 2}], open=False)
@@ -53,7 +53,7 @@ class Tells(Controls):
         return NodeResponses(dict.fromkeys((1, 2), self.answers.get(endpoint, [])), {})
 
 
-async def test_who_logged_in_is_named(kafka_broker: Cluster) -> None:
+async def test_authenticated_user_is_shown(kafka_broker: Cluster) -> None:
     controls = Tells(clients=[told(1, writes={"orders": 5})], clock={"frozen": False, "ahead_ms": 0})
     async with Surfer(kafka_broker.bootstrap_servers, controls=controls) as surfer:
         [row] = (await surfer.get("/clients")).rows()
@@ -62,14 +62,14 @@ async def test_who_logged_in_is_named(kafka_broker: Cluster) -> None:
         assert "user ada" in page.main
 
 
-async def test_without_control_ports_pages_say_why_they_cannot_know(surfer: Surfer, kafka: Kafka) -> None:
+async def test_client_pages_explain_that_they_need_control_ports(surfer: Surfer, kafka: Kafka) -> None:
     for path in "/clients", f"/topics/{kafka.topic()}/clients":
         page = await surfer.get(path)
         assert "The Kafka protocol cannot list connected clients" in page.main
         assert page.command[:3] == ["blumfeld", "up", "--console"]
 
 
-async def test_who_writes_to_a_topic_and_why_it_was_refused(
+async def test_topic_page_shows_producers_and_their_errors(
     kafka_broker: Cluster, kafka: Kafka, refusing_address: str
 ) -> None:
     ports = {1: str(kafka_broker.control().url), 2: f"http://{refusing_address}"}
@@ -99,7 +99,7 @@ async def test_who_writes_to_a_topic_and_why_it_was_refused(
 
 
 @pytest.mark.parametrize("name", ["<b>", "../..", "\x1b[31m"])
-async def test_names_may_be_anything(kafka_broker: Cluster, kafka: Kafka, name: str) -> None:
+async def test_client_ids_may_contain_special_characters(kafka_broker: Cluster, kafka: Kafka, name: str) -> None:
     producer = Producer({"bootstrap.servers": kafka.bootstrap_servers, "client.id": name})
     producer.list_topics(timeout=20)
     async with Surfer(

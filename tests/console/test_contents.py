@@ -33,12 +33,12 @@ from blumfeld.console.schemas import avro
         (b"caf\xe9", "bytes", "63 61 66 e9"),
     ],
 )
-def test_what_it_is(data: bytes | None, kind: str, line: str) -> None:
+def test_content_type_is_detected(data: bytes | None, kind: str, line: str) -> None:
     found = render_content(data)
     assert (found.kind, found.line, found.is_truncated, found.problem) == (kind, line, False, "")
 
 
-def test_as_somebody_wants_it() -> None:
+def test_requested_view_overrides_detection() -> None:
     assert render_content(b"caf\xe9", "text").text == r"caf\xe9"
     assert render_content(b'{"a":1}', "text").text == '{"a":1}'
     assert render_content(b"coffee", "hex").text == "000000  63 6f 66 66 65 65                                 coffee"
@@ -51,7 +51,7 @@ def test_as_somebody_wants_it() -> None:
     assert render_content(b"\1", decoded=DecodeResult("", problem="It is damaged."))[:2] == ("bytes", "01")
 
 
-def test_folds_are_json_again_and_bounded() -> None:
+def test_folded_json_is_valid_and_bounded() -> None:
     value = {"a": 1, "b": [1, [2, {"c": 'x"'}], []], "d": {}, "e": {"f": {"g": None}}, "h": "\u202e"}
     found = render_content(json.dumps(value).encode())
     assert json.loads("\n".join(fold.text for fold in found.folds)) == value
@@ -67,7 +67,7 @@ def test_folds_are_json_again_and_bounded() -> None:
 
 
 @pytest.mark.parametrize("data", [b"x", "é🦒".encode(), b"\xff\0", b'"\\\n=', b"", None])
-def test_large_values_are_written_in_pieces_that_are_the_same_again(data: bytes | None) -> None:
+def test_large_values_are_exported_in_chunks_and_round_trip(data: bytes | None) -> None:
     value = None if data is None else b"=" + data * (LARGE_VALUE_BYTES // max(len(data), 1) + 5)
     record = Consumed("t", 3, 7, 1000, b"=k", value, (("a", b"1"), ("a", None)))
     (line,) = b"".join(FORMATS["jsonl"].line(record)).splitlines()
@@ -88,7 +88,7 @@ def test_large_values_are_written_in_pieces_that_are_the_same_again(data: bytes 
     assert len(list(FORMATS["jsonl"].line(record))) > 3 or value is None or data == b""
 
 
-def test_records_cannot_end_the_reader_of_avro() -> None:
+def test_malformed_records_cannot_crash_the_avro_decoder() -> None:
     """Cover recursive schemas and arrays that could claim billions of zero-size elements."""
     pytest.importorskip("fastavro")
     node = {"type": "record", "name": "a.Node", "fields": [{"name": "next", "type": ["null", "Node"]}]}

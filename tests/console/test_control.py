@@ -14,7 +14,7 @@ from blumfeld.console.control import Controls
 from blumfeld.testing import Cluster
 
 
-async def test_control_ports_are_asked_and_say_what_is_wrong(kafka_broker: Cluster, refusing_address: str) -> None:
+async def test_control_ports_return_responses_and_per_node_errors(kafka_broker: Cluster, refusing_address: str) -> None:
     ports = {1: str(kafka_broker.control().url), 2: f"http://{refusing_address}"}
     controls = Controls(lambda: ports)
     assert (controls.nodes, bool(controls), bool(Controls())) == ([1, 2], True, False)
@@ -30,7 +30,7 @@ async def test_control_ports_are_asked_and_say_what_is_wrong(kafka_broker: Clust
     assert ([found["id"] for found in told.answers.values()], list(told.failures)) == ([1], [2])
 
 
-async def test_who_is_silent_holds_up_one_page_alone(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unresponsive_control_port_delays_only_the_first_request(monkeypatch: pytest.MonkeyPatch) -> None:
     asked = []
     server = await asyncio.start_server(lambda reader, writer: asked.append(writer), "127.0.0.1", 0)
     monkeypatch.setattr(control, "SHORT_TIMEOUT_S", 0.05)
@@ -44,7 +44,7 @@ async def test_who_is_silent_holds_up_one_page_alone(monkeypatch: pytest.MonkeyP
         writer.close()
 
 
-async def test_large_answers_and_slow_steps_are_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_large_responses_and_slow_steps_succeed(monkeypatch: pytest.MonkeyPatch) -> None:
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")
         await asyncio.sleep(0.2)

@@ -16,7 +16,9 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 
 
-async def test_a_fault_by_keyboard(browser: Browser, kafka_broker: Cluster, kafka: Kafka) -> None:
+async def test_fault_can_be_added_and_removed_by_keyboard(
+    browser: Browser, kafka_broker: Cluster, kafka: Kafka
+) -> None:
     topic = kafka.topic()
     controls = Controls(lambda: {1: str(kafka_broker.control().url)})
     async with site_of(kafka.bootstrap_servers, controls=controls) as url:

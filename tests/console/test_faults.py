@@ -11,7 +11,7 @@ from blumfeld.testing import Cluster, Kafka
 from tests.console.surfer import Surfer
 
 
-def test_what_is_wrong_is_said_in_words_and_by_the_command_that_does_it() -> None:
+def test_faults_are_described_with_an_equivalent_command() -> None:
     fault = {"id": "7", "api": "PRODUCE", "client_id": "ada", "topic": "orders", "partition": 1, "done": 2}
     for what, words, option in (
         ({"error": "NOT_LEADER_OR_FOLLOWER", "times": 3}, "fail with NOT_LEADER_OR_FOLLOWER, limit 3", "--error"),
@@ -45,7 +45,7 @@ def test_only_equal_faults_of_different_brokers_are_merged() -> None:
     assert [(fault.id, fault.affected) for fault in merge_nodes(faults)] == [("1:a 2:c", 4), ("1:b", 2), ("2:d", 2)]
 
 
-async def test_a_fault_is_seen_on_every_page_until_it_is_taken_back(kafka_broker: Cluster, kafka: Kafka) -> None:
+async def test_fault_is_shown_on_every_page_until_it_is_removed(kafka_broker: Cluster, kafka: Kafka) -> None:
     topic = kafka.topic()
     controls = Controls(lambda: {1: str(kafka_broker.control().url)}, ["a file"])
     async with Surfer(kafka.bootstrap_servers, controls=controls) as surfer:
@@ -71,7 +71,7 @@ async def test_a_fault_is_seen_on_every_page_until_it_is_taken_back(kafka_broker
             assert page.soup.select("form button") == []
 
 
-async def test_without_control_ports_nothing_is_done(surfer: Surfer) -> None:
+async def test_fault_actions_are_rejected_without_control_ports(surfer: Surfer) -> None:
     assert "Faults" not in (await surfer.get("/topics")).soup.select_one("nav").get_text()
     token = (await surfer.get("/new-topic")).form("Create").input["value"]
     for path in "add", "clock", "save", "restore?name=morning":

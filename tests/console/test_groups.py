@@ -61,7 +61,7 @@ def run(command: list[str]) -> str:
     return done.stdout
 
 
-async def test_groups_of_every_kind_are_listed_and_opened(surfer: Surfer, kafka: Kafka) -> None:
+async def test_groups_of_every_type_are_listed_and_described(surfer: Surfer, kafka: Kafka) -> None:
     servers, prefix = kafka.bootstrap_servers, unique_name("kinds")
     topic = kafka.topic(partitions=3)
     kafka.produce(topic, "one", "two", partition=0)
@@ -126,7 +126,7 @@ async def test_groups_of_every_kind_are_listed_and_opened(surfer: Surfer, kafka:
     assert (await surfer.get("/groups/group")).status == 400
 
 
-async def test_a_group_is_moved_as_it_was_shown_and_ended(surfer: Surfer, kafka: Kafka) -> None:
+async def test_offsets_are_reset_as_previewed_and_the_group_is_deleted(surfer: Surfer, kafka: Kafka) -> None:
     servers, group = kafka.bootstrap_servers, unique_name("a group, <b>said</b> so")
     topic, other = kafka.topic(partitions=2), kafka.topic()
     ago = round((time.time() - AN_HOUR_S) * 1000)
@@ -182,7 +182,9 @@ async def test_a_group_is_moved_as_it_was_shown_and_ended(surfer: Surfer, kafka:
     assert (await surfer.get(home)).status == 404
 
 
-async def test_who_only_reads_sees_groups_and_moves_none(kafka_broker: Cluster, kafka: Kafka, kafka_group: str) -> None:
+async def test_read_only_console_shows_groups_without_actions(
+    kafka_broker: Cluster, kafka: Kafka, kafka_group: str
+) -> None:
     commit(kafka.bootstrap_servers, kafka_group, kafka.topic(), 0)
     async with Surfer(kafka_broker.bootstrap_servers, is_read_only=True) as reader:
         for path in ("group", "reset", "delete", "configs"):
@@ -206,7 +208,7 @@ async def test_who_only_reads_sees_groups_and_moves_none(kafka_broker: Cluster, 
         ("", "", "unknown reset strategy"),
     ],
 )
-def test_where_a_group_may_go_on(to: str, value: str, expected: object) -> None:
+def test_reset_strategy_is_parsed_from_the_form(to: str, value: str, expected: object) -> None:
     form = Form({"to": to, "value": value})
     if isinstance(expected, str):
         with pytest.raises(ValueError, match=expected):
@@ -215,12 +217,12 @@ def test_where_a_group_may_go_on(to: str, value: str, expected: object) -> None:
         assert destination(form, 10_000) == expected
 
 
-def test_what_a_member_reads_is_short() -> None:
+def test_assignments_are_abbreviated_as_ranges() -> None:
     assert ranges([("b", 7), ("a", 2), ("a", 0), ("a", 1), ("a", 5)]) == "a 0–2, 5; b 7"
     assert ranges([(f"{number:02}", 0) for number in range(12)]).endswith("09 0 and 2 more topics")
 
 
-def test_the_history_of_lags_is_bounded_and_has_gaps_where_nobody_looked() -> None:
+def test_lag_history_is_bounded_and_has_gaps_without_samples() -> None:
     history = LagHistory()
     for second in range(0, 4 * 3600, 4):
         history.add(second, {"a": second} if second < 3600 else {"a": second, "b": 7})

@@ -15,7 +15,7 @@ def change(leader: int, isr: list[int], before: tuple[int, list[int]]) -> dict[s
     return {**what, "before": {"leader": before[0], "isr": before[1]}}
 
 
-def test_changes_in_words() -> None:
+def test_cluster_changes_are_described() -> None:
     for what, words in (
         ({"term": 7, "controller": 2}, ["The controller quorum elected a new leader, controller 2, in epoch 7."]),
         ({"term": 7, "controller": None}, ["The controller quorum elected a new leader in epoch 7."]),
@@ -33,7 +33,7 @@ def test_changes_in_words() -> None:
         assert list(describe_change(what)) == words
 
 
-async def test_who_leads_is_seen_while_a_broker_goes() -> None:
+async def test_replicas_page_shows_leader_failover() -> None:
     with Cluster(brokers=3) as cluster:
         kafka = cluster.kafka
         kafka.topic("orders", partitions=3)

@@ -58,7 +58,7 @@ async def follow(surfer: Surfer, page: Page, most: int = 1000) -> list[str]:
     return found
 
 
-async def test_newest_first_and_from_wherever_one_wants(surfer: Surfer, kafka: Kafka) -> None:
+async def test_records_are_listed_newest_first_or_from_a_chosen_position(surfer: Surfer, kafka: Kafka) -> None:
     name = kafka.topic(partitions=3)
     for number in range(250):
         kafka.produce(name, f"order {number}", partition=number % 3, timestamp=1_000_000_000_000 + number * 1000)
@@ -139,7 +139,7 @@ async def test_copy_is_not_sent_to_a_missing_topic(surfer: Surfer, kafka: Kafka)
     assert f"{name}-2" not in kafka.topics()
 
 
-async def test_new_ones_as_they_come(surfer: Surfer, kafka: Kafka) -> None:
+async def test_live_tail_returns_new_records(surfer: Surfer, kafka: Kafka) -> None:
     name = kafka.topic(partitions=2)
     kafka.produce(name, "old", partition=0)
     page = await surfer.get(url(name, **{"from": "live"}))
@@ -151,9 +151,7 @@ async def test_new_ones_as_they_come(surfer: Surfer, kafka: Kafka) -> None:
         assert values(page) == new[::-1]
 
 
-async def test_hostile_records_are_shown_and_taken_along_as_what_they_are(
-    surfer: Surfer, kafka: Kafka, tmp_path: Path
-) -> None:
+async def test_hostile_records_are_escaped_and_exported_intact(surfer: Surfer, kafka: Kafka, tmp_path: Path) -> None:
     name, copy = kafka.topic(), kafka.topic()
     kafka.produce_messages(name, list(HOSTILE.values()))
     records = kafka.consume(name)
@@ -190,7 +188,7 @@ async def test_hostile_records_are_shown_and_taken_along_as_what_they_are(
             assert cell[:1] not in ("+", "-") or cell.lstrip("+-").replace(".", "").isdecimal()
 
 
-async def test_ten_megabytes_are_shown_by_their_beginning_and_taken_along_whole(surfer: Surfer, kafka: Kafka) -> None:
+async def test_large_records_are_truncated_on_pages_but_downloaded_whole(surfer: Surfer, kafka: Kafka) -> None:
     name = kafka.topic(config={"max.message.bytes": "20000000"})
     text, noise = b'=1+1,"' + b"x" * 10_000_000, b"\xff\x00" * 5_000_000
     kafka.produce(name, text)
@@ -211,7 +209,7 @@ async def test_ten_megabytes_are_shown_by_their_beginning_and_taken_along_whole(
     assert kafka.consume(name, offset=2)[0].value == noise
 
 
-async def test_what_was_found_is_what_is_taken_along(surfer: Surfer, kafka: Kafka) -> None:
+async def test_download_contains_the_search_results(surfer: Surfer, kafka: Kafka) -> None:
     name = kafka.topic(partitions=2)
     for number in range(300):
         kafka.produce(name, json.dumps({"number": number}), partition=number % 2)
@@ -230,7 +228,7 @@ async def test_what_was_found_is_what_is_taken_along(surfer: Surfer, kafka: Kafk
     assert all(json.loads(line)["number"] >= 20 for line in said.splitlines())
 
 
-async def test_a_file_of_all_has_all_or_is_not_made(
+async def test_full_download_fails_instead_of_skipping_a_partition(
     surfer: Surfer, kafka: Kafka, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     name = kafka.topic(partitions=3)
@@ -252,7 +250,7 @@ async def test_a_file_of_all_has_all_or_is_not_made(
     assert len((await surfer.get(f"{everything}&partition=2")).html.splitlines()) == 1
 
 
-async def test_send_a_record_and_send_it_again(surfer: Surfer, kafka: Kafka) -> None:
+async def test_record_can_be_produced_and_resent(surfer: Surfer, kafka: Kafka) -> None:
     name = kafka.topic(partitions=2)
     form = await surfer.get(f"/topics/{name}/messages/new")
     sent = await surfer.send(form, "Produce", key="table 4", value="two\ncoffees", headers="a=1\na=b=c", partition="1")
@@ -282,7 +280,7 @@ async def test_send_a_record_and_send_it_again(surfer: Surfer, kafka: Kafka) -> 
     assert contents(kafka.consume(odd, offset=len(originals))) == contents(originals)
 
 
-async def test_avro_and_protobuf_are_read_by_their_schemas(
+async def test_avro_and_protobuf_are_decoded_with_uploaded_schemas(
     surfer: Surfer, kafka: Kafka, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     avro, proto = b"\x0ccoffee\x04\x01\x5e", b"\x0a\x06coffee\x12\x02\x08\x04"
@@ -317,7 +315,7 @@ async def test_avro_and_protobuf_are_read_by_their_schemas(
     assert "Avro needs more" in (await surfer.send(page, "Add schema", schema='"long"')).main
 
 
-async def test_schemas_are_files_of_a_directory(kafka_broker: Cluster, kafka: Kafka, tmp_path: Path) -> None:
+async def test_schemas_are_stored_as_files_in_a_directory(kafka_broker: Cluster, kafka: Kafka, tmp_path: Path) -> None:
     from blumfeld.console.schemas import Schemas
 
     name = kafka.topic()
@@ -336,7 +334,7 @@ async def test_schemas_are_files_of_a_directory(kafka_broker: Cluster, kafka: Ka
         assert "Is a directory" in (await surfer.get(url(name))).main
 
 
-async def test_what_kafka_keeps_for_itself_can_be_read(surfer: Surfer, kafka: Kafka, kafka_group: str) -> None:
+async def test_internal_topics_are_decoded(surfer: Surfer, kafka: Kafka, kafka_group: str) -> None:
     name = kafka.topic()
     kafka.produce(name, "a", "b")
     commit(kafka.bootstrap_servers, kafka_group, name, 2)
@@ -368,7 +366,7 @@ async def test_what_kafka_keeps_for_itself_can_be_read(surfer: Surfer, kafka: Ka
         ({"from": "offset", "at": "9" * 19}, ""),
     ],
 )
-async def test_a_link_may_say_anything(
+async def test_query_parameters_are_validated(
     surfer: Surfer, kafka_broker: Cluster, query: dict[str, str], complaint: str
 ) -> None:
     name = "any-link"
@@ -380,7 +378,7 @@ async def test_a_link_may_say_anything(
     assert page.soup.select_one("form.ask input[name=q]")
 
 
-async def test_what_renews_itself_reads_no_records(surfer: Surfer, kafka: Kafka) -> None:
+async def test_automatic_refresh_fetches_no_records(surfer: Surfer, kafka: Kafka) -> None:
     name = kafka.topic()
     kafka.produce(name, "a")
     page = await surfer.get(url(name), x_live="1")
@@ -389,7 +387,7 @@ async def test_what_renews_itself_reads_no_records(surfer: Surfer, kafka: Kafka)
 
 
 @simulated(brokers=3)
-async def test_where_a_leader_is_lost_the_others_are_read(world: World) -> None:
+async def test_partitions_without_a_leader_are_skipped(world: World) -> None:
     env = world.universe.host("console").env()
     cluster = ClusterClient(env, world.bootstrap_servers)
     for name, replicas in (("kept", 3), ("lost", 1)):
@@ -407,7 +405,7 @@ async def test_where_a_leader_is_lost_the_others_are_read(world: World) -> None:
     await cluster.close()
 
 
-async def test_what_is_not_there_is_said(surfer: Surfer, kafka: Kafka) -> None:
+async def test_unknown_topic_partition_offset_or_format_is_reported(surfer: Surfer, kafka: Kafka) -> None:
     name = kafka.topic()
     kafka.produce(name, "a")
     assert (await surfer.get(url(f"{name}-2"))).status == 404
@@ -417,7 +415,7 @@ async def test_what_is_not_there_is_said(surfer: Surfer, kafka: Kafka) -> None:
     assert "Unknown format" in (await surfer.get(f"/topics/{name}/messages/download?format=exe")).main
 
 
-async def test_a_search_says_soon_how_far_it_came(
+async def test_slow_search_returns_partial_progress_and_can_continue(
     surfer: Surfer, kafka: Kafka, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     name = kafka.topic()

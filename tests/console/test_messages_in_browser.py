@@ -17,7 +17,7 @@ pytestmark = pytest.mark.asyncio(loop_scope="session")
 WAIT_MS = 20_000
 
 
-async def test_new_records_come_on_top(browser: Browser, kafka: Kafka) -> None:
+async def test_live_tail_prepends_new_records(browser: Browser, kafka: Kafka) -> None:
     name = kafka.topic()
     kafka.produce(name, "old")
     page = await browser.open(f"/topics/{name}/messages?from=live")
@@ -30,7 +30,7 @@ async def test_new_records_come_on_top(browser: Browser, kafka: Kafka) -> None:
     await page.get_by_role("link", name="Load new records").wait_for()
 
 
-async def test_a_page_is_filled_though_brokers_are_slow(
+async def test_page_is_filled_despite_slow_brokers(
     browser: Browser, kafka: Kafka, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     name = kafka.topic(partitions=3)
@@ -42,7 +42,7 @@ async def test_a_page_is_filled_though_brokers_are_slow(
     assert await page.locator("#records tbody tr").count() == 3
 
 
-async def test_a_search_goes_on_by_itself(browser: Browser, kafka: Kafka, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_search_continues_automatically(browser: Browser, kafka: Kafka, monkeypatch: pytest.MonkeyPatch) -> None:
     name = kafka.topic()
     kafka.produce(name, "a needle", *(f"hay {number}" for number in range(3000)))
     for _ in range(5):
@@ -120,7 +120,7 @@ async def test_resend_to_another_topic_and_purge(browser: Browser, kafka: Kafka)
     assert len(kafka.consume(other)) == 1
 
 
-async def test_hostile_records_do_nothing(browser: Browser, kafka: Kafka) -> None:
+async def test_hostile_records_run_no_scripts_and_keep_the_layout(browser: Browser, kafka: Kafka) -> None:
     name = kafka.topic()
     kafka.produce_messages(name, list(HOSTILE.values()))
     for width, path in ((375, "messages"), (1440, "messages"), (375, "messages/0/0"), (375, "messages/0/17")):

@@ -16,7 +16,7 @@ from tests.cli.shell import commit
 from tests.console.surfer import ORIGIN, Surfer
 
 
-async def test_a_topic_from_its_beginning_to_its_end(surfer: Surfer, kafka: Kafka) -> None:
+async def test_topic_is_created_expanded_and_deleted(surfer: Surfer, kafka: Kafka) -> None:
     name = unique_name("console")
     form = await surfer.get("/new-topic")
     made = await surfer.send(form, "Create", name=name, partitions="2", configs="retention.ms=3600000\n\n")
@@ -64,7 +64,7 @@ async def test_a_topic_from_its_beginning_to_its_end(surfer: Surfer, kafka: Kafk
         ({"name": "x", "configs": "<b>colour</b>=red"}, "INVALID_CONFIG"),
     ],
 )
-async def test_what_is_wrong_is_said_above_the_form_with_what_was_typed(
+async def test_invalid_form_shows_the_error_and_keeps_the_input(
     surfer: Surfer, fields: dict[str, str], complaint: str
 ) -> None:
     page = await surfer.send(await surfer.get("/new-topic"), "Create", **fields)
@@ -76,7 +76,7 @@ async def test_what_is_wrong_is_said_above_the_form_with_what_was_typed(
     assert typed.select_one("textarea").get_text().strip() == fields.get("configs", "")
 
 
-async def test_configs_are_set_and_given_back(surfer: Surfer, kafka: Kafka) -> None:
+async def test_topic_config_is_set_and_reset(surfer: Surfer, kafka: Kafka) -> None:
     name = kafka.topic()
     listed = await surfer.get(f"/topics/{name}/configs?q=retention.ms")
     row = next(row for row in listed.rows() if row["config"] == "retention.ms")
@@ -91,7 +91,7 @@ async def test_configs_are_set_and_given_back(surfer: Surfer, kafka: Kafka) -> N
     assert "this topic" not in [row["set by"] for row in back.rows()]
 
 
-async def test_a_config_of_all_brokers(surfer: Surfer, kafka: Kafka) -> None:
+async def test_cluster_default_config_is_set_and_reset(surfer: Surfer, kafka: Kafka) -> None:
     url = "/config?of=broker&id=1&name=log.index.interval.bytes"
     changed = await surfer.send(await surfer.get(url), "Set", value="8192", for_all="1")
     assert changed.url == "/brokers/1"
@@ -105,7 +105,7 @@ async def test_a_config_of_all_brokers(surfer: Surfer, kafka: Kafka) -> None:
     ]
 
 
-async def test_the_value_of_a_secret_config_is_on_no_page(surfer: Surfer) -> None:
+async def test_sensitive_config_values_are_never_shown(surfer: Surfer) -> None:
     name = "listener.name.plaintext.ssl.key.password"
     url = "/config?of=broker&id=1&name="
     refused = await surfer.send(await surfer.get(f"{url}ssl.key.password"), "Set", value="open sesame")
@@ -119,18 +119,18 @@ async def test_the_value_of_a_secret_config_is_on_no_page(surfer: Surfer) -> Non
     assert "open sesame" not in refused.html + changed.html
 
 
-async def test_a_link_puts_nothing_into_a_command(surfer: Surfer) -> None:
+async def test_url_cannot_inject_shell_code_into_a_displayed_command(surfer: Surfer) -> None:
     page = await surfer.get("/topics/x;reboot%20$(id)/groups")
     assert page.command[:3] == ["blumfeld", "consume", "x;reboot $(id)"]
 
 
-async def test_what_is_not_there_is_not_kept_for_a_year(surfer: Surfer) -> None:
+async def test_missing_static_files_are_not_cached(surfer: Surfer) -> None:
     style = (await surfer.get("/topics")).soup.select_one("link[rel=stylesheet]")["href"]
     assert "immutable" in (await surfer.get(style)).headers["cache-control"]
     assert (await surfer.get("/static/console.cs?x")).headers["cache-control"] == "no-store"
 
 
-async def test_brokers_their_quorum_and_their_configs(surfer: Surfer) -> None:
+async def test_broker_pages_show_brokers_quorum_and_configs(surfer: Surfer) -> None:
     page = await surfer.get("/brokers")
     broker, *others = page.rows("brokers")
     assert (others, broker["broker"], broker["state"]) == ([], "1", "online")
@@ -142,7 +142,7 @@ async def test_brokers_their_quorum_and_their_configs(surfer: Surfer) -> None:
     assert (await surfer.get("/brokers/x")).status == 404
 
 
-async def test_the_lag_of_groups_is_seen_at_the_topic(surfer: Surfer, kafka: Kafka, kafka_group: str) -> None:
+async def test_topic_list_shows_consumer_lag(surfer: Surfer, kafka: Kafka, kafka_group: str) -> None:
     name = kafka.topic()
     kafka.produce(name, *map(str, range(10)))
     commit(kafka.bootstrap_servers, kafka_group, name, 3)
@@ -151,7 +151,7 @@ async def test_the_lag_of_groups_is_seen_at_the_topic(surfer: Surfer, kafka: Kaf
     assert kafka_group in (await surfer.get(f"/topics/{name}/delete")).main
 
 
-async def test_nothing_is_changed_by_who_may_not(kafka_broker: Cluster, kafka: Kafka) -> None:
+async def test_read_only_mode_and_csrf_checks_reject_changes(kafka_broker: Cluster, kafka: Kafka) -> None:
     name = kafka.topic()
     url = f"/topics/{name}/delete"
     async with Surfer(kafka_broker.bootstrap_servers, is_read_only=True) as reader:
@@ -183,9 +183,7 @@ async def test_nothing_is_changed_by_who_may_not(kafka_broker: Cluster, kafka: K
         assert f"Deleted topic {name}." in gone.main
 
 
-async def test_a_password_is_asked_for_before_anything_is_shown(
-    kafka_broker: Cluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_pages_require_login_if_a_password_is_set(kafka_broker: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("blumfeld.console.auth.FAILED_LOGIN_DELAY_S", 0.001)
     async with Surfer(kafka_broker.bootstrap_servers, password="secret") as surfer:
         login = await surfer.get("/topics?q=a")
@@ -203,7 +201,7 @@ async def test_a_password_is_asked_for_before_anything_is_shown(
         assert (await surfer.send(login, "Log in", password="secret")).url == "/topics"
 
 
-async def test_no_host_opens_the_door(monkeypatch: pytest.MonkeyPatch, refusing_address: str) -> None:
+async def test_host_header_cannot_bypass_authentication(monkeypatch: pytest.MonkeyPatch, refusing_address: str) -> None:
     """Some supported Starlette versions, such as 0.46, build `request.url` from the unvalidated Host header."""
     url = property(lambda request: URL(f"http://{request.headers['host']}{request.scope['path']}"))
     monkeypatch.setattr(Request, "url", url)
@@ -212,7 +210,7 @@ async def test_no_host_opens_the_door(monkeypatch: pytest.MonkeyPatch, refusing_
             assert "Log in" in (await surfer.get("/new-topic", host=host)).main
 
 
-async def test_a_cluster_that_goes_away_is_shown_as_it_was(refusing_address: str) -> None:
+async def test_unreachable_cluster_shows_its_last_known_state(refusing_address: str) -> None:
     async with Surfer(refusing_address) as surfer:
         page = await surfer.get("/topics")
         assert (page.status, "No broker is responding" in page.main) == (503, True)
@@ -227,7 +225,7 @@ async def test_a_cluster_that_goes_away_is_shown_as_it_was(refusing_address: str
             assert (await surfer.get(f"/topics/{name}")).status == 503
 
 
-async def test_ten_browsers_cost_what_one_does(surfer: Surfer, kafka_broker: Cluster, kafka: Kafka) -> None:
+async def test_concurrent_page_loads_share_broker_requests(surfer: Surfer, kafka_broker: Cluster, kafka: Kafka) -> None:
     name = kafka.topic()
     kafka_broker.requests()  # start recording requests
     pages = await asyncio.gather(*(surfer.get(f"/topics/{name}") for _ in range(10)))

@@ -60,7 +60,7 @@ def consoles(of: int) -> list[int]:
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="finds the console's process by /proc")
-def test_it_comes_with_a_broker_stays_at_its_address_and_goes_with_it(tmp_path: Path) -> None:
+def test_console_starts_restarts_on_the_same_port_and_stops_with_the_broker(tmp_path: Path) -> None:
     with running(tmp_path, "--console=0") as broker:
         url = json.loads((tmp_path / "ready").read_text())["console"]
         assert f"console  {url}" in broker.output
@@ -76,7 +76,7 @@ def test_it_comes_with_a_broker_stays_at_its_address_and_goes_with_it(tmp_path: 
         get(url)
 
 
-def test_with_a_login_it_wants_a_password_and_may_do_everything(tmp_path: Path) -> None:
+def test_console_of_a_secured_cluster_requires_a_password(tmp_path: Path) -> None:
     options = ("--user", "alice:secret", "--acl", "alice --consumer --topic x --group y", "--port", "0")
     refused = blumfeld("up", *options, "--console")
     assert "--console needs a password because the cluster requires authentication" in refused.stderr
@@ -89,7 +89,7 @@ def test_with_a_login_it_wants_a_password_and_may_do_everything(tmp_path: Path) 
         del os.environ["BLUMFELD_CONSOLE_PASSWORD"]
 
 
-def test_of_a_cluster_that_runs_already(kafka_broker: Cluster, tmp_path: Path) -> None:
+def test_standalone_console_connects_to_a_running_cluster(kafka_broker: Cluster, tmp_path: Path) -> None:
     servers = kafka_broker.bootstrap_servers
     file = tmp_path / "client.properties"
     file.write_text("security.protocol=PLAINTEXT\n")
@@ -111,7 +111,7 @@ def test_of_a_cluster_that_runs_already(kafka_broker: Cluster, tmp_path: Path) -
         (("--host", "192.0.2.7", "--password", "x"), "192.0.2.7 is not an address of this machine"),
     ],
 )
-def test_what_it_refuses_is_said_in_a_line(arguments: tuple[str, ...], complaint: str) -> None:
+def test_invalid_arguments_fail_without_a_traceback(arguments: tuple[str, ...], complaint: str) -> None:
     done = blumfeld("console", "--port", "0", *arguments)
     assert done.returncode == 1, done.stdout
     assert complaint in done.stderr

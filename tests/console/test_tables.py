@@ -34,14 +34,14 @@ def names(table: Table[Row]) -> list[str]:
         ({"page": "²", "sort": "-"}, 1234, "topic-0000"),
     ],
 )
-def test_what_a_url_asks_for(query: dict[str, str], found: int, first: str | None) -> None:
+def test_query_filters_sorts_and_pages_rows(query: dict[str, str], found: int, first: str | None) -> None:
     table = Table(COLUMNS, ROWS_OF_ALL, query, text=lambda row: row[0])
     assert (table.found, table.total) == (found, 1234)
     assert next(iter(names(table)), None) == first
     assert len(table.shown) <= ROWS
 
 
-def test_links_keep_what_else_the_url_says() -> None:
+def test_links_preserve_other_query_parameters() -> None:
     table = Table(COLUMNS, ROWS_OF_ALL, {"q": "1", "internal": "1", "groups.sort": "lag"}, text=lambda row: row[0])
     assert table.url(page=2) == "?q=1&internal=1&groups.sort=lag&page=2"
     assert table.others == {"internal": "1", "groups.sort": "lag"}
@@ -54,7 +54,7 @@ def test_links_keep_what_else_the_url_says() -> None:
     assert turned[1].url == "?t.sort=lag&sort=name"
 
 
-def test_cells_say_more_to_who_asks() -> None:
+def test_cells_have_links_exact_values_and_states() -> None:
     (name, lag), *_ = Table(COLUMNS, [("a", 1_234_567)], {}).rows
     assert (name.text, name.link, name.exact) == ("a", "/a", "")
     assert (lag.text, lag.exact, lag.state) == ("1.23 M", "1,234,567", "bad")

@@ -38,11 +38,11 @@ from blumfeld.console import texts
         (texts.timestamp, 1 << 62, str(1 << 62)),
     ],
 )
-def test_numbers(write: Callable[[float | None], str], value: float | None, text: str) -> None:
+def test_numbers_and_times_are_formatted(write: Callable[[float | None], str], value: float | None, text: str) -> None:
     assert write(value) == text
 
 
-def test_what_cannot_be_seen_is_shown() -> None:
+def test_invisible_characters_are_escaped() -> None:
     assert texts.visible("a\x1b[31m\x00b\u202egnp.exe\ud800") == r"a\x1b[31m\x00b\u202egnp.exe\ud800"
     assert texts.visible("Grüße\n\tمرحبا 👩‍🔬") == "Grüße\n\tمرحبا 👩‍🔬"
     assert texts.visible(7) == 7
@@ -60,5 +60,5 @@ def test_what_cannot_be_seen_is_shown() -> None:
         ("cleanup.policy", "delete", ""),
     ],
 )
-def test_what_a_config_comes_to(name: str, value: str | None, text: str) -> None:
+def test_config_values_are_humanized(name: str, value: str | None, text: str) -> None:
     assert texts.humanize_config(name, value) == text

@@ -9,7 +9,7 @@ from tests.console.surfer import Surfer
 
 
 @simulated(brokers=3)
-async def test_a_broker_that_is_lost_is_seen_on_every_page_and_holds_up_none(world: World) -> None:
+async def test_lost_broker_is_shown_on_every_page_and_blocks_none(world: World) -> None:
     env = world.universe.host("console").env()
     async with Surfer(world.bootstrap_servers, env=env) as surfer:
         form = await surfer.get("/new-topic")

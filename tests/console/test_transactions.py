@@ -12,7 +12,7 @@ from tests.console.surfer import Surfer
 from tests.console.test_groups import reading
 
 
-async def test_who_waits_for_an_open_transaction_is_seen_everywhere_until_it_ends(
+async def test_open_transaction_and_blocked_groups_are_shown_until_it_is_aborted(
     surfer: Surfer, kafka: Kafka, kafka_group: str
 ) -> None:
     topic, name = kafka.topic(), unique_name("transaction <i>")
@@ -54,7 +54,7 @@ async def test_who_waits_for_an_open_transaction_is_seen_everywhere_until_it_end
         transaction.commit = lambda: None  # its producer is fenced
 
 
-async def test_a_transaction_that_hangs_is_looked_for_and_ended(surfer: Surfer, kafka: Kafka) -> None:
+async def test_hanging_transaction_is_found_and_aborted(surfer: Surfer, kafka: Kafka) -> None:
     assert (
         "No hanging transactions"
         in (await surfer.send(await surfer.get("/transactions"), "Find hanging transactions")).main

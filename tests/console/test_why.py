@@ -17,7 +17,7 @@ def why(page: Page) -> str:
 
 
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
-async def test_why_a_group_was_rebalanced_and_who_does_not_read(
+async def test_group_page_explains_rebalances_and_unconsumed_partitions(
     kafka_broker: Cluster, kafka: Kafka, kafka_group: str, protocol: str
 ) -> None:
     topic, other = kafka.topic(), kafka.topic()

@@ -18,7 +18,7 @@ def line(api: str, at_ms: int, *topics: str, errors: tuple[str, ...] = ()) -> An
     return SimpleNamespace(api=api, at_ms=at_ms, topics={topic: [0] for topic in topics}, errors=errors)
 
 
-def test_of_a_long_life_the_last_is_kept() -> None:
+def test_connection_activity_keeps_only_the_most_recent_entries() -> None:
     deeds = ConnectionActivity()
     for at_ms in range(MAX_TOPICS * 2):
         asked = line("PRODUCE", at_ms, f"orders-{at_ms}", errors=(f"ERROR_{at_ms}", "REBALANCE_IN_PROGRESS"))
@@ -32,7 +32,7 @@ def test_of_a_long_life_the_last_is_kept() -> None:
     assert (told["requests"], told["last_api"], told["throttled_ms"]) == (101, "FETCH", 99)
 
 
-def test_a_refusal_says_since_when() -> None:
+def test_repeated_error_records_its_first_and_last_time() -> None:
     deeds = ConnectionActivity()
     for at_ms in 5, 7, 9:
         deeds.record_response(line("PRODUCE", at_ms, "orders", errors=("NOT_ENOUGH_REPLICAS",)), 0)
@@ -40,7 +40,7 @@ def test_a_refusal_says_since_when() -> None:
     assert (refusal["first_ms"], refusal["last_ms"], refusal["times"]) == (5, 9, 3)
 
 
-def test_clients_are_known_by_their_own_words_and_by_what_they_do(kafka_broker: Cluster, kafka: Kafka) -> None:
+def test_clients_are_reported_with_their_software_and_activity(kafka_broker: Cluster, kafka: Kafka) -> None:
     control, topic, name = kafka_broker.control(), kafka.topic(), unique_name("waiter")
 
     def told(**what: Any) -> dict[str, Any]:

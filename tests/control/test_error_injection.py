@@ -47,7 +47,7 @@ def surroundings(version: int) -> tuple[Any, Any]:
 
 
 @pytest.mark.parametrize("key", sorted(set(SERVED) - CHANGED), ids=lambda key: ApiKey(key).name)
-def test_a_refusal_fits_every_version(key: int) -> None:
+def test_error_response_is_valid_in_every_version(key: int) -> None:
     api, request = SERVED[key], request_class(ApiKey(key))
     for version in range(max(api.first_version, request.VERSIONS.low), api.last_version + 1):
         broker, context = surroundings(version)
@@ -67,7 +67,7 @@ def commit(*topics: tuple[str, list[int]]) -> OffsetCommitRequest:
     )
 
 
-def test_a_request_is_parted_and_its_answers_are_joined() -> None:
+def test_request_is_split_and_its_responses_are_merged() -> None:
     request = commit(("orders", [0, 1]), ("bills", [0]))
     nobody: Any = lambda topic_id: None  # noqa: E731
     taken, left = split_request(request, lambda topic, index: (topic, index) == ("orders", 1), nobody)
@@ -97,7 +97,7 @@ def test_a_request_is_parted_and_its_answers_are_joined() -> None:
     ]
 
 
-def test_topics_are_found_by_id_and_by_name_alone() -> None:
+def test_request_topics_are_resolved_by_id_or_name() -> None:
     data = ProduceRequest.Topic(topic_id=ID, partition_data=[ProduceRequest.Topic.Partition(index=3, records=None)])
     request = ProduceRequest(acks=-1, timeout_ms=1, topic_data=[data])
     assert list(request_partitions(request, {ID: "orders"}.get) or ()) == [("orders", 3)]

@@ -37,19 +37,19 @@ def met(fault: Fault, requests: int, client_id: str = "waiter") -> str:
     ],
     ids=str,
 )
-def test_whom_it_meets(what: dict[str, Any], expected: str) -> None:
+def test_fault_fires_only_for_matching_requests(what: dict[str, Any], expected: str) -> None:
     assert met(fault(**what), 4) == expected
 
 
 @pytest.mark.parametrize(
     "client_id", ["blumfeld-testing", "blumfeld-console", "broker-2-fetcher", "broker-1-txn-markers", "raft-3"]
 )
-def test_nodes_and_the_tests_own_helper_are_met_where_they_are_named(client_id: str) -> None:
+def test_internal_clients_are_exempt_unless_named(client_id: str) -> None:
     assert met(fault(), 2, client_id) == ".."
     assert met(fault(client_id=client_id), 2, client_id) == "xx"
 
 
-def test_chance_is_the_same_for_the_same_seed() -> None:
+def test_probability_is_repeatable_with_the_same_seed() -> None:
     assert (
         met(fault(7, probability=0.5), 50) == met(fault(7, probability=0.5), 50) != met(fault(8, probability=0.5), 50)
     )

@@ -57,12 +57,14 @@ LOCAL = "Host: localhost:1|"
         ("GET / HTTP/1.1|X: " + "x" * 20_000, 431, "exceed the limit"),
     ],
 )
-def test_requests_and_answers(kafka_broker: Cluster, request_text: str, status: int, words: str) -> None:
+def test_http_requests_get_the_expected_status_and_body(
+    kafka_broker: Cluster, request_text: str, status: int, words: str
+) -> None:
     found, answer = said(kafka_broker, request_text)
     assert (found, words in json.dumps(answer)) == (status, True), answer
 
 
-def test_every_verb_is_described(kafka_broker: Cluster) -> None:
+def test_every_endpoint_is_described_in_openapi(kafka_broker: Cluster) -> None:
     url = kafka_broker.control(1).url
     assert url is not None
     with urlopen(url) as answer:
@@ -73,7 +75,7 @@ def test_every_verb_is_described(kafka_broker: Cluster) -> None:
     assert all(operation["summary"] for path in paths.values() for operation in path.values())
 
 
-def test_who_has_to_show_who_they_are_needs_the_secret(tmp_path: Path) -> None:
+def test_control_port_of_a_secured_broker_requires_the_secret(tmp_path: Path) -> None:
     ready = tmp_path / "ready"
     arguments = ["up", "--port", "0", "--profile", "test", "--user", "alice:secret"]
     process = BrokerProcess(arguments, ready_file=str(ready), log_file=str(tmp_path / "log"))
@@ -90,7 +92,7 @@ def test_who_has_to_show_who_they_are_needs_the_secret(tmp_path: Path) -> None:
         process.stop()
 
 
-def test_a_broker_has_none_unless_asked_for() -> None:
+def test_dev_profile_has_no_control_port() -> None:
     with (
         Cluster(profile="dev") as cluster,
         pytest.raises(ControlRefused, match="has no control port"),

@@ -35,7 +35,7 @@ def job(monkeypatch: pytest.MonkeyPatch) -> pytest.MonkeyPatch:
     return monkeypatch
 
 
-def test_a_broker_that_is_not_there_is_refused_with_those_that_are(kafka_broker: Cluster) -> None:
+def test_unknown_broker_id_error_lists_the_valid_ids(kafka_broker: Cluster) -> None:
     with pytest.raises(KeyError, match="no broker 0: the broker IDs are 1"):
         kafka_broker.brokers[0]
     idle = Cluster()
@@ -44,7 +44,7 @@ def test_a_broker_that_is_not_there_is_refused_with_those_that_are(kafka_broker:
     idle.stop()
 
 
-def test_the_jobs_own_broker_is_none_of_ours(job: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_environment_settings_for_another_broker_are_ignored(job: pytest.MonkeyPatch, tmp_path: Path) -> None:
     job.setenv("KAFKA_NUM_PARTITIONS", "4")
     job.setenv("KAFKA_CREATE_TOPICS", "made:2:1")
     with Cluster(data=tmp_path) as cluster:
@@ -56,7 +56,7 @@ def test_the_jobs_own_broker_is_none_of_ours(job: pytest.MonkeyPatch, tmp_path: 
         assert list(tmp_path.glob("1/orders-*"))
 
 
-def test_refused_values_are_passed_over_with_a_warning(job: pytest.MonkeyPatch) -> None:
+def test_invalid_environment_values_are_ignored_with_a_warning(job: pytest.MonkeyPatch) -> None:
     job.setenv("KAFKA_COMPRESSION_TYPE", "none")
     job.setenv("KAFKA_CFG_LOG_RETENTION_MS", "a week")
     job.setenv("KAFKA_DEFAULT_REPLICATION_FACTOR", "3")
@@ -69,12 +69,12 @@ def test_refused_values_are_passed_over_with_a_warning(job: pytest.MonkeyPatch) 
     assert "at most 1, the number of brokers" in text
 
 
-def test_what_the_test_itself_gives_is_not_passed_over() -> None:
+def test_invalid_explicit_config_fails_the_start() -> None:
     with pytest.raises(StartFailed, match=r"'none'.*is not allowed"), Cluster(config={"compression.type": "none"}):
         pass
 
 
-def test_all_brokers_at_once(tmp_path: Path) -> None:
+def test_kill_restart_pause_and_resume_apply_to_all_brokers(tmp_path: Path) -> None:
     with Cluster(brokers=2, config={"num.partitions": 2}) as cluster:
         cluster.kafka.produce("orders", "value")
         cluster.kill()
@@ -87,7 +87,7 @@ def test_all_brokers_at_once(tmp_path: Path) -> None:
         assert "ready in" in cluster.logs
 
 
-def test_start_again_is_no_harm() -> None:
+def test_start_is_idempotent() -> None:
     with Cluster().start() as cluster:
         pid = cluster.broker.pid
         assert cluster.start().broker.pid == pid
@@ -103,7 +103,7 @@ def test_start_again_is_no_harm() -> None:
     ],
     ids=str,
 )
-def test_data_that_were_guarded_still_are_and_clients_know_how_to_get_in(guarded: Any, tmp_path: Path) -> None:
+def test_secured_data_directory_reopens_with_working_client_settings(guarded: Any, tmp_path: Path) -> None:
     with Cluster(data=tmp_path, **guarded) as cluster:
         cluster.kafka.topic("orders")
     with Cluster(data=tmp_path) as cluster:
@@ -113,7 +113,9 @@ def test_data_that_were_guarded_still_are_and_clients_know_how_to_get_in(guarded
         cluster.kafka.assert_produced("orders", "two coffees", times=1)
 
 
-def test_before_the_start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_invalid_use_before_the_start_fails_and_leaves_no_files(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     for ask in (lambda c: c.kafka, lambda c: c.bootstrap_servers, lambda c: c.broker):
         with pytest.raises(RuntimeError, match="not started: use `with Cluster"):
@@ -127,7 +129,7 @@ def test_before_the_start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> No
     assert not list(tmp_path.iterdir())
 
 
-def test_everything_is_an_attribute_of_the_package() -> None:
+def test_public_names_are_attributes_of_the_package() -> None:
     assert blumfeld.testing.Cluster is Cluster
     assert all(getattr(blumfeld.testing, name) for name in blumfeld.testing.__all__)
     assert set(blumfeld.testing.__all__) <= set(dir(blumfeld.testing))

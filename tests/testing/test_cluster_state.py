@@ -16,7 +16,7 @@ from tests.cli.shell import blumfeld
 from tests.testing import by_http
 
 
-def test_a_cluster_is_empty_again_and_clients_go_on() -> None:
+def test_reset_empties_the_cluster_and_clients_keep_working() -> None:
     with Cluster() as cluster:
         kafka = cluster.kafka
         orders = kafka.topic("orders", config={"retention.ms": 1_000_000})
@@ -35,7 +35,7 @@ def test_a_cluster_is_empty_again_and_clients_go_on() -> None:
         producer.close()
 
 
-def test_members_of_groups_that_are_gone_join_anew() -> None:
+def test_members_rejoin_after_reset_or_restore() -> None:
     with Cluster() as cluster:
         kafka = cluster.kafka
         settings = {"group.protocol": "consumer", "group.id": "kitchen", "auto.offset.reset": "earliest"}
@@ -53,7 +53,7 @@ def test_members_of_groups_that_are_gone_join_anew() -> None:
 
 
 @pytest.mark.parametrize("brokers", [1, pytest.param(3, marks=pytest.mark.full)])
-def test_each_case_begins_with_the_same(brokers: int) -> None:
+def test_restore_returns_to_the_same_state_each_time(brokers: int) -> None:
     with Cluster(brokers=brokers) as cluster:
         kafka = cluster.kafka
         orders = kafka.topic("orders", partitions=2, config={"retention.ms": 1_000_000})
@@ -103,7 +103,7 @@ def test_each_case_begins_with_the_same(brokers: int) -> None:
         assert by_http.post(cluster, "snapshots") == []
 
 
-def test_snapshots_by_the_command_line(tmp_path: Path) -> None:
+def test_snapshot_command_saves_restores_and_lists(tmp_path: Path) -> None:
     with Cluster(data=tmp_path) as cluster:  # snapshots also work with data on disk
         cluster.kafka.produce("orders", "two coffees")
 

@@ -24,7 +24,7 @@ def test_python_examples_run_as_printed(page: Path) -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_the_package_says_how_to_begin(tmp_path: Path) -> None:
+def test_package_docstring_example_runs(tmp_path: Path) -> None:
     import inspect
 
     import blumfeld.testing

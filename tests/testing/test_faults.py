@@ -59,7 +59,7 @@ def test_not_leader_twice_then_success(kafka_broker: Cluster, kafka: Kafka, prod
     assert errors == [["NOT_LEADER_OR_FOLLOWER"], ["NOT_LEADER_OR_FOLLOWER"], []]
 
 
-def test_librdkafka_writes_once_with_one_request_in_flight_though_leaders_move(
+def test_librdkafka_with_one_request_in_flight_writes_once_despite_leader_moves(
     kafka_broker: Cluster, kafka: Kafka
 ) -> None:
     """With several requests in flight, partition 1 gets a sequence error and librdkafka duplicates partition 0."""
@@ -86,7 +86,7 @@ def test_librdkafka_writes_once_with_one_request_in_flight_though_leaders_move(
 
 
 @pytest.mark.parametrize(("is_idempotent", "times"), [(True, 1), (False, 2)])
-def test_an_error_that_is_told_of_what_was_done(
+def test_error_after_an_applied_write_duplicates_only_without_idempotence(
     kafka_broker: Cluster, kafka: Kafka, is_idempotent: bool, times: int
 ) -> None:
     orders = kafka.topic()
@@ -107,7 +107,7 @@ def test_an_error_that_is_told_of_what_was_done(
     ],
     ids=["reply dropped, by HTTP", "closed before the reply", "closed before the request"],
 )
-def test_a_transaction_counts_once_though_its_end_got_lost(
+def test_transaction_commits_once_if_end_txn_or_its_response_is_lost(
     kafka_broker: Cluster, kafka: Kafka, lost: dict[str, Any], fault: Any
 ) -> None:
     orders = kafka.topic()
@@ -123,7 +123,7 @@ def test_a_transaction_counts_once_though_its_end_got_lost(
     assert [record.value for record in kafka.consume(orders, read_committed=True)] == ORDERS
 
 
-def test_what_follows_an_aborted_record_is_not_taken_for_it(kafka_broker: Cluster, kafka: Kafka) -> None:
+def test_record_after_an_aborted_write_is_not_treated_as_a_duplicate(kafka_broker: Cluster, kafka: Kafka) -> None:
     """The librdkafka producer does not know that the record was written, so it reuses the sequence number."""
     orders = kafka.topic()
     slow = {"retry.backoff.ms": 1_000, "linger.ms": 0}
@@ -147,7 +147,7 @@ def test_what_follows_an_aborted_record_is_not_taken_for_it(kafka_broker: Cluste
     assert [record.value for record in kafka.consume(orders, read_committed=True)] == ORDERS
 
 
-def test_a_client_in_a_black_hole_times_out_while_others_are_served(kafka_broker: Cluster, kafka: Kafka) -> None:
+def test_client_with_dropped_requests_times_out_while_others_are_served(kafka_broker: Cluster, kafka: Kafka) -> None:
     orders = kafka.topic()
     lost = Producer({"bootstrap.servers": kafka.bootstrap_servers, "client.id": "lost"})
     assert orders in lost.list_topics(timeout=20).topics
@@ -164,7 +164,7 @@ def test_a_client_in_a_black_hole_times_out_while_others_are_served(kafka_broker
     assert orders in lost.list_topics(timeout=20).topics  # the network has healed
 
 
-def test_a_partition_that_cannot_be_read_keeps_no_other_from_it(kafka_broker: Cluster, kafka: Kafka) -> None:
+def test_fetch_error_on_one_partition_does_not_block_others(kafka_broker: Cluster, kafka: Kafka) -> None:
     orders = kafka.topic(partitions=2)
     consumer = Consumer(
         {"bootstrap.servers": kafka.bootstrap_servers, "group.id": orders, "auto.offset.reset": "earliest"}
@@ -193,7 +193,7 @@ def test_a_partition_that_cannot_be_read_keeps_no_other_from_it(kafka_broker: Cl
     assert seen == [b"first", b"second", b"held"]
 
 
-def test_slow_and_without_a_leader(kafka_broker: Cluster, kafka: Kafka) -> None:
+def test_metadata_error_and_produce_delay_each_fire_once(kafka_broker: Cluster, kafka: Kafka) -> None:
     orders = kafka.topic()
     kafka_broker.requests()
     with (
@@ -208,7 +208,7 @@ def test_slow_and_without_a_leader(kafka_broker: Cluster, kafka: Kafka) -> None:
     assert round(took[0]) >= 200
 
 
-def test_a_client_is_held_back_and_chance_is_the_same_again(kafka_broker: Cluster, kafka: Kafka) -> None:
+def test_throttle_reaches_the_client_and_seeded_faults_are_repeatable(kafka_broker: Cluster, kafka: Kafka) -> None:
     orders = kafka.topic()
     told: list[Any] = []
     producer = Producer({"bootstrap.servers": kafka.bootstrap_servers, "linger.ms": 0, "throttle_cb": told.append})
@@ -227,7 +227,7 @@ def test_a_client_is_held_back_and_chance_is_the_same_again(kafka_broker: Cluste
     assert 0 < late() == late() < 30
 
 
-def test_a_consumer_of_kafka_python_outlives_its_coordinators_troubles(kafka_broker: Cluster, kafka: Kafka) -> None:
+def test_kafka_python_consumer_survives_coordinator_and_leader_errors(kafka_broker: Cluster, kafka: Kafka) -> None:
     orders = kafka.topic()
     kafka.produce(orders, *ORDERS)
     with (
@@ -248,7 +248,7 @@ def test_a_consumer_of_kafka_python_outlives_its_coordinators_troubles(kafka_bro
         assert [fault["done"] for fault in kafka_broker.faults()] == [1] * 6
 
 
-def test_what_is_answered_by_http(kafka_broker: Cluster) -> None:
+def test_fault_endpoints_return_the_fault_as_json(kafka_broker: Cluster) -> None:
     added = by_http.post(kafka_broker, "faults/add", api="produce", error="NOT_LEADER_OR_FOLLOWER", times=2)
     assert added == {"id": added["id"], "api": "PRODUCE", "error": "NOT_LEADER_OR_FOLLOWER", "times": 2, "done": 0}
     assert by_http.post(kafka_broker, "faults") == [added]
@@ -274,7 +274,7 @@ def test_what_is_answered_by_http(kafka_broker: Cluster) -> None:
     ],
     ids=str,
 )
-def test_what_makes_no_fault_is_refused_with_the_cure(kafka_broker: Cluster, asked: dict[str, Any], words: str) -> None:
+def test_invalid_fault_is_rejected_with_a_hint(kafka_broker: Cluster, asked: dict[str, Any], words: str) -> None:
     with pytest.raises((ControlRefused, ValueError), match=words):
         kafka_broker.fault(**asked)
 

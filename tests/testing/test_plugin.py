@@ -42,7 +42,7 @@ def run(directory: Path, *arguments: str, conftest: str = "", code: int = 0, **f
     return done.stdout + (done.stderr if code else "")
 
 
-def test_functions_classes_and_fixtures_of_ones_own(tmp_path: Path) -> None:
+def test_fixtures_work_in_functions_classes_and_user_fixtures(tmp_path: Path) -> None:
     text = """
         import pytest
 
@@ -80,7 +80,7 @@ def test_functions_classes_and_fixtures_of_ones_own(tmp_path: Path) -> None:
         pytest.param(("blumfeld.testing.plugin", "neighbour"), marks=pytest.mark.full),
     ],
 )
-def test_beside_a_plugin_with_the_same_names(
+def test_plugin_coexists_with_another_that_uses_the_same_names(
     plugins: tuple[str, str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     text = """
@@ -127,7 +127,7 @@ def test_a_conftest_may_name_the_plugin_and_override_its_broker(
     assert "1 passed" in run(tmp_path, "--kafka", "builtin", conftest=conftest, test_suite=text)
 
 
-def test_a_mark_says_who_may_log_in(tmp_path: Path) -> None:
+def test_mark_enables_sasl_authentication(tmp_path: Path) -> None:
     text = """
         import pytest
         from aiokafka import AIOKafkaProducer
@@ -183,7 +183,7 @@ def test_a_mark_says_who_may_log_in(tmp_path: Path) -> None:
     assert "6 passed" in run(tmp_path, "-o", "asyncio_mode=auto", test_suite=text)
 
 
-def test_a_mark_has_clients_speak_tls(tmp_path: Path) -> None:
+def test_mark_enables_tls(tmp_path: Path) -> None:
     text = """
         import pytest
         from aiokafka import AIOKafkaProducer
@@ -235,14 +235,14 @@ ANYIO_BACKEND = "anyio_backend = pytest.fixture(lambda: 'asyncio')"
 
 
 @pytest.mark.parametrize("mark", ["asyncio", "anyio"])
-def test_coroutines(mark: str, tmp_path: Path) -> None:
+def test_fixtures_work_in_async_tests(mark: str, tmp_path: Path) -> None:
     pytest.importorskip("pytest_asyncio" if mark == "asyncio" else "anyio")
     other = ("-p", "no:asyncio") if mark == "anyio" else ()
     backend = ANYIO_BACKEND if mark == "anyio" else ""
     assert "1 passed" in run(tmp_path, *other, test_suite=ASYNC.format(mark=mark, backend=backend))
 
 
-def test_threads_forks_and_loops_of_ones_own(tmp_path: Path) -> None:
+def test_fixtures_work_with_threads_forks_and_custom_event_loops(tmp_path: Path) -> None:
     text = """
         import asyncio
         import multiprocessing
@@ -292,7 +292,7 @@ def test_threads_forks_and_loops_of_ones_own(tmp_path: Path) -> None:
     assert "4 passed" in run(tmp_path, test_suite=text)
 
 
-def test_a_failure_shows_what_the_cluster_had(tmp_path: Path) -> None:
+def test_failure_report_shows_the_cluster_state(tmp_path: Path) -> None:
     text = """
         import pytest
         from kafka import KafkaConsumer
@@ -340,7 +340,7 @@ def test_a_failure_shows_what_the_cluster_had(tmp_path: Path) -> None:
     assert "waiter" not in said
 
 
-def test_one_can_look_at_the_cluster_of_a_test_that_failed(tmp_path: Path) -> None:
+def test_kafka_keep_leaves_the_cluster_of_a_failed_test_running(tmp_path: Path) -> None:
     (tmp_path / "test_it.py").write_text("def test_it(kafka):\n    kafka.topic('orders')\n    assert False\n")
     command = [*PYTEST, "--kafka-keep", "test_it.py"]
     with subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.PIPE, text=True) as running:
@@ -354,7 +354,7 @@ def test_one_can_look_at_the_cluster_of_a_test_that_failed(tmp_path: Path) -> No
     assert "add -n 0" in run(tmp_path, "--kafka-keep", "-n", "2", code=4)
 
 
-def test_ctrl_c_while_a_broker_starts_leaves_none(tmp_path: Path) -> None:
+def test_ctrl_c_during_start_leaves_no_broker_running(tmp_path: Path) -> None:
     conftest = """
         import os, signal
         from blumfeld.launch.process import BrokerProcess
@@ -399,7 +399,7 @@ def test_each_worker_has_its_own_broker(tmp_path: Path) -> None:
     assert "4 passed" in run(tmp_path, "-n", "2", test_suite=text)
 
 
-def test_a_job_with_a_broker_of_its_own(tmp_path: Path) -> None:
+def test_plugin_ignores_environment_settings_for_another_broker(tmp_path: Path) -> None:
     conftest = """
         import os
 
@@ -419,7 +419,7 @@ def test_a_job_with_a_broker_of_its_own(tmp_path: Path) -> None:
     assert "1 passed" in run(tmp_path, "-W", "error", "-p", "no:asyncio", conftest=conftest, test_suite=text)
 
 
-def test_a_killed_broker_serves_the_next_test(tmp_path: Path) -> None:
+def test_killed_or_paused_broker_is_restored_for_the_next_test(tmp_path: Path) -> None:
     text = """
         def test_kill(kafka):
             kafka.cluster.kill()
@@ -434,7 +434,7 @@ def test_a_killed_broker_serves_the_next_test(tmp_path: Path) -> None:
     assert "3 passed" in run(tmp_path, test_suite=text)
 
 
-def test_projects_may_have_modules_named_as_pythons(tmp_path: Path) -> None:
+def test_project_modules_may_shadow_standard_library_names(tmp_path: Path) -> None:
     """The broker process starts in the working directory of the tests but must not import from it."""
     names = ("asyncio", "click", "logging", "queue", "secrets", "struct")
     for name in names:
@@ -449,7 +449,9 @@ def test_projects_may_have_modules_named_as_pythons(tmp_path: Path) -> None:
     assert "1 passed" in run(tmp_path, test_suite=text)
 
 
-def test_on_a_cluster_of_others_only_our_topics_go(kafka_broker: Cluster, kafka: Kafka, tmp_path: Path) -> None:
+def test_only_the_tests_own_topics_are_deleted_from_an_external_cluster(
+    kafka_broker: Cluster, kafka: Kafka, tmp_path: Path
+) -> None:
     before, others = unique_name("before"), unique_name("others")
     kafka.topic(before)
     text = f"""
@@ -480,7 +482,7 @@ def test_on_a_cluster_of_others_only_our_topics_go(kafka_broker: Cluster, kafka:
     assert {before, others} <= set(kafka.topics())
 
 
-def test_a_cluster_of_others_that_is_not_there(tmp_path: Path) -> None:
+def test_unreachable_external_cluster_is_reported_without_a_traceback(tmp_path: Path) -> None:
     servers = f"127.0.0.1:{free_port('127.0.0.1')}"
     said = run(tmp_path, "--kafka", servers, code=1, test_suite="def test_it(kafka): pass")
     assert f"--kafka {servers}: no broker could be reached: {servers}: connection refused" in said

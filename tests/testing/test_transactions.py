@@ -11,7 +11,7 @@ def committed(kafka: Kafka, topic: str) -> list[bytes | None]:
     return [record.value for record in kafka.consume(topic, read_committed=True)]
 
 
-def test_what_is_produced_in_a_block_counts_when_it_ends(kafka: Kafka, kafka_group: str) -> None:
+def test_transaction_commits_when_the_block_ends(kafka: Kafka, kafka_group: str) -> None:
     topic = kafka.topic()
     with kafka.transaction() as transaction:
         assert transaction.produce(topic, "one", "two", key="k") == [(0, 0), (0, 1)]
@@ -52,7 +52,7 @@ def test_one_block_may_have_several_transactions(kafka: Kafka) -> None:
     assert committed(kafka, topic) == [b"0", b"2"]
 
 
-def test_the_same_id_fences_who_had_it_before(kafka: Kafka) -> None:
+def test_same_transactional_id_fences_the_earlier_producer(kafka: Kafka) -> None:
     topic = kafka.topic()
     with pytest.raises(RequestFailed, match=r"EPOCH|FENCED"), kafka.transaction("the-one") as old:  # noqa: PT012
         old.produce(topic, "old")
@@ -62,7 +62,7 @@ def test_the_same_id_fences_who_had_it_before(kafka: Kafka) -> None:
     assert committed(kafka, topic) == [b"new"]
 
 
-def test_topics_that_a_transaction_makes_go_with_the_test(kafka: Kafka, kafka_group: str) -> None:
+def test_topics_created_in_a_transaction_are_tracked_for_cleanup(kafka: Kafka, kafka_group: str) -> None:
     with kafka.transaction() as transaction:
         transaction.produce(f"made-by-{kafka_group}", "x")
     assert kafka.made_topics() == [f"made-by-{kafka_group}"]

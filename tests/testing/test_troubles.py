@@ -73,7 +73,7 @@ class Idempotent:
 
 
 @pytest.mark.parametrize("cut", [Cluster.cut, by_http.cut])
-def test_too_few_replicas_by_a_cut_then_healed_and_nothing_lost(three: Cluster, cut: Any) -> None:
+def test_cut_link_causes_not_enough_replicas_and_heals_without_loss(three: Cluster, cut: Any) -> None:
     leader, follower = no_controllers(three)
     orders = topic_on(three, leader, follower)
     three.requests()
@@ -94,7 +94,7 @@ def test_too_few_replicas_by_a_cut_then_healed_and_nothing_lost(three: Cluster, 
     assert [record.value for record in three.kafka.consume(orders)] == [b"two coffees", b"a tea", b"a cake"]
 
 
-def test_an_isolated_controller_is_replaced_and_comes_back(three: Cluster) -> None:
+def test_isolated_controller_is_replaced_and_rejoins(three: Cluster) -> None:
     alone = three.active_controller
     assert alone is not None
     others = [broker for broker in three.brokers if broker != alone]
@@ -115,7 +115,7 @@ def test_an_isolated_controller_is_replaced_and_comes_back(three: Cluster) -> No
     )
 
 
-def test_leaders_move_under_a_consumer(three: Cluster) -> None:
+def test_consumer_follows_leader_moves(three: Cluster) -> None:
     orders = topic_on(three, 1, 2)
     consumer = KafkaConsumer(
         orders, bootstrap_servers=three.bootstrap_servers, group_id=orders, auto_offset_reset="earliest"
@@ -134,7 +134,7 @@ def test_leaders_move_under_a_consumer(three: Cluster) -> None:
         three.move_leader(orders, 0, to=3)
 
 
-def test_an_unclean_election_loses_what_it_says(three: Cluster) -> None:
+def test_unclean_election_loses_unreplicated_records(three: Cluster) -> None:
     """Records acknowledged by the only in-sync replica are lost when another replica becomes the leader."""
     orders = topic_on(three, 1, 2, min_insync_replicas="1")
     three.kafka.produce(orders, "two coffees")
@@ -155,7 +155,7 @@ def test_an_unclean_election_loses_what_it_says(three: Cluster) -> None:
     assert [record.value for record in three.kafka.consume(orders)] == [b"two coffees", b"a cake"]
 
 
-def test_a_producer_is_told_that_the_disk_is_full(three: Cluster) -> None:
+def test_full_disk_returns_a_storage_error_to_the_producer(three: Cluster) -> None:
     orders = topic_on(three, 1, 2)
     producer = KafkaProducer(bootstrap_servers=three.bootstrap_servers, enable_idempotence=False, retries=0)
     first = three.brokers[1].disk.full()
@@ -170,7 +170,7 @@ def test_a_producer_is_told_that_the_disk_is_full(three: Cluster) -> None:
     assert [record.value for record in three.kafka.consume(orders)] == [b"a tea"]
 
 
-def test_another_broker_leads_when_a_disk_fails(three: Cluster) -> None:
+def test_disk_failure_moves_leadership_to_another_broker(three: Cluster) -> None:
     orders = topic_on(three, 1, 2)
     waiter = Idempotent(three)
     waiter.send(orders, b"two coffees")
@@ -190,7 +190,7 @@ def test_another_broker_leads_when_a_disk_fails(three: Cluster) -> None:
 
 
 @pytest.mark.parametrize("hold_isr", [Cluster.hold_isr, by_http.hold_isr])
-def test_a_producer_is_refused_for_too_few_replicas_at_once(three: Cluster, hold_isr: Any) -> None:
+def test_restricted_isr_rejects_acks_all_immediately(three: Cluster, hold_isr: Any) -> None:
     orders = topic_on(three, 1, 2)
     producer = KafkaProducer(bootstrap_servers=three.bootstrap_servers, enable_idempotence=False, acks="all", retries=0)
     with hold_isr(three, orders, 0, [1]), pytest.raises(NotEnoughReplicasError):
@@ -201,7 +201,7 @@ def test_a_producer_is_refused_for_too_few_replicas_at_once(three: Cluster, hold
 
 
 @pytest.mark.parametrize("trouble", ["delay", "requests", "answers"])
-def test_a_slow_link_and_a_link_cut_one_way(three: Cluster, trouble: str) -> None:
+def test_slow_link_and_one_way_cut_delay_acks_all(three: Cluster, trouble: str) -> None:
     """Delaying or dropping a follower's requests or the leader's responses delays a producer with acks=all."""
     leader, follower = no_controllers(three)
     orders = topic_on(three, leader, follower)
@@ -222,7 +222,7 @@ def test_a_slow_link_and_a_link_cut_one_way(three: Cluster, trouble: str) -> Non
         assert waiter.all_told() == [None]
 
 
-def test_what_is_answered_by_http(three: Cluster) -> None:
+def test_link_endpoints_return_the_fault_as_json(three: Cluster) -> None:
     cut = by_http.post(three, "links/cut", to=2, lost="answers")
     slow = by_http.post(three, "links/delay", seconds=0.01)
     assert cut == {"id": cut["id"], "trouble": "cut", "to": 2, "lost": "answers"}
@@ -232,7 +232,7 @@ def test_what_is_answered_by_http(three: Cluster) -> None:
     assert by_http.post(three, "troubles/end") == [slow]
 
 
-def test_nobody_waits_for_a_broker_that_is_paused(three: Cluster) -> None:
+def test_control_calls_do_not_block_on_a_paused_broker(three: Cluster) -> None:
     """The broker applies the queued control requests when it resumes."""
     fault = three.fault("produce", delay=0.01)
     paused = three.brokers[no_controllers(three)[0]]
@@ -258,12 +258,12 @@ def test_nobody_waits_for_a_broker_that_is_paused(three: Cluster) -> None:
         ("links/delay", {"seconds": 0}, "greater than 0"),
     ],
 )
-def test_what_cannot_be_broken(three: Cluster, verb: str, arguments: dict[str, Any], words: str) -> None:
+def test_invalid_cluster_faults_are_rejected(three: Cluster, verb: str, arguments: dict[str, Any], words: str) -> None:
     with pytest.raises(ControlRefused, match=words):
         three.control(1).ask(verb, **arguments)
 
 
-def test_what_is_left_behind_is_mended_and_nothing_that_has_ended_comes_back() -> None:
+def test_undo_all_removes_faults_but_does_not_restart_a_stopped_cluster() -> None:
     """Call `undo_all` as the plugin does after each test, both before and after the cluster stops."""
     with Cluster(brokers=2) as two:
         orders = topic_on(two, 1, 2)

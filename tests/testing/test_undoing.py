@@ -7,7 +7,7 @@ import pytest
 from blumfeld.testing.undoing import UndoHandle, undo_all
 
 
-def test_what_no_block_takes_back_ends_with_the_test() -> None:
+def test_undo_all_undoes_actions_outside_blocks_in_reverse_order() -> None:
     done: list[str] = []
     with UndoHandle("of a block", lambda: done.append("block")) as block:
         UndoHandle("first", lambda: done.append("first"))
@@ -20,7 +20,7 @@ def test_what_no_block_takes_back_ends_with_the_test() -> None:
     assert done == ["second", "first", "block"]
 
 
-def test_one_that_fails_keeps_no_other_from_being_undone() -> None:
+def test_failing_undo_does_not_prevent_the_others() -> None:
     done: list[str] = []
     UndoHandle("first", lambda: done.append("first"))
     UndoHandle("second", lambda: done.index("second"))

@@ -48,7 +48,7 @@ def _run(seed: int, **cluster: int) -> _World:
 
 
 @pytest.mark.parametrize("controllers", [0, 3])
-def test_a_seed_is_one_universe(controllers: int) -> None:
+def test_same_seed_gives_the_same_run(controllers: int) -> None:
     first, second = (_run(5, brokers=3, controllers=controllers) for _ in range(2))
     assert first.universe.fingerprint == second.universe.fingerprint
     assert first.sent == second.sent

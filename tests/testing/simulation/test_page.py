@@ -47,7 +47,7 @@ def _begin(tmp_path: Path, *command: str) -> subprocess.Popen[str]:
 @pytest.mark.slow
 @pytest.mark.timeout(PATIENCE_S)
 @pytest.mark.parametrize("orders", [60, pytest.param(600, marks=pytest.mark.full)])
-def test_minutes_take_seconds_and_are_the_same_again(orders: int, tmp_path: Path) -> None:
+def test_simulated_minutes_take_seconds_and_are_deterministic(orders: int, tmp_path: Path) -> None:
     whole = examples(PAGE)[0]
     assert whole.count("range(600)") == 2
     (tmp_path / "test_example.py").write_text(whole.replace("range(600)", f"range({orders})"))
@@ -70,7 +70,7 @@ def test_the_bug_is_found_and_explained(tmp_path: Path) -> None:
     assert re.search(r"To reproduce: pytest --seeds \d+ 'test_mail.py::test_one_mail_for_each_order'", output)
 
 
-def test_the_core_alone(tmp_path: Path) -> None:
+def test_low_level_example_runs_without_pytest(tmp_path: Path) -> None:
     (tmp_path / "example.py").write_text(examples(PAGE)[2])
     run = _begin(tmp_path, "example.py")
     output = run.communicate()[0]

@@ -29,7 +29,7 @@ def test_each_seed_is_run_and_the_last_result_returned() -> None:
     assert seeds == [3, 5, 8]
 
 
-def test_a_failure_tells_what_happened_and_how_to_repeat_it() -> None:
+def test_failure_shows_the_event_log_and_the_replay_command() -> None:
     @simulated(brokers=1)
     async def test(world: World) -> None:
         world.tell("the last thing")
@@ -47,7 +47,7 @@ def _this_test() -> str:
     return test_a_failure_tells_what_happened_and_how_to_repeat_it.__name__
 
 
-def test_a_service_lives_on_a_host_of_its_own() -> None:
+def test_services_can_be_stopped_killed_and_restarted() -> None:
     happened: list[str] = []
 
     async def clean() -> None:
@@ -92,7 +92,7 @@ def test_a_service_lives_on_a_host_of_its_own() -> None:
 
 
 @pytest.mark.parametrize("is_restarted", [False, True])
-def test_a_test_that_has_used_up_its_time_ends(is_restarted: bool) -> None:
+def test_pytest_timeout_ends_the_simulation(is_restarted: bool) -> None:
     """The pytest-timeout plugin raises its exception in whichever task or callback is running."""
 
     async def busy() -> None:
@@ -111,7 +111,7 @@ def test_a_test_that_has_used_up_its_time_ends(is_restarted: bool) -> None:
         test()
 
 
-def test_trouble_ends_when_it_is_calm() -> None:
+def test_cluster_recovers_after_faults_stop() -> None:
     @simulated()
     async def test(world: World) -> None:
         await world.topic("orders")
@@ -132,7 +132,7 @@ def test_trouble_ends_when_it_is_calm() -> None:
     test()
 
 
-def test_what_is_not_simulated_is_refused_in_words() -> None:
+def test_unsupported_operations_raise_a_clear_error() -> None:
     @simulated(brokers=1)
     async def test(world: World) -> None:
         for attempt in (
@@ -147,7 +147,7 @@ def test_what_is_not_simulated_is_refused_in_words() -> None:
     test()
 
 
-def test_only_a_coroutine_with_a_world_can_be_simulated() -> None:
+def test_decorator_requires_a_coroutine_with_a_world_parameter() -> None:
     with pytest.raises(TypeError, match="`world` parameter"):
         simulated()(lambda world: None)  # type: ignore[arg-type, return-value]
 
@@ -161,7 +161,7 @@ async def test_it(world, tmp_path):
 """
 
 
-def test_pytest_takes_other_seeds(tmp_path: Path) -> None:
+def test_seeds_option_overrides_the_default_seeds(tmp_path: Path) -> None:
     (tmp_path / "test_it.py").write_text(_SEEDED)
 
     def found(*arguments: str) -> list[str]:

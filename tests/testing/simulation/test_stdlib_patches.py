@@ -44,7 +44,7 @@ def _found(seed: int) -> list[object]:
     return found
 
 
-def test_a_seed_has_its_own() -> None:
+def test_time_and_randomness_follow_the_seed_and_are_restored_afterwards() -> None:
     real = [time.time, monotonic, os.urandom, random.getstate()]
     first = _found(1)
     assert first == _found(1)
@@ -53,7 +53,7 @@ def test_a_seed_has_its_own() -> None:
     assert datetime.now(UTC).year > YEAR
 
 
-def test_a_moment_is_as_any_other() -> None:
+def test_simulated_now_is_an_ordinary_datetime() -> None:
     universe = Universe(1)
 
     async def main() -> None:
@@ -66,7 +66,7 @@ def test_a_moment_is_as_any_other() -> None:
     universe.close()
 
 
-def test_hosts_have_clocks_of_their_own() -> None:
+def test_each_host_has_its_own_clock() -> None:
     universe = Universe(1)
     universe.host("late").clock.jump(-3600)
 
@@ -80,7 +80,7 @@ def test_hosts_have_clocks_of_their_own() -> None:
     universe.close()
 
 
-def test_other_threads_have_the_real_ones() -> None:
+def test_other_threads_use_the_real_clock() -> None:
     universe = Universe(1)
     found: list[int] = []
 

@@ -33,7 +33,7 @@ async def _serve() -> None:
     await server.serve_forever()
 
 
-def test_time_jumps_to_what_happens_next(universe: Universe) -> None:
+def test_time_jumps_to_the_next_event(universe: Universe) -> None:
     async def main() -> float:
         await asyncio.sleep(3600)
         return universe.elapsed_s
@@ -42,7 +42,7 @@ def test_time_jumps_to_what_happens_next(universe: Universe) -> None:
     assert universe.events < 10
 
 
-def test_who_waits_for_nothing_is_told(universe: Universe) -> None:
+def test_deadlock_is_detected(universe: Universe) -> None:
     async def main() -> None:
         await asyncio.get_running_loop().create_future()
 
@@ -50,7 +50,7 @@ def test_who_waits_for_nothing_is_told(universe: Universe) -> None:
         universe.run(main())
 
 
-def test_what_is_written_arrives_in_order(universe: Universe) -> None:
+def test_written_bytes_arrive_in_order(universe: Universe) -> None:
     sent = bytes(range(256)) * 4096
 
     async def main() -> bytes:
@@ -66,7 +66,7 @@ def test_what_is_written_arrives_in_order(universe: Universe) -> None:
     assert universe.run(main()) == sent
 
 
-def test_who_does_not_read_holds_up_who_writes(universe: Universe) -> None:
+def test_slow_reader_applies_backpressure_to_the_writer(universe: Universe) -> None:
     async def deaf() -> None:
         async def listen(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             await asyncio.sleep(100)
@@ -113,7 +113,7 @@ def test_a_cut_link_delays_and_a_power_cut_is_silent(universe: Universe) -> None
     universe.run(main())
 
 
-def test_a_killed_process_is_noticed(universe: Universe) -> None:
+def test_killed_process_closes_and_refuses_connections(universe: Universe) -> None:
     async def main() -> None:
         server = universe.host("server")
         serving = server.run(_serve())
@@ -132,7 +132,7 @@ def test_a_killed_process_is_noticed(universe: Universe) -> None:
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_who_has_much_to_send_to_a_killed_process_is_told(seed: int) -> None:
+def test_large_write_to_a_killed_process_resets_the_connection(seed: int) -> None:
     universe = Universe(seed)
 
     class Sender(asyncio.Protocol):
@@ -157,7 +157,7 @@ def test_who_has_much_to_send_to_a_killed_process_is_told(seed: int) -> None:
         universe.close()
 
 
-def test_a_paused_process_goes_on_where_it_was(universe: Universe) -> None:
+def test_paused_process_continues_after_resume(universe: Universe) -> None:
     async def main() -> float:
         server = universe.host("server")
         server.run(_serve())
@@ -173,7 +173,7 @@ def test_a_paused_process_goes_on_where_it_was(universe: Universe) -> None:
     assert universe.run(main()) > 31
 
 
-def test_threads_are_events(universe: Universe) -> None:
+def test_thread_pool_work_runs_as_simulated_events(universe: Universe) -> None:
     done: list[int] = []
 
     async def main() -> None:
@@ -194,7 +194,7 @@ def test_threads_are_events(universe: Universe) -> None:
     assert sorted(done) == sorted([*range(9)] * 3)
 
 
-def test_a_power_cut_in_the_middle_of_a_call_ends_the_host_alone(universe: Universe) -> None:
+def test_power_cut_during_a_disk_call_stops_only_that_host(universe: Universe) -> None:
     server = universe.host("server")
 
     async def write() -> None:
