@@ -65,13 +65,13 @@ def test_console_starts_restarts_on_the_same_port_and_stops_with_the_broker(tmp_
         url = json.loads((tmp_path / "ready").read_text())["console"]
         assert f"console  {url}" in broker.output
         topic = broker.kafka.topic()
-        wait_until(lambda: topic in get(url)[1], "the new topic is shown", TIMEOUT_S)
+        wait_until(lambda: topic in get(url)[1], "the new topic is listed", TIMEOUT_S)
         (console,) = consoles(broker.process.pid)
         os.kill(console, signal.SIGKILL)
         assert topic in get(url)[1]  # the connection waits for the restarted console
         (again,) = consoles(broker.process.pid)
         assert again != console
-    wait_until(lambda: not Path(f"/proc/{again}").exists(), "it is gone", TIMEOUT_S)
+    wait_until(lambda: not Path(f"/proc/{again}").exists(), "the console process has exited", TIMEOUT_S)
     with pytest.raises(ConnectionRefusedError):
         get(url)
 

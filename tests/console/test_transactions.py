@@ -47,7 +47,9 @@ async def test_open_transaction_and_blocked_groups_are_shown_until_it_is_aborted
         assert page.command[1:4] == ["transactions", name, "--abort"]
         done = await surfer.send(page, "Abort")
         assert f"Aborted transaction {name}." in done.main
-        kafka.wait_until(lambda: len(kafka.consume(topic, read_committed=True)) == 2, "readers go on")
+        kafka.wait_until(
+            lambda: len(kafka.consume(topic, read_committed=True)) == 2, "read_committed consumers are unblocked"
+        )
         page = await surfer.get(link)
         assert "has no open transaction" in page.main
         assert not page.soup.select("main form")

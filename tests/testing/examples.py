@@ -106,7 +106,7 @@ def main(page: str) -> None:
                 runs += [] if is_test else [[file.name]]
             for run in runs if any(home.glob("test_*")) else runs[1:]:
                 done = subprocess.run([sys.executable, *run], cwd=home, timeout=PATIENCE_S)
-                print(f"{run} ended with {done.returncode}", flush=True)
+                print(f"{run} exited with status {done.returncode}", flush=True)
                 failed += done.returncode != 0
         finally:
             broker.stop()

@@ -44,11 +44,13 @@ def test_members_rejoin_after_reset_or_restore() -> None:
         kafka.topic("orders")
         cluster.snapshot()
         for begin_anew in (cluster.reset, cluster.restore):
-            kafka.wait_until(lambda: consumer.poll(0.1) or kafka.members("kitchen"), "a member")
+            kafka.wait_until(lambda: consumer.poll(0.1) or kafka.members("kitchen"), "the consumer has joined")
             begin_anew()
-            kafka.wait_until(lambda: consumer.poll(0.1) or kafka.members("kitchen"), "the member again")
+            kafka.wait_until(lambda: consumer.poll(0.1) or kafka.members("kitchen"), "the consumer has rejoined")
         kafka.produce("orders", "two coffees")
-        kafka.wait_until(lambda: (message := consumer.poll(0.1)) and message.value() == b"two coffees", "the order")
+        kafka.wait_until(
+            lambda: (message := consumer.poll(0.1)) and message.value() == b"two coffees", "the record is consumed"
+        )
         consumer.close()
 
 
@@ -87,7 +89,7 @@ def test_restore_returns_to_the_same_state_each_time(brokers: int) -> None:
         for case in range(3):
             producer.send(orders, f"case {case}".encode(), partition=1).get(30)
             kafka.produce("leftovers", "something")
-            kafka.wait_until(partial(served, f"case {case}".encode()), "this case's order", timeout=30)
+            kafka.wait_until(partial(served, f"case {case}".encode()), "this case's record is consumed", timeout=30)
             if brokers == case == 1:
                 by_http.post(cluster, "snapshots/restore", name="full")
             else:

@@ -15,7 +15,7 @@ ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", ROOT / "docs" / "guides" / "testing.md"]
 
 
-@pytest.mark.skipif(not has_network_namespaces(), reason="the examples want port 9092: needs a network namespace")
+@pytest.mark.skipif(not has_network_namespaces(), reason="the examples use port 9092, so they need a network namespace")
 @pytest.mark.parametrize("page", PAGES, ids=lambda path: path.name)
 def test_python_examples_run_as_printed(page: Path) -> None:
     assert examples(page)

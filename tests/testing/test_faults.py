@@ -185,7 +185,7 @@ def test_fetch_error_on_one_partition_does_not_block_others(kafka_broker: Cluste
     kafka.produce(orders, "held", partition=0)
     kafka.produce(orders, "second", partition=1)
     consume(2)
-    kafka.wait_until(lambda: fault.times > 1, "the fetch was refused")
+    kafka.wait_until(lambda: fault.times > 1, "the fetch was rejected")
     assert seen == [b"first", b"second"]
     fault.undo()
     consume(3)
@@ -214,7 +214,7 @@ def test_throttle_reaches_the_client_and_seeded_faults_are_repeatable(kafka_brok
     producer = Producer({"bootstrap.servers": kafka.bootstrap_servers, "linger.ms": 0, "throttle_cb": told.append})
     with kafka_broker.fault("produce", throttle=0.1, times=1):
         producer.produce(orders, "two coffees")
-        kafka.wait_until(lambda: producer.poll(0.05) and told, "the client was told to wait")
+        kafka.wait_until(lambda: producer.poll(0.05) and told, "the client was throttled")
     assert told[0].throttle_time == pytest.approx(0.1)
 
     def late() -> int:

@@ -44,7 +44,7 @@ def topic_on(cluster: Cluster, *replicas: int, **config: str) -> str:
 
 def no_controllers(cluster: Cluster) -> list[int]:
     """Return the two brokers that are not the active controller. Both still reach it if their own link is cut."""
-    cluster.kafka.wait_until(lambda: cluster.active_controller, "there is a controller")
+    cluster.kafka.wait_until(lambda: cluster.active_controller, "a controller is active")
     return [broker for broker in cluster.brokers if broker != cluster.active_controller]
 
 
@@ -87,7 +87,7 @@ def test_cut_link_causes_not_enough_replicas_and_heals_without_loss(three: Clust
         waiter.send(orders, b"a cake")
         three.kafka.wait_until(
             lambda: ["NOT_ENOUGH_REPLICAS"] in [r.errors for r in three.requests(client_id="waiter", topic=orders)],
-            "the producer was refused",
+            "the producer has received NOT_ENOUGH_REPLICAS",
         )
         assert waiter.told == [None]
     assert waiter.all_told() == [None, None]
@@ -103,7 +103,7 @@ def test_isolated_controller_is_replaced_and_rejoins(three: Cluster) -> None:
     waiter.send(orders, b"two coffees")
     assert waiter.all_told() == [None]
     with three.isolate(alone):
-        three.kafka.wait_until(lambda: three.active_controller in others, "the others elected a controller")
+        three.kafka.wait_until(lambda: three.active_controller in others, "the other nodes have elected a controller")
         waiter.send(orders, b"a tea")
         assert waiter.all_told() == [None, None]
     three.kafka.wait_until(
@@ -111,7 +111,7 @@ def test_isolated_controller_is_replaced_and_rejoins(three: Cluster) -> None:
             {each.control.ask("node")["active_controller"] for each in three.brokers.values()}
             == {three.active_controller}
         ),
-        "all follow one controller",
+        "all nodes agree on the active controller",
     )
 
 
@@ -147,10 +147,10 @@ def test_unclean_election_loses_unreplicated_records(three: Cluster) -> None:
         assert three.kafka.isr(orders) == [1]
         assert three.kafka.produce(orders, "a tea") == [(0, 1)]
         three.brokers[1].kill()
-        three.kafka.wait_until(lambda: three.kafka.leaders(orders) == {0: -1}, "nobody leads")
+        three.kafka.wait_until(lambda: three.kafka.leaders(orders) == {0: -1}, "the partition has no leader")
         assert three.kafka.elect_unclean(orders) == 1
     three.brokers[1].restart()
-    three.kafka.wait_until(lambda: three.kafka.isr(orders) == [1, 2], "both are in sync")
+    three.kafka.wait_until(lambda: three.kafka.isr(orders) == [1, 2], "both replicas are in sync")
     three.kafka.produce(orders, "a cake")
     assert [record.value for record in three.kafka.consume(orders)] == [b"two coffees", b"a cake"]
 
@@ -182,7 +182,7 @@ def test_disk_failure_moves_leadership_to_another_broker(three: Cluster) -> None
         with fails():
             assert not three.brokers[failing].is_running
             three.kafka.wait_until(
-                lambda leader=other: three.kafka.leaders(orders) == {0: leader}, "the other one leads"
+                lambda leader=other: three.kafka.leaders(orders) == {0: leader}, "the other broker is the leader"
             )
             waiter.send(orders, b"a tea")
         assert set(waiter.all_told()) == {None}  # there are enough replicas again
@@ -195,7 +195,7 @@ def test_restricted_isr_rejects_acks_all_immediately(three: Cluster, hold_isr: A
     producer = KafkaProducer(bootstrap_servers=three.bootstrap_servers, enable_idempotence=False, acks="all", retries=0)
     with hold_isr(three, orders, 0, [1]), pytest.raises(NotEnoughReplicasError):
         producer.send(orders, b"two coffees").get(30)
-    three.kafka.wait_until(lambda: three.kafka.isr(orders) == [1, 2], "both are in sync")
+    three.kafka.wait_until(lambda: three.kafka.isr(orders) == [1, 2], "both replicas are in sync")
     assert producer.send(orders, b"a tea").get(30).offset == 0
     producer.close()
 
@@ -244,8 +244,10 @@ def test_control_calls_do_not_block_on_a_paused_broker(three: Cluster) -> None:
             three.faults()
         fault.undo()
     paused.resume()
-    three.kafka.wait_until(lambda: three.faults() == [], "the fault is over")
-    three.kafka.wait_until(lambda: paused.control.ask("clock")["ahead_ms"] == 0, "its clock is the machine's")
+    three.kafka.wait_until(lambda: three.faults() == [], "the fault is removed")
+    three.kafka.wait_until(
+        lambda: paused.control.ask("clock")["ahead_ms"] == 0, "the broker's clock is back at system time"
+    )
 
 
 @pytest.mark.parametrize(

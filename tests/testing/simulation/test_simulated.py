@@ -44,7 +44,7 @@ def test_failure_shows_the_event_log_and_the_replay_command() -> None:
 
 
 def _this_test() -> str:
-    return test_a_failure_tells_what_happened_and_how_to_repeat_it.__name__
+    return test_failure_shows_the_event_log_and_the_replay_command.__name__
 
 
 def test_services_can_be_stopped_killed_and_restarted() -> None:
