@@ -1,4 +1,4 @@
-"""What people write in a test, and what becomes of it."""
+"""Tests the conversion and validation of test kit arguments."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is expected of records and offsets, and what is said where it is not so."""
+"""Tests the assertions on records and offsets, and their failure messages."""
 
 from __future__ import annotations
 

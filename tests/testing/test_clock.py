@@ -1,4 +1,4 @@
-"""A clock that the test owns, as others' clients meet it."""
+"""Tests the controllable broker clock with third-party clients."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.testing import by_http
 
 @contextmanager
 def repeated(call: Callable[[], object]) -> Iterator[None]:
-    """A client that goes on polling in a thread of its own."""
+    """Call a function repeatedly in a background thread during the block."""
     stopping = threading.Event()
 
     def repeat() -> None:
@@ -64,7 +64,7 @@ def test_who_is_silent_loses_the_session_and_who_sends_heartbeats_keeps_it(
 def test_a_member_that_is_not_heard_of_is_gone_and_comes_back(
     kafka_broker: Cluster, kafka: Kafka, kafka_group: str
 ) -> None:
-    """By HTTP alone, with the consumer protocol."""
+    """Use only the HTTP control port, with the consumer group protocol."""
     orders = kafka.topic()
     kafka.produce(orders, "two coffees")
     consumer = Consumer(

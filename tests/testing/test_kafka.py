@@ -1,4 +1,4 @@
-"""A cluster as a test uses it."""
+"""Tests the test kit's `Kafka` client."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def test_messages_of_the_released_client_are_taken(kafka: Kafka) -> None:
 
 
 def test_a_misspelt_topic_is_refused_with_those_like_it(kafka: Kafka, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Soon: not when the patience for everything else is over."""
+    """The error must be raised long before the client's general timeout."""
     monkeypatch.setattr("blumfeld.testing.kafka.UNKNOWN_TOPIC_S", 0.1)
     name = kafka.topic(unique_name("invoices"))
     misspelt = name.replace("invoices", "invocies")
