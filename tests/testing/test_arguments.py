@@ -14,12 +14,12 @@ from blumfeld.testing import arguments
 @pytest.mark.parametrize(
     "given", ["Grüße", "Grüße".encode(), bytearray("Grüße".encode()), memoryview("Grüße".encode())]
 )
-def test_data_are_text_or_bytes(given: object) -> None:
+def test_text_and_bytes_like_data_are_converted_to_bytes(given: object) -> None:
     assert arguments.data("value", given) == "Grüße".encode()
 
 
 @pytest.mark.parametrize("given", [1, 1.5, True, {"a": 1}, ["a"], uuid4(), object()])
-def test_what_has_many_encodings_is_the_tests_to_encode(given: object) -> None:
+def test_other_data_types_must_be_serialized_first(given: object) -> None:
     with pytest.raises(TypeError, match=r"key: expected str, bytes or None, got .*serialize it first"):
         arguments.data("key", given)
 
@@ -38,12 +38,12 @@ def test_headers_may_repeat_a_name() -> None:
 
 
 @pytest.mark.parametrize("given", ["a=b", b"ab", 5, ["ab"], [("a", "b", "c")], {"a": 5}, {5: "a"}])
-def test_other_headers_are_refused(given: object) -> None:
+def test_invalid_headers_are_rejected(given: object) -> None:
     with pytest.raises(TypeError, match="expected"):
         arguments.headers(given)
 
 
-def test_configs_are_properties() -> None:
+def test_config_values_are_converted_to_property_strings() -> None:
     given = {
         "retention.ms": 1000,
         "cleanup.policy": ["compact", "delete"],
@@ -67,12 +67,12 @@ def test_configs_are_properties() -> None:
 
 
 @pytest.mark.parametrize("given", [{"a": None}, {"a": b"x"}, {"a": {"b": 1}}, {"a": timedelta(1)}, {1: "a"}, "a=b", 5])
-def test_other_configs_are_refused(given: object) -> None:
+def test_invalid_configs_are_rejected(given: object) -> None:
     with pytest.raises(TypeError, match="expected"):
         arguments.configs(given)  # type: ignore[arg-type]
 
 
-def test_times() -> None:
+def test_timestamps_and_durations_are_converted() -> None:
     assert arguments.timestamp(datetime(2020, 1, 1, tzinfo=UTC)) == 1_577_836_800_000
     assert arguments.timestamp(12) == 12
     assert arguments.seconds("timeout", timedelta(minutes=1)) == 60
@@ -86,11 +86,11 @@ def test_times() -> None:
 
 
 @pytest.mark.parametrize(("given", "sent"), [("all", -1), (-1, -1), (1, 1), ("0", 0)])
-def test_acks(given: object, sent: int) -> None:
+def test_acks_are_converted_to_wire_values(given: object, sent: int) -> None:
     assert arguments.acks(given) == sent
 
 
 @pytest.mark.parametrize("given", ["none", 2, True, None])
-def test_other_acks_are_refused(given: object) -> None:
+def test_invalid_acks_are_rejected(given: object) -> None:
     with pytest.raises(ValueError, match="'all'"):
         arguments.acks(given)

@@ -14,7 +14,7 @@ from kafka import KafkaConsumer, TopicPartition
 from blumfeld.testing import Kafka, unique_name
 
 
-def test_produced(kafka: Kafka) -> None:
+def test_assert_produced_waits_for_matching_records(kafka: Kafka) -> None:
     orders = kafka.topic()
     later = threading.Timer(0.2, kafka.produce, [orders, '{"drink": "tea"}'], {"key": "table 4"})
     later.start()
@@ -41,7 +41,9 @@ def test_produced(kafka: Kafka) -> None:
     ],
     ids=str,
 )
-def test_what_was_produced_instead(kafka: Kafka, expected: dict[str, Any], words: list[str]) -> None:
+def test_assert_produced_failure_shows_the_actual_records(
+    kafka: Kafka, expected: dict[str, Any], words: list[str]
+) -> None:
     orders = kafka.topic()
     kafka.produce(orders, "tea", "tea", key="table 4")
     for each in words:
@@ -49,7 +51,7 @@ def test_what_was_produced_instead(kafka: Kafka, expected: dict[str, Any], words
             kafka.assert_produced(orders, timeout=0, **expected)
 
 
-def test_committed(kafka: Kafka, kafka_group: str) -> None:
+def test_assert_committed_compares_the_committed_offset(kafka: Kafka, kafka_group: str) -> None:
     orders = kafka.topic()
     kafka.produce(orders, "tea", "cake")
     with pytest.raises(AssertionError, match=r"offset 2 .the end offset. of .*-0, but found no commit; .*: none"):
@@ -71,7 +73,7 @@ def test_committed(kafka: Kafka, kafka_group: str) -> None:
         kafka.assert_committed(kafka_group, orders, partition=7)
 
 
-def test_a_topic_that_is_not_there(kafka: Kafka) -> None:
+def test_assert_produced_reports_an_unknown_topic(kafka: Kafka) -> None:
     with pytest.raises(AssertionError, match="no such topic"):
         kafka.assert_produced("nowhere", "tea", timeout=0)
 

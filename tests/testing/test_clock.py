@@ -38,7 +38,7 @@ def repeated(call: Callable[[], object]) -> Iterator[None]:
         thread.join()
 
 
-def test_who_is_silent_loses_the_session_and_who_sends_heartbeats_keeps_it(
+def test_advancing_the_clock_expires_only_members_without_heartbeats(
     kafka_broker: Cluster, kafka: Kafka, kafka_group: str
 ) -> None:
     orders = kafka.topic()
@@ -61,9 +61,7 @@ def test_who_is_silent_loses_the_session_and_who_sends_heartbeats_keeps_it(
     silent.close()
 
 
-def test_a_member_that_is_not_heard_of_is_gone_and_comes_back(
-    kafka_broker: Cluster, kafka: Kafka, kafka_group: str
-) -> None:
+def test_unreachable_member_expires_and_rejoins(kafka_broker: Cluster, kafka: Kafka, kafka_group: str) -> None:
     """Use only the HTTP control port, with the consumer group protocol."""
     orders = kafka.topic()
     kafka.produce(orders, "two coffees")
@@ -101,7 +99,9 @@ def test_a_member_that_is_not_heard_of_is_gone_and_comes_back(
         ("consumed", {"group": "nobody's", "topic": "nowhere"}, "UNKNOWN_TOPIC_OR_PARTITION"),
     ],
 )
-def test_what_is_waited_for_in_vain(kafka_broker: Cluster, verb: str, asked: dict[str, Any], words: str) -> None:
+def test_wait_endpoints_report_timeouts_and_invalid_arguments(
+    kafka_broker: Cluster, verb: str, asked: dict[str, Any], words: str
+) -> None:
     with pytest.raises(ControlRefused, match=words):
         kafka_broker.control().ask(f"wait/{verb}", **asked)
 
@@ -111,7 +111,7 @@ def by_python(cluster: Cluster, verb: str, **what: Any) -> None:
 
 
 @pytest.mark.parametrize("ask", [by_python, by_http.post])
-def test_a_record_has_the_time_that_the_test_wants(kafka_broker: Cluster, kafka: Kafka, ask: Any) -> None:
+def test_log_append_time_follows_the_test_clock(kafka_broker: Cluster, kafka: Kafka, ask: Any) -> None:
     orders = kafka.topic(config={"message.timestamp.type": "LogAppendTime"})
     producer = KafkaProducer(bootstrap_servers=kafka.bootstrap_servers)
 
@@ -128,7 +128,7 @@ def test_a_record_has_the_time_that_the_test_wants(kafka_broker: Cluster, kafka:
     producer.close()
 
 
-def test_a_transaction_times_out(kafka_broker: Cluster, kafka: Kafka) -> None:
+def test_advancing_the_clock_times_out_a_transaction(kafka_broker: Cluster, kafka: Kafka) -> None:
     orders = kafka.topic()
     producer = Producer({"bootstrap.servers": kafka.bootstrap_servers, "transactional.id": orders})
     producer.init_transactions(20)
@@ -142,7 +142,7 @@ def test_a_transaction_times_out(kafka_broker: Cluster, kafka: Kafka) -> None:
     assert kafka.consume(orders, read_committed=True) == []
 
 
-def test_records_grow_old(kafka_broker: Cluster, kafka: Kafka) -> None:
+def test_advancing_the_clock_triggers_retention(kafka_broker: Cluster, kafka: Kafka) -> None:
     orders = kafka.topic(config={"retention.ms": timedelta(days=7)})
     kafka.produce(orders, "a coffee", "a tea")
     with kafka_broker.clock.advance(days=6):
@@ -153,7 +153,7 @@ def test_records_grow_old(kafka_broker: Cluster, kafka: Kafka) -> None:
     assert [(record.offset, record.value) for record in kafka.consume(orders)] == [(2, b"a cake")]
 
 
-def test_a_fetch_that_waits_is_answered(kafka_broker: Cluster, kafka: Kafka) -> None:
+def test_advancing_the_clock_completes_a_delayed_fetch(kafka_broker: Cluster, kafka: Kafka) -> None:
     partition = TopicPartition(kafka.topic(), 0)
     kafka_broker.requests()
     consumer = KafkaConsumer(bootstrap_servers=kafka.bootstrap_servers, fetch_max_wait_ms=25_000, client_id="patient")
@@ -169,7 +169,7 @@ def test_a_fetch_that_waits_is_answered(kafka_broker: Cluster, kafka: Kafka) -> 
     consumer.close()
 
 
-def test_the_clock_by_the_command_line(kafka_broker: Cluster) -> None:
+def test_clock_command_freezes_advances_and_resumes(kafka_broker: Cluster) -> None:
     def run(*arguments: str) -> str:
         done = blumfeld("clock", *arguments, "--control", kafka_broker.control().url or "")
         assert done.returncode == 0, done.stderr

@@ -11,7 +11,7 @@ import pytest
 from blumfeld.testing import Cluster, ErrorCode, Kafka, Message, NoBroker, RequestFailed, unique_name
 
 
-def test_text_goes_in_and_bytes_come_out(kafka: Kafka) -> None:
+def test_produced_text_is_consumed_as_bytes(kafka: Kafka) -> None:
     topic = kafka.topic(config={"retention.ms": -1, "cleanup.policy": ["compact"], "preallocate": False})
     at = datetime(2020, 1, 1, tzinfo=UTC)
     assert kafka.produce(topic, "Grüße", None, key="k", headers={"a": "b"}, timestamp=at, acks="all") == [
@@ -31,7 +31,7 @@ def test_text_goes_in_and_bytes_come_out(kafka: Kafka) -> None:
     assert kafka.offsets(topic, at) == {0: 0}
 
 
-def test_messages_of_the_released_client_are_taken(kafka: Kafka) -> None:
+def test_message_class_of_the_released_client_is_accepted(kafka: Kafka) -> None:
     from blumfeld.client.producing import Message as Released
 
     topic = kafka.topic()
@@ -39,7 +39,7 @@ def test_messages_of_the_released_client_are_taken(kafka: Kafka) -> None:
     assert [r.value for r in kafka.consume(topic)] == [b"value"]
 
 
-def test_a_misspelt_topic_is_refused_with_those_like_it(kafka: Kafka, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_misspelled_topic_error_suggests_similar_names(kafka: Kafka, monkeypatch: pytest.MonkeyPatch) -> None:
     """The error must be raised long before the client's general timeout."""
     monkeypatch.setattr("blumfeld.testing.kafka.UNKNOWN_TOPIC_S", 0.1)
     name = kafka.topic(unique_name("invoices"))
@@ -66,7 +66,7 @@ def test_attribute_error_points_to_the_cluster_attribute(kafka: Kafka) -> None:
         kafka.clocks  # noqa: B018
 
 
-def test_waiting_in_vain_says_what_was_seen(kafka: Kafka) -> None:
+def test_wait_timeout_reports_the_last_observed_state(kafka: Kafka) -> None:
     topic = kafka.topic()
     kafka.produce(topic, "value")
     with pytest.raises(TimeoutError, match=r"waiting until group g has committed .*; the group has committed nothing"):
@@ -75,13 +75,13 @@ def test_waiting_in_vain_says_what_was_seen(kafka: Kafka) -> None:
         kafka.wait_for_assignment("g", timeout=0.1)
 
 
-async def test_waiting_in_a_coroutine_says_that_its_loop_stands(kafka: Kafka) -> None:
+async def test_wait_timeout_in_a_coroutine_reports_the_blocked_event_loop(kafka: Kafka) -> None:
     with pytest.raises(TimeoutError, match="blocked the event loop"):
         kafka.wait_until(lambda: False, "it is so", timeout=0.05)
     await asyncio.to_thread(kafka.wait_until, lambda: True, "it is so")
 
 
-def test_a_condition_is_no_coroutine_function(kafka: Kafka) -> None:
+def test_async_condition_is_rejected(kafka: Kafka) -> None:
     async def condition() -> bool:
         return False
 
@@ -89,7 +89,7 @@ def test_a_condition_is_no_coroutine_function(kafka: Kafka) -> None:
         kafka.wait_until(condition, "it is so")
 
 
-def test_a_cluster_that_is_not_there() -> None:
+def test_unreachable_cluster_and_closed_client_raise_clear_errors() -> None:
     with Cluster() as cluster:
         servers = cluster.bootstrap_servers
     with Kafka(servers, timeout_s=0.2) as kafka:
