@@ -48,14 +48,14 @@ def test_advancing_the_clock_expires_only_members_without_heartbeats(
     living = Consumer({"bootstrap.servers": kafka.bootstrap_servers, "group.id": "living"})
     living.subscribe([orders])
     with repeated(lambda: living.poll(0.1)):
-        kafka.wait_until(lambda: silent.poll(50) or silent.assignment(), "a partition for one")
+        kafka.wait_until(lambda: silent.poll(50) or silent.assignment(), "the silent consumer has an assignment")
         kafka.wait_for_assignment("living")
         with kafka_broker.clock.freeze():
             began = kafka_broker.clock.now
             kafka_broker.clock.advance(seconds=40)
             kafka_broker.clock.advance(timedelta(seconds=6))
             assert kafka_broker.clock.now - began == timedelta(seconds=46)
-            kafka.wait_until(lambda: kafka.members(kafka_group) == [], "the end of the session")
+            kafka.wait_until(lambda: kafka.members(kafka_group) == [], "the session has expired")
             assert len(kafka.members("living")) == 1
     living.close()
     silent.close()
@@ -81,7 +81,7 @@ def test_unreachable_member_expires_and_rejoins(kafka_broker: Cluster, kafka: Ka
         by_http.post(kafka_broker, "wait/consumed", group=kafka_group, topic=orders)
         with by_http.fault(kafka_broker, client_id="lost", drop="request"):
             by_http.post(kafka_broker, "clock/advance", seconds=46)
-            kafka.wait_until(lambda: kafka.members(kafka_group) == [], "the end of the session")
+            kafka.wait_until(lambda: kafka.members(kafka_group) == [], "the session has expired")
             by_http.post(kafka_broker, "clock/resume")
         by_http.post(kafka_broker, "wait/assigned", group=kafka_group)
     consumer.close()
@@ -136,7 +136,7 @@ def test_advancing_the_clock_times_out_a_transaction(kafka_broker: Cluster, kafk
     producer.produce(orders, b"two coffees")
     producer.flush(20)
     kafka_broker.clock.advance(minutes=1, seconds=1)
-    kafka.wait_until(lambda: not [t for t in kafka.transactions() if t.is_open], "the end of the transaction")
+    kafka.wait_until(lambda: not [t for t in kafka.transactions() if t.is_open], "the transaction has ended")
     with pytest.raises(KafkaException):
         producer.commit_transaction(20)
     assert kafka.consume(orders, read_committed=True) == []
@@ -165,7 +165,7 @@ def test_advancing_the_clock_completes_a_delayed_fetch(kafka_broker: Cluster, ka
             kafka_broker.clock.advance(30)
             return bool(kafka_broker.requests(client_id="patient", api="Fetch"))
 
-        kafka.wait_until(answered, "an answer")
+        kafka.wait_until(answered, "the fetch has completed")
     consumer.close()
 
 

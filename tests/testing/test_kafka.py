@@ -77,8 +77,8 @@ def test_wait_timeout_reports_the_last_observed_state(kafka: Kafka) -> None:
 
 async def test_wait_timeout_in_a_coroutine_reports_the_blocked_event_loop(kafka: Kafka) -> None:
     with pytest.raises(TimeoutError, match="blocked the event loop"):
-        kafka.wait_until(lambda: False, "it is so", timeout=0.05)
-    await asyncio.to_thread(kafka.wait_until, lambda: True, "it is so")
+        kafka.wait_until(lambda: False, "the condition holds", timeout=0.05)
+    await asyncio.to_thread(kafka.wait_until, lambda: True, "the condition holds")
 
 
 def test_async_condition_is_rejected(kafka: Kafka) -> None:
@@ -86,7 +86,7 @@ def test_async_condition_is_rejected(kafka: Kafka) -> None:
         return False
 
     with pytest.raises(TypeError, match="got the coroutine function"):
-        kafka.wait_until(condition, "it is so")
+        kafka.wait_until(condition, "the condition holds")
 
 
 def test_unreachable_cluster_and_closed_client_raise_clear_errors() -> None:
