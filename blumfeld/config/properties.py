@@ -77,6 +77,13 @@ def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
         yield first, logical
 
 
+def escape(text: str) -> str:
+    """Escape a value for a Java properties file, with Unicode escapes for non-ASCII characters."""
+    escaped = text.replace("\\", "\\\\").encode("utf-16-be", "surrogatepass")
+    units = (int.from_bytes(escaped[at : at + 2], "big") for at in range(0, len(escaped), 2))
+    return "".join(chr(unit) if 32 <= unit < 127 else f"\\u{unit:04x}" for unit in units)
+
+
 def unescape(text: str) -> str:
     """Apply the backslash escapes of a name or value. Raises ValueError for a malformed `\\u`."""
     if "\\" not in text:

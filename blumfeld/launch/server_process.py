@@ -18,6 +18,7 @@ from collections.abc import Mapping, Sequence
 from typing import IO, Final, Self
 
 from blumfeld.concurrency.backoff import Backoff
+from blumfeld.config.properties import escape
 from blumfeld.env.platform import system
 from blumfeld.launch.process import with_package_path
 from blumfeld.node.errors import StartError
@@ -76,9 +77,7 @@ class ServerProcess:
         command = [sys.executable, "-P", "-m", "blumfeld", self._name, *options]
         if self._properties:
             path = os.path.join(self._temp_dir, "client.properties")
-            write_privately(
-                path, "".join(f"{name}={_escape_property(value)}\n" for name, value in self._properties.items())
-            )
+            write_privately(path, "".join(f"{name}={escape(value)}\n" for name, value in self._properties.items()))
             command += ["--command-config", path]
         variables = {name: value for name, value in environment.items() if name not in _OTHER_CLUSTER_VARIABLES}
         self._supervisor = threading.Thread(
@@ -132,8 +131,3 @@ class ServerProcess:
         if self._stderr is not None:
             self._stderr.close()
         shutil.rmtree(self._temp_dir, ignore_errors=True)
-
-
-def _escape_property(value: str) -> str:
-    """Escape a value for a Java properties file."""
-    return value.replace("\\", "\\\\").replace("\n", "\\n")

@@ -51,6 +51,17 @@ WRITE_ID_HEADER: Final = "blumfeld.write.id"
 _LOST_RACE: Final = (ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, ErrorCode.DUPLICATE_SEQUENCE_NUMBER)
 
 
+def topic_configs(replication_factor: int) -> dict[str, str]:
+    """Return the configs with which the schemas topic is created."""
+    return {
+        "cleanup.policy": "compact",
+        "max.message.bytes": str(MAX_BATCH_BYTES),
+        "message.timestamp.type": "LogAppendTime",  # producer IDs then expire by the broker's clock alone
+        "min.insync.replicas": str(replication_factor // 2 + 1 if replication_factor > 2 else 1),
+        "unclean.leader.election.enable": "false",
+    }
+
+
 class _Leader(NamedTuple):
     """The leader of the schemas topic's partition, with its leader epoch and the topic ID."""
 
@@ -267,15 +278,8 @@ class Store:
                 raise
         brokers = len((await self._cluster.metadata([])).brokers)
         replication_factor = max(1, min(self._replication_factor, brokers))
-        configs = {
-            "cleanup.policy": "compact",
-            "max.message.bytes": str(MAX_BATCH_BYTES),
-            "message.timestamp.type": "LogAppendTime",  # producer IDs then expire by the broker's clock alone
-            "min.insync.replicas": str(replication_factor // 2 + 1 if replication_factor > 2 else 1),
-            "unclean.leader.election.enable": "false",
-        }
         try:
-            await self._cluster.create_topic(self.topic, 1, replication_factor, configs)
+            await self._cluster.create_topic(self.topic, 1, replication_factor, topic_configs(replication_factor))
         except RequestFailed as rejection:
             if rejection.code != ErrorCode.TOPIC_ALREADY_EXISTS:
                 raise

@@ -36,12 +36,11 @@ def restore(kafka: Kafka, saved: Sequence[Consumed] | None) -> None:
         kafka._run(kafka._cluster.delete_topic(SCHEMAS_TOPIC))
     if saved is None:
         return
-    from blumfeld.registry.store import MAX_BATCH_BYTES, REPLICATION_FACTOR
+    from blumfeld.registry.store import REPLICATION_FACTOR, topic_configs
 
-    configs = {"cleanup.policy": "compact", "max.message.bytes": str(MAX_BATCH_BYTES)}
     replicas = min(REPLICATION_FACTOR, len(kafka.cluster.brokers))
     try:
-        kafka._run(kafka._cluster.create_topic(SCHEMAS_TOPIC, 1, replicas, configs))
+        kafka._run(kafka._cluster.create_topic(SCHEMAS_TOPIC, 1, replicas, topic_configs(replicas)))
     except RequestFailed as error:
         if error.code != ErrorCode.TOPIC_ALREADY_EXISTS:  # a request to the registry also creates the topic
             raise

@@ -6,7 +6,7 @@ import codecs
 
 import pytest
 
-from blumfeld.config.properties import parse_properties
+from blumfeld.config.properties import escape, parse_properties
 from blumfeld.config.values import ConfigError
 
 LINES: dict[bytes, dict[str, str]] = {
@@ -81,3 +81,8 @@ def test_malformed_unicode_escape_is_rejected_with_its_line_number(escape: str) 
     content = f"a=1\nlog.dirs=C:{escape}\nb=2".encode()
     with pytest.raises(ConfigError, match=r"log\.dirs.*server\.properties, line 2.*Write \\\\ or /"):
         parse_properties(content, "server.properties")
+
+
+@pytest.mark.parametrize("value", ["a\rb", "a\nb", "C:\\keys", "Müller"])
+def test_escaped_value_is_read_back_unchanged(value: str) -> None:
+    assert parse_properties(f"name={escape(value)}\n".encode()) == {"name": value}

@@ -11,6 +11,7 @@ from base64 import b64encode
 from secrets import token_bytes
 from typing import TYPE_CHECKING, Final
 
+from blumfeld.config.properties import escape
 from blumfeld.launch.text_files import read_text_file
 from blumfeld.node.errors import StartError
 from blumfeld.security.sasl.jaas import format_login_module
@@ -118,13 +119,6 @@ def jaas_config(mechanism: str, name: str, password: str) -> str:
 
 
 def _configure_clients(security: ClusterSecurity, mechanism: str, name: str, password: str) -> None:
-    security.java["sasl.jaas.config"] = _escape_property(jaas_config(mechanism, name, password))
+    security.java["sasl.jaas.config"] = escape(jaas_config(mechanism, name, password))
     security.librdkafka |= {"sasl.username": name, "sasl.password": password}
     security.python |= {"sasl_plain_username": repr(name), "sasl_plain_password": repr(password)}
-
-
-def _escape_property(text: str) -> str:
-    """Escape a value for a Java properties file, with Unicode escapes for non-ASCII characters."""
-    escaped = text.replace("\\", "\\\\").encode("utf-16-be", "surrogatepass")
-    units = (int.from_bytes(escaped[at : at + 2], "big") for at in range(0, len(escaped), 2))
-    return "".join(chr(unit) if 32 <= unit < 127 else f"\\u{unit:04x}" for unit in units)
