@@ -209,6 +209,8 @@ class Worker(threading.Thread):
         self._is_done = is_done
         self.taken: list[tuple[float, DeliveredRecord]] = []
         self.confirmed: dict[str, float] = {}
+        self.in_doubt: set[str] = set()
+        """The values whose commit failed. The broker may still have stored the acknowledgement."""
 
     def run(self) -> None:
         while not self._is_done.is_set():
@@ -223,6 +225,8 @@ class Worker(threading.Thread):
             for record in taken:
                 if not any(place.endswith(f"-{record.partition}") for place in errors):
                     self.confirmed.setdefault(record.value, now)
+                else:
+                    self.in_doubt.add(record.value)
 
 
 def test_broker_failure_neither_loses_nor_redelivers_accepted_records(client: Client) -> None:
@@ -244,7 +248,14 @@ def test_broker_failure_neither_loses_nor_redelivers_accepted_records(client: Cl
                 cluster.brokers[1].start()
             time.sleep(0.1)
         deadline = time.monotonic() + 2 * TIMEOUT_S
-        while len({value for worker in workers for value in worker.confirmed}) < count:
+
+        def all_accepted() -> bool:
+            # A record whose commit lost its response is not delivered again if the broker had stored the
+            # acknowledgement. The group's lag tells whether it had.
+            acknowledged = {value for worker in workers for value in (*worker.confirmed, *worker.in_doubt)}
+            return len(acknowledged) == count and [summary.lag for summary in kafka.groups()] == [0]
+
+        while not all_accepted():
             assert time.monotonic() < deadline, (
                 f"only {sum(len(worker.confirmed) for worker in workers)} of {count} records were accepted"
             )
@@ -259,7 +270,8 @@ def test_broker_failure_neither_loses_nor_redelivers_accepted_records(client: Cl
     for worker in workers:
         for value, when in worker.confirmed.items():
             confirmed[value] = min(when, confirmed.get(value, when))
-    late = [record for worker in workers for when, record in worker.taken if when > confirmed[record.value] + 0.05]
+    deliveries = [(when, record) for worker in workers for when, record in worker.taken if record.value in confirmed]
+    late = [record for when, record in deliveries if when > confirmed[record.value] + 0.05]
     times = Counter(record.value for worker in workers for _, record in worker.taken)
     assert not late, f"{len(late)} accepted records were redelivered, for example {late[:5]}"
     assert max(times.values()) <= 5

@@ -339,6 +339,12 @@ async def test_voter_is_added_and_the_original_voter_is_removed() -> None:
     await machines.start()
     await first.commit(b"a")
     await wait_for(lambda: second.recorder.records == [b"a"])
+    async with asyncio.timeout(10):  # the leader learns that the observer has caught up only from its next fetch
+        while True:
+            described: Any = await first.driver.handle(_describe_request(), 2)
+            if described.topics[0].partitions[0].observers[0].last_caught_up_timestamp >= 0:
+                break
+            await asyncio.sleep(0.002)
     end = endpoint_of(2)
     listener = AddRaftVoterRequest.Listener(name=end.name.lower(), host=end.host, port=end.port)
     identity = {"cluster_id": CLUSTER_ID, "voter_directory_id": key_of(2).directory_id}
