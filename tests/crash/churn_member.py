@@ -41,7 +41,7 @@ def is_stdin_closed() -> bool:
 
 def confluent(kind: str, servers: str, group: str, topic: str, name: str) -> None:
     """Consume and commit with librdkafka."""
-    from confluent_kafka import Consumer, KafkaException
+    from confluent_kafka import Consumer, KafkaError, KafkaException
 
     settings = {"bootstrap.servers": servers, "group.id": group, "enable.auto.commit": False, "log_level": 2}
     if name:
@@ -64,10 +64,22 @@ def confluent(kind: str, servers: str, group: str, topic: str, name: str) -> Non
         owned.difference_update(topic_partition.partition for topic_partition in partitions)
         emit("owns", -1, [], sorted(owned))
 
+    def restart_assignment() -> None:
+        """Assign the same partitions again, because librdkafka does not retry an OffsetFetch after NOT_COORDINATOR."""
+        partitions = consumer.assignment()
+        if kind == "eager":
+            consumer.assign(partitions)
+        else:
+            consumer.incremental_unassign(partitions)
+            consumer.incremental_assign(partitions)
+
     consumer.subscribe([topic], on_assign=on_assign, on_revoke=on_revoke, on_lost=on_revoke)
     has_read = False
     while not is_stdin_closed():
-        has_read |= any(message.error() is None for message in consumer.consume(50, 0.05))
+        errors = [message.error() for message in consumer.consume(50, 0.05)]
+        has_read |= any(error is None for error in errors)
+        if any(error is not None and error.code() == KafkaError.NOT_COORDINATOR for error in errors):
+            restart_assignment()
         if has_read:
             with suppress(KafkaException):  # The generation has ended or the coordinator is unavailable.
                 consumer.commit(asynchronous=False)

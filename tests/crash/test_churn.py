@@ -7,7 +7,9 @@ from typing import Any
 
 import pytest
 
-from tests.crash.churn import Group, run
+from blumfeld.testing import Cluster
+from tests.crash.churn import Group, Member, run
+from tests.crash.churn_member import LIBRDKAFKA
 
 
 @pytest.mark.parametrize("groups", [("eager", "consumer"), ("share",)], ids=" and ".join)
@@ -36,3 +38,18 @@ def test_two_owners_in_one_epoch_are_a_violation_unless_epochs_restarted(
     told.members = [members[name] for name in (*stays, "eve")]
     told.handle_event(members["eve"], "owns", 2, [0], [0])
     assert bool(told.errors) == is_wrong
+
+
+@pytest.mark.parametrize("kind", LIBRDKAFKA)
+def test_librdkafka_member_recovers_if_its_offset_fetch_reaches_a_former_coordinator(kind):
+    with Cluster(1) as cluster:
+        kafka = cluster.kafka
+        group = Group(kind, kafka.topic("orders", partitions=1))
+        kafka.produce(group.topic, "1")
+        with cluster.fault("offset_fetch", error="NOT_COORDINATOR", client_id="rdkafka", times=1) as fault:
+            member = Member(group, kind, {}, cluster.bootstrap_servers, "")
+            try:
+                kafka.wait_until_consumed(group.name, group.topic, timeout=60)
+            finally:
+                member.kill()
+            assert fault.times == 1
