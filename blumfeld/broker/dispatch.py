@@ -13,7 +13,6 @@ in Apache Kafka. The exception is an unknown ApiVersions version, which gets a v
 from __future__ import annotations
 
 import asyncio
-import inspect
 import struct
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field, replace
@@ -22,6 +21,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeAlias
 from blumfeld.broker.context import Context, OrderedResponse
 from blumfeld.broker.network.large_requests import LARGE_REQUEST_BYTES, is_slow_to_decode
 from blumfeld.concurrency.executor import ThreadPool
+from blumfeld.concurrency.notifying_future import NotifyingFuture
 from blumfeld.env.threads import RealThreads, Threads
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.frame import EncodedResponse, decode_request_header, encode_response
@@ -130,15 +130,20 @@ class PendingResponse:
         return pending
 
     def wait_for(self, awaitable: Awaitable[AnyResponse | None]) -> None:
-        self._future = asyncio.ensure_future(awaitable)
+        self._future = awaitable if isinstance(awaitable, asyncio.Future) else asyncio.ensure_future(awaitable)
 
     @property
     def is_done(self) -> bool:
         return self._future is None or self._future.done()
 
     def when_done(self, callback: Callable[[], None]) -> None:
-        assert self._future is not None
-        self._future.add_done_callback(lambda _: callback())
+        """Call `callback` once the response is ready or cancelled. The callback must only record that fact."""
+        future = self._future
+        assert future is not None
+        if isinstance(future, NotifyingFuture) and future.on_done is None and not future.done():
+            future.on_done = callback
+        else:
+            future.add_done_callback(lambda _: callback())
 
     def take(self) -> list[Buffer]:
         """Return the encoded response, or raise the handler's exception."""
@@ -215,11 +220,7 @@ class Dispatcher:
 
         Such a request may start while earlier Produce requests wait for replication.
         """
-        return bool(_KEY_AND_VERSION.unpack_from(frame)[0] == ApiKey.PRODUCE)
-
-    def is_produce_or_fetch(self, frame: bytearray) -> bool:
-        """Return whether a frame is a Produce or Fetch request."""
-        return _KEY_AND_VERSION.unpack_from(frame)[0] in (ApiKey.PRODUCE, ApiKey.FETCH)
+        return bool(_KEY_AND_VERSION.unpack_from(frame)[0] == _PRODUCE)
 
     def is_droppable(self, frame: bytearray) -> bool:
         """Return whether a request can be dropped if its client has disconnected."""
@@ -319,7 +320,6 @@ def _unsupported_version(api: Api, version: int, frame: bytearray) -> ProtocolEr
 def _wait(
     response: Awaitable[AnyResponse | None], version: int, correlation_id: int, *, is_produce: bool
 ) -> PendingResponse:
-    assert inspect.isawaitable(response)
     pending = PendingResponse(version, correlation_id, allows_pipelining=is_produce)
     if isinstance(response, OrderedResponse):
         pending.allows_pipelining = False

@@ -31,6 +31,8 @@ FETCH_PARTITIONS: Final = 20
 
 Reading a partition that has many records to return takes 30 µs.
 """
+WOKEN_FETCHES: Final = 25
+"""The number of waiting fetches that read their changed partitions before the event loop polls its sockets."""
 FETCH_DISK_READS: Final = 4
 """The maximum number of concurrent disk reads of one fetch. Other requests need the same threads."""
 FETCH_SESSION_CLEANUP_PARTITIONS: Final = 1_000

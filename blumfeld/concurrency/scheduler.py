@@ -1,16 +1,17 @@
 """A fair scheduler for the connections of one listener.
 
-Requests start on arrival until the loop has worked for `BURST_S` without polling its sockets. After that, connections
-are queued. The scheduler runs queued connections for a total of `BURST_S`, then lets the loop poll again. Each listener
-has its own scheduler, so the bursts of several busy listeners add up.
+Reading a socket only queues its connection. After the event loop has read all ready sockets, the scheduler makes one
+pass over the queued connections: it first handles their requests for a total of `BURST_S`, and then writes their
+responses. Separating the three phases keeps the CPU caches warm, because every socket write can wake a client that
+then runs on the same core. Each listener has its own scheduler, so the passes of several busy listeners add up.
 
 There are three queues: Produce and Fetch, other requests, and slow requests. The non-empty queues get equal shares of a
-burst. A small request therefore never waits behind many expensive fetches, and a produce does not wait behind thousands
-of heartbeats. Produce and Fetch requests also get an extra half burst on arrival, so that they need not wait until
-thousands of sockets have been read.
+pass. A small request therefore never waits behind many expensive fetches, and a produce does not wait behind thousands
+of heartbeats.
 
 Invariants:
 - A queued worker is called exactly once, and must queue itself again if it has more work.
+- Every turn is ended in the same pass, before the workers of the next queue run.
 - Each queue is served in FIFO order, so no worker starves.
 - No callback is scheduled while the loop is idle.
 """
@@ -51,6 +52,10 @@ class Worker(Protocol):
         """Do the worker's pending work, such as handling requests, for at most about `BURST_S`."""
         ...
 
+    def end_turn(self) -> None:
+        """Send the results of the last turn, after the other workers have had their turns. This must not raise."""
+        ...
+
 
 class Scheduler:
     """The scheduler that decides the order in which workers use one event loop.
@@ -64,73 +69,53 @@ class Scheduler:
         self._monotonic = monotonic
         self._queues: tuple[deque[Worker], ...] = deque(), deque(), deque()
         self._is_scheduled = False
-        self._burst_ends = 0.0
-        self._is_long = False  # the burst is half used, so the next one waits for a socket poll
-        self._extra_s = 0.0  # time used by Produce and Fetch after the burst ended
-        self._is_extra = False
         self.stalls = LoopLagHistogram(monotonic, on_often_late)
 
-    def may_work(self, worker: Worker, now: float) -> bool:
-        """Return whether a worker may run immediately. Otherwise it must call `enqueue`."""
-        if now < self._burst_ends:
-            return True
-        if not self._is_scheduled and not self._is_long:  # the loop has polled its sockets since the last burst
-            self._begin(now)
-            return True
-        self._is_extra = self._extra_s < BURST_S / 2 and not self._queues[RECORDS] and worker.queue_class == RECORDS
-        return self._is_extra
-
-    def record_turn(self, since: float, until: float) -> None:
-        """Record that a worker used the event loop from the time `since` to the time `until`."""
-        if self._is_extra:
-            self._is_extra = False
-            self._extra_s += until - since
-        if until > self._burst_ends - BURST_S / 2 and not self._is_long:
-            self._is_long = True
-            asyncio.get_running_loop().call_soon(self._end)
-            self.stalls.watch(since)
-
     def enqueue(self, worker: Worker) -> None:
-        """Queue a worker, so that the scheduler calls its `take_turn` method later."""
+        """Queue a worker, so that the scheduler calls its `take_turn` method in one of the next passes."""
         self._queues[worker.queue_class].append(worker)
-        self._schedule()
-
-    def _begin(self, now: float) -> None:
-        self._burst_ends = now + BURST_S
-        self._extra_s = 0.0
-
-    def _end(self) -> None:
-        self._is_long = False
+        if not self._is_scheduled:
+            self._schedule()
 
     def _schedule(self) -> None:
-        if not self._is_scheduled and any(self._queues):
-            self._is_scheduled = True
-            asyncio.get_running_loop().call_soon(self._call_next)
+        self._is_scheduled = True
+        asyncio.get_running_loop().call_soon(self._run_pass)
 
-    def _call_next(self) -> None:
+    def _run_pass(self) -> None:
         """Run the queued workers for `BURST_S` in total, shared equally among the queues.
 
         The remaining workers run after the event loop has polled its sockets.
         """
-        self._begin(self._monotonic())
-        waiting = [queue for queue in self._queues if queue]
+        began = self._monotonic()
+        waiting = [*filter(None, self._queues)]
         try:
             for queue in waiting:
-                self._call(queue, BURST_S / len(waiting))
+                self._run_queue(queue, BURST_S / len(waiting))
         finally:
             self._is_scheduled = False
-            self._schedule()
+            if any(self._queues):
+                self._schedule()
+        if self._monotonic() - began > BURST_S / 2:
+            self.stalls.watch(began)
 
-    def _call(self, queue: deque[Worker], time_s: float) -> None:
-        """Run the workers of one queue until `time_s` has elapsed. At least one worker runs.
+    def _run_queue(self, queue: deque[Worker], time_s: float) -> None:
+        """Run the workers of one queue until `time_s` has elapsed, then end their turns. At least one worker runs.
 
         A worker that queues itself again does not run a second time in this call.
         """
-        deadline = self._monotonic() + time_s
-        for _ in range(len(queue)):
-            queue.popleft().take_turn()
-            if self._monotonic() >= deadline:
-                break
+        monotonic = self._monotonic
+        deadline = monotonic() + time_s
+        served = []
+        try:
+            for _ in range(len(queue)):
+                worker = queue.popleft()
+                served.append(worker)
+                worker.take_turn()
+                if monotonic() >= deadline:
+                    break
+        finally:
+            for worker in served:
+                worker.end_turn()
 
 
 class LoopLagHistogram:

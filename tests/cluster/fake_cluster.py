@@ -217,6 +217,7 @@ class FakeBroker:
             world.clock,
             config,
             wake=self._wake,
+            wake_soon=self._wake_soon,
             fetchers=self.follows,
             propose=self._propose,
             report_directory=lambda topic_id, index, directory_id: self.directories.update(
@@ -238,6 +239,12 @@ class FakeBroker:
             fetch_sessions=FetchSessionCache(),
             recently_fenced=RecentlyFenced(world.clock),
         )
+
+    def _wake_soon(self, signal):
+        if self.purgatory is None:
+            self._wake(signal)
+        else:
+            self.purgatory.check_soon(signal)
 
     def _wake(self, signal: Signal) -> None:
         self.woken.append(signal)

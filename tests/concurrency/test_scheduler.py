@@ -24,14 +24,15 @@ class Worker:
         self.harness, self.name, self.each_s, self.left, self.queue_class = harness, name, each_s, times, errand
 
     def take_turn(self) -> None:
-        clock, turns = self.harness.clock, self.harness.turns
-        since = clock.monotonic()
-        clock.advance(self.each_s)
+        self.harness.clock.advance(self.each_s)
         self.harness.called.append(self.name)
+        self.harness.events.append(f"start {self.name}")
         self.left -= 1
-        turns.record_turn(since, clock.monotonic())
         if self.left:
-            turns.enqueue(self)
+            self.harness.turns.enqueue(self)
+
+    def end_turn(self) -> None:
+        self.harness.events.append(f"end {self.name}")
 
 
 class Harness:
@@ -39,6 +40,7 @@ class Harness:
         self.clock = ManualClock()
         self.turns = Scheduler(self.clock.monotonic)
         self.called: list[str] = []
+        self.events: list[str] = []
 
     def with_worker(self, name: str, each_s: float, times: int = 1, errand: int = OTHERS) -> Worker:
         worker = Worker(self, name, each_s, times, errand)
@@ -51,50 +53,32 @@ class Harness:
                 await asyncio.sleep(0)
 
 
-async def test_idle_loop_runs_work_inline_until_the_burst_is_used_up() -> None:
+async def test_one_pass_handles_all_workers_of_a_queue_before_it_ends_their_turns() -> None:
     harness = Harness()
-    turns, clock = harness.turns, harness.clock
-    worker = Worker(harness, "one", 0.0)
-    assert turns.may_work(worker, clock.monotonic())
-    began = clock.monotonic()
-    clock.advance(BURST_S + 0.001)
-    turns.record_turn(began, clock.monotonic())
-    clock.advance(BURST_S * 10)  # The process was descheduled, or the loop did other work.
-    assert not turns.may_work(worker, clock.monotonic())
+    harness.with_worker("a", 0.0)
+    harness.with_worker("b", 0.0)
+    assert harness.events == []
     await asyncio.sleep(0)
-    assert turns.may_work(worker, clock.monotonic())
+    assert harness.events == ["start a", "start b", "end a", "end b"]
 
 
-async def test_produce_may_run_inline_after_the_burst_is_used_up() -> None:
+async def test_produce_responses_do_not_wait_for_slow_requests_of_the_same_pass() -> None:
     harness = Harness()
-    turns, clock = harness.turns, harness.clock
-    member, producer = Worker(harness, "member", 0.0), Worker(harness, "producer", 0.0, errand=RECORDS)
-    reader = Worker(harness, "reader", 0.0, errand=LONG)
-    turns.may_work(member, clock.monotonic())
-    began = clock.monotonic()
-    clock.advance(BURST_S + 0.001)
-    turns.record_turn(began, clock.monotonic())
-    assert not turns.may_work(member, clock.monotonic())
-    assert not turns.may_work(reader, clock.monotonic())
-    assert turns.may_work(producer, clock.monotonic())
-    began = clock.monotonic()
-    clock.advance(BURST_S)
-    turns.record_turn(began, clock.monotonic())
-    assert not turns.may_work(producer, clock.monotonic())  # Produce gets an extra half burst.
+    harness.with_worker("reader", BURST_S * 2, errand=LONG)
+    harness.with_worker("producer", 0.0, errand=RECORDS)
+    await asyncio.sleep(0)
+    assert harness.events == ["start producer", "end producer", "start reader", "end reader"]
 
 
-async def test_new_work_never_overtakes_queued_workers() -> None:
-    harness = Harness()
-    turns, clock = harness.turns, harness.clock
-    other = Worker(harness, "other", 0.0)
-    turns.may_work(other, clock.monotonic())
-    clock.advance(BURST_S + 0.001)
-    harness.with_worker("one", 0.0)
-    clock.advance(BURST_S)
-    assert not turns.may_work(other, clock.monotonic())
-    await harness.until_called(1)
-    clock.advance(BURST_S + 0.001)
-    assert turns.may_work(other, clock.monotonic())
+async def test_failing_worker_does_not_block_the_others() -> None:
+    harness, errors = Harness(), []
+    asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context["exception"]))
+    harness.with_worker("before", 0.0)
+    harness.with_worker("failing", -1.0)  # The clock rejects a negative step.
+    harness.with_worker("after", 0.0)
+    await harness.until_called(2)
+    assert harness.events == ["start before", "end before", "end failing", "start after", "end after"]
+    assert [type(error) for error in errors] == [ValueError]
 
 
 async def test_short_requests_are_interleaved_with_long_ones() -> None:

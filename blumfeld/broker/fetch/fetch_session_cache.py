@@ -138,7 +138,7 @@ class FetchEntry:
         if not session.is_follower:
             session.notify_changed()
         elif session.wants_high_watermarks:
-            session.wake(session.signal)
+            session.wake_soon(session.signal)
 
     def on_leadership(self, partition: Partition) -> None:
         """Mark the partition as changed and wake the waiting fetch after a leader change or a deletion."""
@@ -166,6 +166,7 @@ class FetchSession:
         "rules",
         "signal",
         "wake",
+        "wake_soon",
         "wants_high_watermarks",
     )
 
@@ -182,6 +183,7 @@ class FetchSession:
         self.ready: dict[FetchEntry, None] = {}
         self.signal = Signal(f"fetch session {session_id}")
         self.wake = replicas.wake
+        self.wake_soon = replicas.wake_soon
         self.last_used = 0.0
         self.rules: object = None
         """The ACL index that the session's partitions were last authorized with."""
@@ -195,11 +197,12 @@ class FetchSession:
     def notify_changed(self) -> None:
         """Mark the fetch session as changed.
 
-        If the mark is new, the session's waiting fetch is woken.
+        If the mark is new, the session's waiting fetch is woken after the current scheduler pass, so that one response
+        covers all appends of that pass.
         """
         if not self.has_changed:
             self.has_changed = True
-            self.wake(self.signal)
+            self.wake_soon(self.signal)
 
     def set_acl_index(self, rules: object) -> None:
         """Switch the session to new ACLs, and make the next fetch read and authorize every partition again."""

@@ -12,7 +12,7 @@ Invariants:
 - Reading pauses while the client does not consume its responses or too many requests are queued. Some queueing is
   allowed because a disconnect can only be detected by reading.
 - A frame that needs its own buffer is read only when `queued.max.request.bytes`, if set, has room for it.
-- A request starts on arrival unless the event loop is busy, in which case it waits for the scheduler
+- Requests start only in the connection's turn, and their responses are written when that turn ends
   (`concurrency/scheduler.py`).
 - After a disconnect, no responses are sent and read-only requests are dropped. Writes that were waiting only for the
   scheduler, or for an acks=0 Produce request that is being validated, still run in order.
@@ -54,6 +54,8 @@ MAX_QUEUED_REQUESTS = 100
 MANY_REQUESTS = 5
 """The default number of in-flight requests per connection in Apache Kafka's clients."""
 MAX_QUEUED_BYTES = 64 << 10
+_PRODUCE = int(ApiKey.PRODUCE)
+_FETCH = int(ApiKey.FETCH)
 
 
 class Connection(asyncio.BufferedProtocol):
@@ -143,17 +145,17 @@ class Connection(asyncio.BufferedProtocol):
         self.last_activity = now = self._listener.monotonic()
         frame = self._frame
         if frame is None:
-            received = self._listener.receive_view
-            has_more = nbytes == len(received)
-            self._split_frames(received[:nbytes])
+            self._split_frames(self._listener.receive_view[:nbytes])
         else:
             self._filled += nbytes
             if self._filled < self._expected:
                 return
-            has_more = True
             self._frame = None
-            self._arrived.append(frame)
-        self._advance(now, has_more=has_more)
+            self._add_request(frame)
+        if self._arrived:
+            self._enqueue(now)
+        if len(self._arrived) != 1 or self._replies or not self._has_memory:
+            self._update_reading()  # a single request that can start never pauses reading
 
     def eof_received(self) -> bool:
         """Handle the end of the client's input, and return whether to keep the connection open.
@@ -166,15 +168,18 @@ class Connection(asyncio.BufferedProtocol):
         if not (self._arrived or self._replies or self._send_buffer.is_full):
             return False
         self._has_ended = True
-        if self._has_metadata_behind_fetch():
-            # Deleting the topic would complete the fetch, and the closed consumer would then create the topic again.
-            self._arrived.clear()
+        self._drop_metadata_behind_fetch()
         self._later(self._stop_waiting)
         return True
 
-    def _has_metadata_behind_fetch(self) -> bool:
+    def _drop_metadata_behind_fetch(self) -> None:
+        """Drop the queued requests of a closed client if a Metadata request is among them and a fetch is waiting.
+
+        Deleting the topic would complete the fetch, and the closed consumer would then create the topic again.
+        """
         is_fetching = self._pending_key == ApiKey.FETCH and any(not reply.is_done for reply in self._replies)
-        return is_fetching and any(frame[1] == ApiKey.METADATA for frame in self._arrived)
+        if is_fetching and any(frame[1] == ApiKey.METADATA for frame in self._arrived):
+            self._arrived.clear()
 
     def _later(self, call: Callable[[], None]) -> None:
         asyncio.get_running_loop().call_later(CLOSE_GRACE_S, call)
@@ -238,7 +243,7 @@ class Connection(asyncio.BufferedProtocol):
         """Update the activity time, and resume processing requests if the send buffer is no longer full."""
         self.last_activity = now = self._listener.monotonic()
         if not self._send_buffer.is_full:
-            self._advance(now)
+            self._enqueue(now)
 
     # Methods used by the listener.
 
@@ -289,7 +294,7 @@ class Connection(asyncio.BufferedProtocol):
 
     def serve(self) -> None:
         """Start the requests that were held while the listener was not ready."""
-        self._advance(self._listener.monotonic())
+        self._enqueue(self._listener.monotonic())
 
     # Framing.
 
@@ -308,13 +313,19 @@ class Connection(asyncio.BufferedProtocol):
             if end - position < size:
                 self._begin_own_buffer(size, received[position:end])
                 return
-            self._arrived.append(bytearray(received[position : position + size]))
+            self._add_request(bytearray(received[position : position + size]))
             if self._listener.budget is not None:
                 self._listener.budget.add(size)
                 self._charged += size
             position += size
         if position < end:
             self._partial = bytes(received[position:end])
+
+    def _add_request(self, frame: bytearray) -> None:
+        self._arrived.append(frame)
+        heartbeat_poller = self._listener.heartbeat_poller
+        if heartbeat_poller is not None:
+            heartbeat_poller.on_request(self, frame[0] << 8 | frame[1])
 
     def _begin_own_buffer(self, size: int, first: memoryview) -> None:
         frame = bytearray(min(size, FIRST_ALLOCATION_BYTES))
@@ -382,28 +393,6 @@ class Connection(asyncio.BufferedProtocol):
 
     # Requests and responses.
 
-    def _advance(self, now: float, *, has_more: bool = False) -> None:
-        """Process this connection's requests.
-
-        If the event loop is busy, queue the connection in the scheduler instead. Afterwards, flush the responses and
-        pause or resume reading.
-
-        `has_more` means that the last read filled its buffer. The flush is then deferred, so that it includes the
-        responses to the next requests.
-        """
-        if not self._is_queued:
-            if self._listener.scheduler.may_work(self, now):
-                self._work(now)
-            else:
-                self._enqueue(now)
-                if len(self._arrived) == 1 and not self._replies and self._reading and self._has_memory:
-                    return  # nothing to write, and reading can continue
-        if has_more:
-            self._send_buffer.flush_soon()
-        else:
-            self._send_buffer.flush()
-        self._update_reading()
-
     @property
     def queue_class(self) -> int:
         """The scheduler queue in which this connection waits to be processed.
@@ -414,18 +403,20 @@ class Connection(asyncio.BufferedProtocol):
             return RECORDS if self._replies[0].allows_pipelining else OTHERS
         if not self._arrived:
             return OTHERS
-        frame, dispatcher = self._arrived[0], self._listener.dispatcher
-        is_produce = dispatcher.can_pipeline(frame)  # Produce size does not predict cost, and pipelining is normal
-        if len(self._arrived) > MANY_REQUESTS and not is_produce:
+        frame = self._arrived[0]
+        key = frame[1]  # all API keys are below 256
+        if key == _PRODUCE:  # its size does not predict its cost, and pipelining is normal
+            return RECORDS if self._request_costs.is_quick(key, 0) else LONG
+        if len(self._arrived) > MANY_REQUESTS or not self._request_costs.is_quick(key, len(frame)):
             return LONG
-        if not self._request_costs.is_quick(frame[1], 0 if is_produce else len(frame)):
-            return LONG
-        return RECORDS if dispatcher.is_produce_or_fetch(frame) else OTHERS
+        return RECORDS if key == _FETCH else OTHERS
 
     def _enqueue(self, now: float) -> None:
-        self._is_queued = True
-        self._queued_at = now
-        self._listener.scheduler.enqueue(self)
+        """Ask the scheduler for a turn, unless the connection is already waiting for one."""
+        if not self._is_queued:
+            self._is_queued = True
+            self._queued_at = now
+            self._listener.scheduler.enqueue(self)
 
     def take_turn(self) -> None:
         """Process requests and responses when the scheduler runs this connection."""
@@ -436,12 +427,21 @@ class Connection(asyncio.BufferedProtocol):
             now = self._listener.monotonic()
             self._waited_s = now - self._queued_at
             self._work(now)
-            self._waited_s = 0.0
-            self._send_buffer.flush()
-            self._update_reading()
+            if self._has_ended:
+                self._drop_metadata_behind_fetch()
+
+    def end_turn(self) -> None:
+        """Write the responses of the last turn, and pause or resume reading."""
+        send_buffer = self._send_buffer
+        try:
+            send_buffer.flush()
+            if self._arrived or self._has_ended or send_buffer.is_full or not (self._reading and self._has_memory):
+                self._update_reading()
+        except Exception:  # noqa: BLE001  a bug closes only this connection
+            self._fail()
 
     def _work(self, now: float) -> None:
-        """Write completed responses and start queued requests for at most one time slice."""
+        """Buffer completed responses and start queued requests for at most one time slice."""
         monotonic, since, deadline = self._listener.monotonic, now, now + BURST_S
         self._last_key = -1
         has_more = False
@@ -458,7 +458,6 @@ class Connection(asyncio.BufferedProtocol):
             if self._replies:
                 self._send_completed()
             now = monotonic()
-        self._listener.scheduler.record_turn(since, now)
         if self._last_key >= 0:
             self._request_costs.record(self._last_key, now - since)
         if has_more:
@@ -501,9 +500,6 @@ class Connection(asyncio.BufferedProtocol):
     def _start(self, frame: bytearray) -> None:
         replies = self._replies
         self._last_key = frame[1]
-        heartbeat_poller = self._listener.heartbeat_poller
-        if heartbeat_poller is not None:
-            heartbeat_poller.on_request(self, frame[0] << 8 | frame[1])
         try:
             reply = self._listener.dispatcher.start(self._peer, frame, self._waited_s)
             if isinstance(reply, list):
@@ -522,10 +518,8 @@ class Connection(asyncio.BufferedProtocol):
                 reply.when_done(self._completed)
 
     def _completed(self) -> None:
-        if not self.closing:
-            self._advance(self._listener.monotonic())
-        elif self._transport is None and self._replies and not self._is_queued:
-            self._run_remaining_requests()
+        if not self.closing or (self._transport is None and self._replies):
+            self._enqueue(self._listener.monotonic())
 
     def _send_completed(self) -> None:
         replies = self._replies

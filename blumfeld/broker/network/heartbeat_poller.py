@@ -56,7 +56,7 @@ class HeartbeatPoller:
         return len(self._connections)
 
     def on_request(self, connection: Connection, key: int) -> None:
-        """Move a connection into or out of the heartbeat poller, depending on the API key of its next request."""
+        """Move a connection into or out of the heartbeat poller, depending on the API key of a received request."""
         if key in HEARTBEATS:
             connection.heartbeats_required = max(connection.heartbeats_required - 1, 0)
             if connection.poller_descriptor < 0 and not connection.heartbeats_required:

@@ -133,10 +133,10 @@ class SaslConnection(Connection):
     # Requests.
 
     def _start(self, frame: bytearray) -> None:
-        if self._authenticator is None and self._session.expires_at is not None:
-            self._check_session(frame, self._session, self._session.expires_at)
-            if self.closing:
-                return
+        expires_at = self._session.expires_at if self._authenticator is None else None
+        if expires_at is not None and not self._check_session(frame, self._session, expires_at):
+            self._arrived.clear()
+            return
         if self._authenticator is None:
             super()._start(frame)
             return
@@ -162,10 +162,15 @@ class SaslConnection(Connection):
             self._authenticator.log_failure(str(error)[:300])
             self.close()
 
-    def _check_session(self, frame: bytearray, session: Session, expires_at: float) -> None:
-        """Start re-authentication on a SaslHandshake, or close the connection if its session has expired."""
+    def _check_session(self, frame: bytearray, session: Session, expires_at: float) -> bool:
+        """Start re-authentication on a SaslHandshake, or close the connection if its session has expired.
+
+        Return whether the frame may be handled.
+        """
         now = self._listener.monotonic()
         if frame.startswith(_HANDSHAKE) and now - self._last_reauth_at >= MIN_REAUTH_INTERVAL_S:
+            if self._transport is None:
+                return False  # the client has disconnected, so it cannot complete the exchange
             self._last_reauth_at = now
             self._unread += self._partial
             self._partial = b""
@@ -176,6 +181,8 @@ class SaslConnection(Connection):
                     "the SASL session expired and the client did not re-authenticate (connections.max.reauth.ms)"
                 )
             )
+            return False
+        return True
 
     def _send_completed(self) -> None:
         super()._send_completed()

@@ -1,7 +1,7 @@
 """Buffer a connection's responses and write them to its socket.
 
-A response is written immediately unless the socket has more requests to read, in which case it is batched with their
-responses. For a pipelining client, one system call and wake-up per response would cost more than most requests do.
+The responses of one scheduler turn are written together. For a pipelining client, one system call and wake-up per
+response would cost more than most requests do.
 Responses with file slices go through a `FileSender`, as do later responses until it is empty.
 
 Invariants:
@@ -12,13 +12,14 @@ Invariants:
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from blumfeld.storage.segment.file_slice import FileSlice
 
 if TYPE_CHECKING:
+    import asyncio
+
     from blumfeld.broker.network.file_sender import FileSender
     from blumfeld.protocol.primitives import Buffer
 
@@ -40,7 +41,6 @@ class SendBuffer:
         "_file_sender",
         "_is_closing",
         "_is_paused",
-        "_is_scheduled",
         "_on_writable",
         "_parts",
         "_sent_callbacks",
@@ -53,7 +53,6 @@ class SendBuffer:
         self._on_writable = on_writable
         self._parts: list[Buffer] = []
         self._bytes = 0
-        self._is_scheduled = False
         self._is_paused = False
         self._is_closing = False
         self._file_sender: FileSender | None = None
@@ -76,17 +75,8 @@ class SendBuffer:
         if self._bytes >= FLUSH_THRESHOLD_BYTES:
             self.flush()
 
-    def send(self, parts: list[Buffer]) -> None:
-        """Write one response immediately, after any buffered ones."""
-        if self._parts or self._sent_callbacks or self._file_sender is not None or len(parts) > 1:
-            self.put(parts)
-            self.flush()
-        elif not self._transport.is_closing():
-            self._transport.write(parts[0])
-
     def flush(self) -> None:
         """Write all buffered responses."""
-        self._is_scheduled = False
         if self._parts:
             parts, self._parts = self._parts, []
             is_plain = (
@@ -107,12 +97,6 @@ class SendBuffer:
             calls, self._sent_callbacks = self._sent_callbacks, ()
             for call in calls:
                 call()
-
-    def flush_soon(self) -> None:
-        """Schedule a flush for after the event loop has processed the current reads."""
-        if self._parts and not self._is_scheduled:
-            self._is_scheduled = True
-            asyncio.get_running_loop().call_soon(self.flush)
 
     def pause(self) -> None:
         """Mark the buffer as full because the transport has paused writing."""

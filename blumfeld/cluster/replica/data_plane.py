@@ -74,6 +74,7 @@ class DataPlane:
             env.clock,
             config,
             wake=purgatory.check,
+            wake_soon=purgatory.check_soon,
             fetchers=self._fetchers,
             propose=self._alter_partition_manager.submit,
             report_directory=self._directories.submit,

@@ -16,7 +16,12 @@ from __future__ import annotations
 import asyncio
 import heapq
 from collections.abc import Callable, Hashable, Iterable
+from functools import partial
+from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
+
+from blumfeld.concurrency import budgets
+from blumfeld.concurrency.notifying_future import NotifyingFuture
 
 if TYPE_CHECKING:
     from blumfeld.env.clock import Clock
@@ -79,6 +84,8 @@ class Purgatory:
         self._live_count = 0
         self._timer: asyncio.TimerHandle | None = None
         self._timer_deadline = 0.0
+        self._due_keys: dict[Hashable, None] = {}
+        self._is_check_scheduled = False
 
     def __len__(self) -> int:
         """Return the number of pending waiters."""
@@ -96,8 +103,7 @@ class Purgatory:
             timeout_ms: The time after which the callback is called with `EXPIRED`.
             try_complete: The callback that returns the result, or None to keep waiting.
         """
-        loop = asyncio.get_running_loop()
-        future: asyncio.Future[Result] = loop.create_future()
+        future: NotifyingFuture[Result] = NotifyingFuture()
         waiter = Waiter(future, tuple(dict.fromkeys(keys)), try_complete)
         waiter.deadline = self._clock.monotonic() + max(timeout_ms, 0.0) / 1000.0
         waiters = self._waiters
@@ -110,7 +116,7 @@ class Purgatory:
         self._sequence += 1
         self._live_count += 1
         heapq.heappush(self._deadlines, (waiter.deadline, self._sequence, waiter))
-        future.add_done_callback(lambda _: self._on_done(waiter))
+        future.on_cancel = partial(self._remove, waiter)
         if self._timer is None or waiter.deadline < self._timer_deadline:
             self._set_timer(waiter.deadline)
         return future
@@ -126,6 +132,27 @@ class Purgatory:
                     self._complete(waiter, result)
             except Exception as error:  # noqa: BLE001  The error belongs to the waiter, not to the caller.
                 self._fail(waiter, error)
+
+    def check_soon(self, key: Hashable) -> None:
+        """Call `check` for `key` in one of the next event loop iterations, if a waiter watches the key now.
+
+        The waiter then sees all changes of the current iteration at once.
+        """
+        if key in self._waiters:
+            self._due_keys[key] = None
+            self._schedule_check()
+
+    def _schedule_check(self) -> None:
+        if self._due_keys and not self._is_check_scheduled:
+            self._is_check_scheduled = True
+            asyncio.get_running_loop().call_soon(self._check_due_keys)
+
+    def _check_due_keys(self) -> None:
+        for key in [*islice(self._due_keys, budgets.WOKEN_FETCHES)]:
+            del self._due_keys[key]
+            self.check(key)
+        self._is_check_scheduled = False
+        self._schedule_check()
 
     def expire(self) -> None:
         """Complete the waiters whose deadline has passed. Called by the timer, and by tests with a manual clock."""
@@ -161,6 +188,7 @@ class Purgatory:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
+        self._due_keys.clear()
         for _, _, waiter in self._deadlines:
             self._remove(waiter)
             waiter.future.cancel()
@@ -175,10 +203,6 @@ class Purgatory:
         self._remove(waiter)
         if not waiter.future.done():
             waiter.future.set_exception(error)
-
-    def _on_done(self, waiter: Waiter[Any]) -> None:
-        if waiter.try_complete is not _completed:
-            self._remove(waiter)
 
     def _remove(self, waiter: Waiter[Any]) -> None:
         if waiter.try_complete is _completed:

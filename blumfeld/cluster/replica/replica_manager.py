@@ -97,6 +97,7 @@ class ReplicaManager:
         clock: The source of monotonic time.
         config: The broker's static configuration.
         wake: Completes the delayed requests that wait on a key (`Purgatory.check`).
+        wake_soon: Does the same after the current event loop iteration (`Purgatory.check_soon`). The default is `wake`.
         fetchers: The replica fetchers.
         propose: Sends an ISR proposal to the controller.
         report_directory: Reports a replica's log directory to the controller.
@@ -110,6 +111,7 @@ class ReplicaManager:
         config: Config,
         *,
         wake: Callable[[Signal], None],
+        wake_soon: Callable[[Signal], None] | None = None,
         fetchers: FetcherControl,
         propose: Callable[[IsrProposal], None],
         report_directory: Callable[[bytes, int, bytes], None],
@@ -122,6 +124,7 @@ class ReplicaManager:
         self.max_lag_s = config.int("replica.lag.time.max.ms") / 1000
         """The time that a follower may stay behind the log end offset before it is removed from the ISR."""
         self.wake = wake
+        self.wake_soon = wake_soon or wake
         self._fetchers = fetchers
         self._propose = propose
         self._report_directory = report_directory

@@ -483,6 +483,17 @@ async def test_incremental_fetch_waits_for_records(world: FakeCluster) -> None:
     assert (data.partition_index, values(data)) == (2, ["a"])
 
 
+async def test_one_incremental_response_covers_all_appends_of_a_loop_iteration(world: FakeCluster) -> None:
+    world[1].with_purgatory()
+    world.create_topic([1], partitions=3)
+    session = call_fetch(world, request((0, 0), (1, 0), (2, 0), session=(0, 0))).session_id
+    response = call_fetch(world, request(session=(session, 1), max_wait_ms=10_000))
+    world[1].produce("a", index=2)
+    world[1].produce("b", index=0)
+    world[1].produce("c", index=2)
+    assert {data.partition_index: values(data) for data in await waited(response)} == {2: ["a", "c"], 0: ["b"]}
+
+
 async def test_newer_request_in_the_session_fails_the_waiting_fetch(world: FakeCluster) -> None:
     world[1].with_purgatory()
     world.create_topic([1])

@@ -107,14 +107,8 @@ class BusyLoop:
     def __init__(self) -> None:
         self.line: list[Any] = []
 
-    def may_work(self, worker: Any, now: float) -> bool:
-        return False
-
     def enqueue(self, worker: Any) -> None:
         self.line.append(worker)
-
-    def record_turn(self, since: float, until: float) -> None:
-        """Ignore the time spent."""
 
 
 async def test_requests_wait_for_the_scheduler_on_a_busy_loop(scene: ListenerHarness) -> None:
@@ -126,7 +120,9 @@ async def test_requests_wait_for_the_scheduler_on_a_busy_loop(scene: ListenerHar
     await scene.until(lambda: len(busy.line[0]._arrived) == 3)
     assert (scene.started, len(busy.line)) == ([], 1)
     while busy.line:  # A time slice is limited, so a slow machine needs several.
-        busy.line.pop().take_turn()
+        connection = busy.line.pop()
+        connection.take_turn()
+        connection.end_turn()
     assert await correlation_ids(reader, 3) == [1, 2, 3]
 
 
@@ -163,6 +159,7 @@ def break_off(writer: asyncio.StreamWriter) -> None:
     writer.close()
 
 
+@pytest.mark.parametrize("scene", ["alone"], indirect=True)  # The poller reports a reset as a half-close.
 async def test_queued_writes_run_after_a_disconnect_but_reads_are_dropped(scene: ListenerHarness) -> None:
     scene.listener.scheduler = busy = BusyLoop()  # type: ignore[assignment]
     _, writer = await scene.connect()
@@ -176,6 +173,7 @@ async def test_queued_writes_run_after_a_disconnect_but_reads_are_dropped(scene:
     scene.respond(1)
 
 
+@pytest.mark.parametrize("scene", ["alone"], indirect=True)  # The poller reports a reset as a half-close.
 async def test_queued_writes_keep_their_order_after_a_disconnect(scene: ListenerHarness) -> None:
     class Validating(Middleware):
         def wrap_handler(self, key: ApiKey, handler: Any) -> Any:
@@ -191,7 +189,9 @@ async def test_queued_writes_keep_their_order_after_a_disconnect(scene: Listener
     busy.line[0].take_turn()
     assert scene.started == [1]
     scene.respond(0)
-    await scene.until(lambda: scene.started == [1, 2])
+    await scene.until(lambda: len(busy.line) == 2)
+    busy.line[1].take_turn()
+    assert scene.started == [1, 2]
     scene.respond(1)
 
 
@@ -372,6 +372,35 @@ async def test_metadata_request_behind_the_fetch_of_a_closed_client_is_dropped(
     assert await correlation_ids(reader, 1) == [1]
     assert await is_closed(reader)
     assert scene.started == [1]
+
+
+async def test_metadata_request_is_also_dropped_if_the_client_closes_before_its_fetch_starts(scene, monkeypatch):
+    monkeypatch.setattr(Connection, "_later", lambda *_: None)
+    scheduler, busy = scene.listener.scheduler, BusyLoop()
+    scene.listener.scheduler = busy
+    reader, writer = await scene.connect()
+    fetch = FetchRequest(max_wait_ms=500, min_bytes=1, topics=[])
+    writer.write(framed(fetch, 4, 1) + framed(MetadataRequest(topics=[]), 1, 2))
+    writer.write_eof()
+    await scene.until(lambda: busy.line and busy.line[0]._has_ended)
+    scene.listener.scheduler = scheduler
+    scheduler.enqueue(busy.line[0])
+    await scene.until(lambda: scene.started == [1])
+    scene.respond(0)
+    assert await correlation_ids(reader, 1) == [1]
+    assert await is_closed(reader)
+    assert scene.started == [1]
+
+
+async def test_failed_write_closes_only_its_own_connection(scene):
+    (failing, failing_writer), (reader, writer) = await scene.connect(), await scene.connect()
+    await scene.until(lambda: scene.listener.connections == 2)
+    next(iter(scene.listener._connections))._send_buffer.call_when_sent(lambda: 1 / 0)
+    failing_writer.write(list_groups(1))
+    writer.write(list_groups(2))
+    assert await correlation_ids(reader, 1) == [2]
+    assert await correlation_ids(failing, 1) == [1]
+    assert await is_closed(failing)
 
 
 async def test_tls_handshake_on_a_plaintext_listener_is_logged(

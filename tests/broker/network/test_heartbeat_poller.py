@@ -103,6 +103,8 @@ async def test_heartbeats_are_read_in_arrival_order(scene: ListenerHarness) -> N
         assert scene.started == list(range(len(members)))[::order] or not was_crowded
         for future in scene.waiting:
             future.set_result(future.response)  # type: ignore[attr-defined]
+        for reader, _ in members:
+            await correlation_ids(reader, 1)
         scene.started.clear()
         scene.waiting.clear()
     assert size(scene) == len(members)

@@ -327,3 +327,25 @@ async def test_node_client_authenticates_and_reauthenticates(server: SaslServer)
             with pytest.raises(LinkError, match=says):
                 await link.send(GROUPS)
         link.close()
+
+
+@pytest.mark.parametrize(("lifetime_ms", "expected"), [(600_000, ["User:alice"]), (1, [])], ids=["valid", "expired"])
+async def test_queued_request_runs_after_a_disconnect_only_in_a_valid_session(
+    server, monkeypatch, lifetime_ms, expected
+):
+    client = await server.open(f"connections.max.reauth.ms={lifetime_ms}")
+    listener, principals, queued = server.listeners[-1], [], []
+    assert (await client.authenticate()).error_code == 0
+    await asyncio.sleep(0.01)
+    monkeypatch.setattr(server, "_list_principal", lambda _, context, __: principals.append(str(context.principal)))
+    monkeypatch.setattr(listener.dispatcher, "is_droppable", lambda _: False)  # Treat ListGroups as a write.
+    monkeypatch.setattr(listener.scheduler, "enqueue", queued.append)
+    client.writer.write(framed(GROUPS, 4, 7))
+    async with asyncio.timeout(60):
+        while not queued:
+            await asyncio.sleep(0.001)
+        queued[0]._transport.abort()
+        while listener.connections:
+            await asyncio.sleep(0.001)
+    queued[0].take_turn()
+    assert principals == expected

@@ -26,31 +26,15 @@ class Transport(asyncio.WriteTransport):
         return self.closing
 
 
-async def test_flush_soon_coalesces_writes_in_the_next_loop_iteration() -> None:
+async def test_buffered_responses_are_written_with_one_call() -> None:
     transport = Transport()
     outbox = SendBuffer(transport, lambda: None)
     outbox.put([b"a", b"b"])
-    outbox.flush_soon()
     outbox.put([b"c"])
-    outbox.flush_soon()
     assert transport.written == []
-    await asyncio.sleep(0)
-    assert transport.written == [[b"a", b"b", b"c"]]
-    await asyncio.sleep(0)
-    assert len(transport.written) == 1
-
-
-async def test_flush_writes_before_a_scheduled_flush() -> None:
-    transport = Transport()
-    outbox = SendBuffer(transport, lambda: None)
-    outbox.put([b"a"])
-    outbox.flush_soon()
-    outbox.put([b"b"])
     outbox.flush()
-    outbox.put([b"c"])
-    outbox.flush_soon()
-    await asyncio.sleep(0)
-    assert transport.written == [[b"a", b"b"], [b"c"]]
+    outbox.flush()
+    assert transport.written == [[b"a", b"b", b"c"]]
 
 
 async def test_buffer_is_flushed_at_its_size_limit() -> None:
@@ -66,9 +50,8 @@ async def test_nothing_is_written_to_a_closing_transport() -> None:
     transport = Transport()
     outbox = SendBuffer(transport, lambda: None)
     outbox.put([b"a"])
-    outbox.flush_soon()
     transport.closing = True
-    await asyncio.sleep(0)
+    outbox.flush()
     assert transport.written == []
 
 

@@ -8,6 +8,7 @@ from collections.abc import Hashable
 import pytest
 
 from blumfeld.cluster.replica.purgatory import EXPIRED, Purgatory
+from blumfeld.concurrency import budgets
 from blumfeld.env.clock import ManualClock, SystemClock
 
 
@@ -181,3 +182,24 @@ async def test_matching_operations_can_be_expired_early(purgatory: Purgatory) ->
     assert await hurried == "expired"
     assert (waiting.done(), others.keys, len(purgatory)) == (False, [], 1)
     purgatory.close()
+
+
+async def test_deferred_check_runs_once_for_several_changes(purgatory):
+    callback = RecordingCallback()
+    purgatory.wait(["a"], 1000, callback)
+    purgatory.check_soon("a")
+    purgatory.check_soon("a")
+    assert callback.keys == []
+    await asyncio.sleep(0)
+    await asyncio.sleep(0)
+    assert callback.keys == ["a"]
+
+
+async def test_deferred_checks_yield_to_the_event_loop(purgatory):
+    keys = range(budgets.WOKEN_FETCHES + 1)
+    futures = [purgatory.wait([key], 1000, RecordingCallback(succeed_with="yes")) for key in keys]
+    for key in keys:
+        purgatory.check_soon(key)
+    await asyncio.sleep(0)
+    assert len(purgatory) == 1
+    assert await futures[-1] == "yes"

@@ -1,0 +1,45 @@
+"""A future that notifies one listener immediately instead of in the next event loop iteration.
+
+A connection uses this notification to queue itself in the scheduler. On a busy broker, an ordinary done callback would
+delay each response by one more pass of the scheduler.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+T = TypeVar("T")
+
+
+class NotifyingFuture(asyncio.Future[T]):
+    """A future that calls `on_done` as soon as it completes, and `on_cancel` before that if it is cancelled.
+
+    The callbacks run inside the code that completes the future, so they must neither raise nor do any real work.
+    """
+
+    on_done: Callable[[], None] | None = None
+    on_cancel: Callable[[], None] | None = None
+
+    def set_result(self, result: T) -> None:
+        super().set_result(result)
+        self._notify()
+
+    def set_exception(self, exception: type | BaseException) -> None:
+        super().set_exception(exception)
+        self._notify()
+
+    def cancel(self, msg: Any | None = None) -> bool:
+        if not super().cancel(msg):
+            return False
+        if self.on_cancel is not None:
+            self.on_cancel()
+        self._notify()
+        return True
+
+    def _notify(self) -> None:
+        on_done = self.on_done
+        self.on_done = self.on_cancel = None  # break the reference cycles with the listeners
+        if on_done is not None:
+            on_done()
