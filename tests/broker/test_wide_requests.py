@@ -238,6 +238,15 @@ async def test_produce_with_few_large_batches_is_also_sliced(world: FakeCluster)
     assert isinstance(call_produce(world, producing(0, 1)), ProduceResponse)
 
 
+async def test_wide_produce_allows_pipelining_if_it_is_appended_within_one_slice(world: FakeCluster) -> None:
+    request = producing(*range(PARTITIONS))
+    broker = SimpleNamespace(pace=TimeSlicer(lambda: 0.0, 1.0))
+    answer = produce_in_parts(broker, request, lambda part: call_produce(world, part))
+    assert not isinstance(answer, OrderedResponse)
+    assert world[1].partition(PARTITIONS - 1).log_end_offset == 1
+    assert len((await answer).responses[0].partition_responses) == PARTITIONS
+
+
 async def test_sliced_produce_completes_after_a_disconnect(world: FakeCluster) -> None:
     answer = asyncio.ensure_future(call_produce(world, producing(*range(PARTITIONS), acks=0)).response)
     answer.cancel()

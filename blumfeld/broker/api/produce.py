@@ -90,7 +90,8 @@ class _ProduceOperation:
         self.verification = verification
         self.validated = validated
         self.appended: list[Partition] = []
-        self.uncommitted: list[tuple[Partition, int, _PartitionResponse]] = []
+        self.uncommitted: dict[Hashable, list[tuple[Partition, int, _PartitionResponse]]] = {}
+        """The appends that wait for replication, with their end offsets, by their partition's purgatory key."""
         self.flushes: list[tuple[Future[int], _PartitionResponse]] = []
         self.hints = False
 
@@ -100,17 +101,18 @@ class _ProduceOperation:
         The purgatory calls this method. When the request expires, the appends that are still waiting get
         REQUEST_TIMED_OUT.
         """
-        waiting = []
-        for partition, end, partition_response in self.uncommitted:
-            state = partition.commit_state(end)
-            if state is None and key is EXPIRED:
-                state = ErrorCode.REQUEST_TIMED_OUT
-            if state is None:
-                waiting.append((partition, end, partition_response))
-            elif state is not _NONE:
-                _set_error(partition_response, state)
-        self.uncommitted = waiting
-        return None if waiting else self.response
+        for changed in [*self.uncommitted] if key is EXPIRED else (key,):
+            waiting = []
+            for append in self.uncommitted.pop(changed, ()):
+                partition, end, partition_response = append
+                state = partition.commit_state(end)
+                if state is None and key is not EXPIRED:
+                    waiting.append(append)
+                elif state is not _NONE:
+                    _set_error(partition_response, state or ErrorCode.REQUEST_TIMED_OUT)
+            if waiting:
+                self.uncommitted[changed] = waiting
+        return None if self.uncommitted else self.response
 
 
 def produce(
@@ -252,7 +254,7 @@ def _track_append(
     if acks == ALL_ACKS:
         state = partition.commit_state(end)
         if state is None:
-            operation.uncommitted.append((partition, end, partition_response))
+            operation.uncommitted.setdefault(partition.committed, []).append((partition, end, partition_response))
         elif state is not _NONE:
             _set_error(partition_response, state)
 
@@ -351,8 +353,7 @@ def _add_hints(broker: Broker, context: Context, response: ProduceResponse) -> N
 def _wait(broker: Broker, request: ProduceRequest, operation: _ProduceOperation) -> Awaitable[ProduceResponse]:
     replicated = None
     if operation.uncommitted:  # register now; a coroutine would miss changes made before it starts
-        keys = [partition.committed for partition, _, _ in operation.uncommitted]
-        replicated = broker.purgatory.wait(keys, request.timeout_ms, operation.try_commit)
+        replicated = broker.purgatory.wait(operation.uncommitted, request.timeout_ms, operation.try_commit)
         if not operation.flushes:
             return replicated
     return _wait_for_disk(operation, replicated)

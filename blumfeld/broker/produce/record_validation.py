@@ -14,6 +14,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from blumfeld.broker.context import OrderedResponse
+from blumfeld.kernel import IS_COMPILED
 from blumfeld.protocol.batch import CorruptBatch, RecordBatch
 from blumfeld.storage.errors import WouldBlock
 from blumfeld.storage.log.record_validator import Budget, ValidatedRecords, must_validate, validate_records
@@ -29,7 +30,7 @@ Validated: TypeAlias = dict[int, ValidatedRecords]
 """The validated records of a Produce request, keyed by the Python `id()` of each `partition_data` entry."""
 _Pending: TypeAlias = "deque[tuple[int, Records, LogConfig]]"
 
-_SMALL_BATCH_BYTES: Final = 1024
+_SMALL_BATCH_BYTES: Final = 4096 if IS_COMPILED else 1024
 _CODEC_AT: Final = 22
 
 

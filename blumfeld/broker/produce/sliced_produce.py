@@ -1,8 +1,8 @@
 """Append a large Produce request in parts, so that other connections are served in between.
 
-Each part is handled by `api/produce.py` as a separate request. Later requests on the same connection wait until the
-whole request completes, which preserves the producer's batch order. All parts are appended even if the client
-disconnects.
+Each part is handled by `api/produce.py` as a separate request. If the parts are not all appended in the first time
+slice, later requests on the same connection wait until the whole request completes, which preserves the producer's
+batch order. All parts are appended even if the client disconnects.
 """
 
 from __future__ import annotations
@@ -41,11 +41,12 @@ def _cost(data: ProduceRequest.Topic.Partition) -> int:
     return 1 if data.records is None else 1 + len(data.records) // BYTES_PER_COST_UNIT
 
 
-def produce_in_parts(
-    broker: Broker, request: ProduceRequest, produce: Callable[[ProduceRequest], Reply]
-) -> OrderedResponse[ProduceResponse | None]:
+def produce_in_parts(broker: Broker, request: ProduceRequest, produce: Callable[[ProduceRequest], Reply]) -> Reply:
     """Append a large Produce request in parts, and return a pending response that merges their results."""
-    return OrderedResponse(_await_parts(broker.pace.result_of(_produce_all(request, produce))))
+    replies = broker.pace.result_of(_produce_all(request, produce))
+    if isinstance(replies, list) and request.transactional_id is None and request.acks:
+        return _await_parts(replies)  # only replication is pending, so later requests may start
+    return OrderedResponse(_await_parts(replies))
 
 
 async def _await_parts(replies: list[Reply] | asyncio.Future[list[Reply]]) -> ProduceResponse | None:
