@@ -1,7 +1,7 @@
 """Implements the general append path: validation, recompression, transactions and rollback of failed writes.
 
 An append validates all batches, rolls the segment if needed, writes once, and only then updates the log's state. The
-fast path in `Log.append_as_leader` must never accept a batch that this module rejects.
+fast paths, `Log.append_as_leader` and `_append_plain_fetched`, must never accept a batch that the general path rejects.
 """
 
 from __future__ import annotations
@@ -12,7 +12,12 @@ from typing import TYPE_CHECKING
 
 from blumfeld.protocol.batch import (
     APPEND_TIME_FLAG,
+    ATTRIBUTES_AT,
     CONTROL_FLAG,
+    HEADER,
+    HEADER_SIZE,
+    MAGIC,
+    PREFIX_SIZE,
     TRANSACTIONAL_FLAG,
     CorruptBatch,
     RecordBatch,
@@ -21,6 +26,7 @@ from blumfeld.protocol.batch import (
     set_max_timestamp,
     set_offset_and_epoch,
 )
+from blumfeld.protocol.checksum import crc32c
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.log import log_validator, max_timestamps, new_logs
 from blumfeld.storage.log.log_validator import AppendRejected, Origin
@@ -32,6 +38,7 @@ from blumfeld.storage.producer_state.state_manager import (
     Producer,
     Verification,
     WrittenBatch,
+    replay_plain,
     stage_data,
     stage_marker,
 )
@@ -42,8 +49,10 @@ if TYPE_CHECKING:
     from blumfeld.storage.directories.memory_bound import MemoryBound
     from blumfeld.storage.log.record_validator import ValidatedRecords
     from blumfeld.storage.log.unified_log import Log
+    from blumfeld.storage.segment.scan import HeaderFields
 
 _logger = logging.getLogger("blumfeld.storage.appending")
+_unpack_header = HEADER.unpack_from
 
 
 class _Staged:
@@ -308,6 +317,9 @@ def append_as_follower(log: Log, records: Buffer, now_ms: int) -> AppendResult:
     """
     if log.log_dir.error is not None:
         return storage_error(log)
+    result = _append_plain_fetched(log, memoryview(records), now_ms)
+    if result is not None:
+        return result
     try:
         batches, size = _split_fetched(log, records)
         if not batches:
@@ -325,6 +337,59 @@ def append_as_follower(log: Log, records: Buffer, now_ms: int) -> AppendResult:
             return result
     result.base_offset = batches[0].base_offset
     return result
+
+
+def _append_plain_fetched(log: Log, records: memoryview, now_ms: int) -> AppendResult | None:
+    """Append fetched batches that continue the active segment in the same leader epoch and are not transactional.
+
+    Such batches cannot be rejected once they are written, so their producers need no staged copies. Return None,
+    without changing the log, if any batch needs the general path.
+    """
+    batch_infos: list[tuple[int, int, int]] = []
+    by_producer: dict[int, list[HeaderFields]] = {}
+    first = expected = log.log_end_offset
+    latest_epoch, latest_time, position, size = log.latest_epoch, -1, 0, len(records)
+    while size - position >= HEADER_SIZE:
+        header: HeaderFields = _unpack_header(records, position)
+        base, length, epoch, magic, crc, attributes, delta, base_time, max_time, producer_id, _, _, _ = header
+        end = position + PREFIX_SIZE + length
+        if (
+            base != expected
+            or epoch != latest_epoch
+            or magic != MAGIC
+            or attributes & (TRANSACTIONAL_FLAG | CONTROL_FLAG)
+            or delta < 0
+            or max_time < 0
+            or max_time < base_time
+            or not position + HEADER_SIZE <= end <= size
+            or crc32c(records[position + ATTRIBUTES_AT : end]) != crc
+        ):
+            return None
+        batch_infos.append((end - position, base + delta, max_time))
+        if producer_id >= 0:
+            by_producer.setdefault(producer_id, []).append(header)
+        if max_time > latest_time:
+            latest_time = max_time
+        position, expected = end, base + delta + 1
+    segment = log.segments[-1]
+    before = segment.size
+    if position != size or not size or not before:
+        return None
+    log.log_dir.appending = True
+    try:
+        if segment.should_roll(size, expected - 1, latest_time, now_ms):
+            return None
+        segment.append_batches(records, batch_infos)
+    except OSError as error:
+        return roll_back(log, segment, before, error)
+    finally:
+        log.log_dir.appending = False
+    log.log_end_offset = log.producers.end_offset = expected
+    if not log.unflushed:
+        log.mark_unflushed(now_ms)
+    replay_plain(log.producers, by_producer)
+    must_flush = expected - log.recovery_point >= log.config.flush_messages
+    return AppendResult(ErrorCode.NONE, first, expected - 1, -1, log.log_start_offset, None, False, must_flush)
 
 
 def _split_fetched(log: Log, records: Buffer) -> tuple[list[RecordBatch], int]:

@@ -1,7 +1,8 @@
 """Reads ranges of record batches and aborted transactions from a log.
 
 A read finds its start with an index lookup or a position cached from the previous read, then scans batch headers to
-find its end. Records are never decoded.
+find its end. A reader at the tail of the log usually has cached positions for both ends, and then needs a single read
+from the page cache. Records are never decoded.
 
 Invariant: a read returns complete batches exactly as stored. The first batch ends at or after the requested offset, and
 every batch ends below `upper`.
@@ -32,6 +33,7 @@ if TYPE_CHECKING:
 _logger = logging.getLogger("blumfeld.storage.reading")
 
 _MAX_HINTS = 16
+_NO_HINT = (None, -1)
 _SLACK_BYTES = 8192
 IN_FILE_FROM_BYTES = 64 << 10
 """The size above which a read may return a file slice. Copying is cheaper for smaller reads."""
@@ -73,6 +75,8 @@ def read(
         segment, start = hint
         if segments[index] is not segment:
             index = segments.index(segment)
+        elif (result := _read_tail(log, segment, offset, start, max_bytes, upper)) is not None:
+            return result
     else:
         if segments[index].base_offset > offset:
             index = _index_of(segments, offset)
@@ -96,6 +100,41 @@ def read(
         if index == len(segments) or segments[index].base_offset >= upper:
             return ReadResult(next_offset=offset)
         segment, start = segments[index], 0  # compaction left a gap at the end of the segment
+
+
+def _read_tail(log: Log, segment: Segment, offset: int, start: int, max_bytes: int, upper: int) -> ReadResult | None:
+    """Read the active segment from `offset`, whose batch is at the file position `start`, up to the offset `upper`.
+
+    Return None if the position of `upper` is unknown, or if the range is too large or not in the page cache.
+    """
+    hints = log.hints
+    if upper == log.log_end_offset:
+        end = segment.size
+    else:
+        end_segment, end = hints.get(upper, _NO_HINT)
+        if end_segment is not segment:
+            return None
+    size, file = end - start, segment.data.file
+    if file is None or not 0 < size <= IN_FILE_FROM_BYTES or size > max_bytes:
+        return None
+    segment.data.recent = True
+    try:
+        data = file.read_cached(start, size)
+    except OSError as error:
+        return _failed(log, offset, error)
+    if data is None or len(data) != size:
+        return None
+    if upper not in hints:
+        _add_hint(hints, upper, segment, end)
+    return ReadResult(data, upper)
+
+
+def _add_hint(hints: dict[int, tuple[Segment, int]], offset: int, segment: Segment, position: int) -> None:
+    """Cache the file position of an offset. If the cache is full, drop its older half first."""
+    if len(hints) >= _MAX_HINTS:
+        for old in list(hints)[: _MAX_HINTS // 2]:  # a copy, because reads in worker threads also add entries
+            hints.pop(old, None)
+    hints[offset] = (segment, position)
 
 
 def _defer_to_thread(log: Log, request: _SegmentRead) -> ReadResult:
@@ -239,13 +278,10 @@ class _SegmentRead:
 
         `data` holds bytes that were already read from byte `start` on. They are reused if possible.
         """
-        hints = self.hints
-        if len(hints) >= _MAX_HINTS:
-            hints.clear()
         if end == self.file_end and self.following is not None:
-            hints[next_offset] = (self.following, 0)
+            _add_hint(self.hints, next_offset, self.following, 0)
         else:
-            hints[next_offset] = (self.segment, end)
+            _add_hint(self.hints, next_offset, self.segment, end)
         size, first = end - position, position - start
         if first + size <= len(data):
             return ReadResult(data if size == len(data) else memoryview(data)[first : first + size], next_offset)

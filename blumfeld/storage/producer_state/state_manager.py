@@ -512,7 +512,7 @@ def replay(states: ProducerStates, batch: RecordBatch) -> tuple[CompletedTransac
 
 
 def replay_plain(states: ProducerStates, recent: dict[int, list[HeaderFields]]) -> None:
-    """Update the producer state from the headers of recovered non-transactional batches.
+    """Update the producer state from the headers of recovered or replicated non-transactional batches.
 
     `recent` holds the latest batch headers of each producer ID. It is cleared afterwards.
     """

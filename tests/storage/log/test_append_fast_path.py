@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import random
 import struct
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -13,6 +15,7 @@ from blumfeld.env.memory_disk import MemoryDisk
 from blumfeld.protocol.batch import HEADER
 from blumfeld.protocol.checksum import crc32c
 from blumfeld.protocol.compression import Codec
+from blumfeld.storage.log import append
 from blumfeld.storage.log.unified_log import Log
 from tests.storage.builders import NOW, LogHarness, batch, marker
 
@@ -137,3 +140,49 @@ def test_field_positions_match_the_batch_header() -> None:
         data = batch(b"a", b"b", timestamp=7)
         value = struct.unpack_from(layout, data, at)[0]
         assert value in header, name
+
+
+def fetched(rng, log):
+    """Return a few batches for a follower, most of which continue its log."""
+    data, offset = bytearray(), log.log_end_offset
+    for _ in range(rng.randint(1, 8)):
+        offset += rng.choice((0,) * 20 + (2, -1))
+        options = {"leader_epoch": max(log.latest_epoch, 0) + (rng.random() < 0.03), "count": rng.randint(1, 3)}
+        if rng.random() < 0.7:
+            options |= {"producer_id": rng.randint(1, 2), "producer_epoch": int(rng.random() < 0.1)}
+            options |= {"base_sequence": rng.choice((0, 5, 2**31 - 1)), "transactional": rng.random() < 0.03}
+        one = batch(base_offset=max(offset, 0), timestamp=NOW + rng.randrange(99), **options)
+        if rng.random() < 0.05:
+            at, layout = FIELDS[rng.choice(sorted(FIELDS.keys() - {"attributes"}))]
+            struct.pack_into(layout, one, at, rng.choice((-1, 0, 1, 127)))
+            if rng.random() < 0.8:
+                struct.pack_into(">I", one, 17, crc32c(bytes(one[21:])))
+        data += one
+        offset += options["count"]
+    return bytes(data[: -rng.randint(1, 70)] if rng.random() < 0.05 else data)
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_follower_fast_path_matches_the_general_path(seed, monkeypatch):
+    rng, fast, general = random.Random(seed), make(), make()
+    taken, original = [], append._append_plain_fetched
+
+    def only_for_the_fast_log(log, *arguments):
+        result = original(log, *arguments) if log is fast else None
+        taken.append(result is not None)
+        return result
+
+    monkeypatch.setattr(append, "_append_plain_fetched", only_for_the_fast_log)
+    for _ in range(60):
+        data = fetched(rng, fast)
+        assert repr(fast.append_as_follower(data)) == repr(general.append_as_follower(data))
+        assert state(fast) == state(general)
+        assert recent_batches(fast) == recent_batches(general)
+    assert any(taken)
+
+
+def recent_batches(log):
+    return {
+        producer_id: [(written.first_sequence, written.last_offset) for written in producer.batches]
+        for producer_id, producer in log.producers.by_id.items()
+    }

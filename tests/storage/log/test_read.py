@@ -268,3 +268,30 @@ def test_a_damaged_length_is_an_error_not_a_loop(bench: LogHarness) -> None:
     bench.log.hints.clear()
     assert bench.read(4).error is ErrorCode.CORRUPT_MESSAGE
     assert not bench.log.offline
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_tailing_readers_get_exactly_the_batches_below_their_limits(bench, seed):
+    """A follower reads to the log end and consumers read to the high watermark, while the log rolls and truncates."""
+    rng, log = random.Random(seed), bench.configure(segment_bytes=3000).log
+    stored, positions = [], [0, 0, 0]
+    for _ in range(600):
+        if rng.random() < 0.4:
+            data = batch(count=rng.randint(1, 3), key=rng.randbytes(5))
+            result = bench.append(data)
+            stored.append((result.base_offset, result.last_offset, bytes(data)))
+        if rng.random() < 0.03:
+            log.truncate_to(log.high_watermark)
+            stored = [entry for entry in stored if entry[1] < log.high_watermark]
+            positions[0] = log.high_watermark
+        reader, max_bytes = rng.randrange(3), rng.choice((100, 300, 1 << 20))
+        upper = log.high_watermark if reader else log.log_end_offset
+        if not reader:
+            log.update_high_watermark(positions[0])
+        result = bench.read(positions[reader], max_bytes, upper=upper)
+        expected = [data for first, _, data in stored if positions[reader] <= first < result.next_offset]
+        assert bytes(result.records) == b"".join(expected)
+        assert result.next_offset <= upper
+        assert bool(expected) == (positions[reader] < upper)
+        assert len(result.records) <= max_bytes or len(expected) == 1
+        positions[reader] = result.next_offset
