@@ -1,7 +1,7 @@
 """The per-record and per-batch loops of validation, compaction, timestamp lookup and recovery.
 
-Import this module as `from blumfeld.kernel import kernel`, which prefers the compiled form. `data` is always the
-decompressed payload of a batch, and `count` is the record count from its header.
+Import this module as `from blumfeld.kernel import kernel`, which prefers the compiled form. A `data` argument is
+the decompressed payload of a batch, and `count` is the record count from its header.
 
 Invariants:
 - Both forms give the same results. All numbers are Python integers, which cannot overflow; mypyc's fixed-width types
@@ -19,6 +19,9 @@ from typing import Final
 
 STEPS_PER_PAUSE: Final = 256
 _TRUNCATED: Final = "the data ends in the middle of a record"
+_HEADER_BYTES: Final = 61
+_SMALL_BATCH_BYTES: Final = 1024
+_PROGRESS_BYTES: Final = 4096
 _MAX_TIMESTAMP: Final = 0x7FFFFFFFFFFFFFFF
 
 Pause = Callable[[], None]
@@ -330,6 +333,102 @@ def filter_records(
 def timestamp_deltas(records: list[bytes]) -> list[int]:
     """Return the timestamp delta of each record that `filter_records` returned."""
     return [_read_prefix(record, 0)[1] for record in records]
+
+
+# Compaction of small batches, such as offset commits, where the work per batch would outweigh the work per record.
+# These functions consume a segment scan until a batch needs the general path, and return that batch. They report the
+# bytes that they have consumed to `progress`.
+def _is_small_and_plain(header: BatchHeader) -> bool:
+    """Return whether a batch is small, uncompressed and non-transactional, and has records and a max timestamp."""
+    _, length, _, _, _, attributes, _, base_time, max_time, _, _, _, count = header
+    return length <= _SMALL_BATCH_BYTES and not attributes and count > 0 and 0 <= base_time <= max_time
+
+
+def map_small_batches(
+    batches: Iterator[tuple[int, BatchHeader, memoryview]],
+    start_offset: int,
+    offsets: dict[bytes, int],
+    digest_bytes: int,
+    put: Callable[[bytes, int], bool],
+    pause: Pause,
+    progress: Callable[[int], None],
+) -> tuple[int, memoryview | None]:
+    """Add the keys of small batches to the offset map, as `map_keys` does.
+
+    Returns:
+        The last offset that was mapped or -1, and the first batch that was not mapped or None.
+    """
+    last_offset, size = -1, 0
+    unmapped: memoryview | None = None
+    for _, header, data in batches:
+        is_mapped = False
+        if header[0] >= start_offset and _is_small_and_plain(header):
+            try:
+                payload = bytes(data)[_HEADER_BYTES:]
+                is_mapped = map_keys(payload, header[12], header[0], start_offset, offsets, digest_bytes, put, pause)
+            except ValueError:
+                pass  # The general path reports the error.
+        if not is_mapped:
+            unmapped = data
+            break
+        last_offset = header[0] + header[6]
+        size += header[1] + 12
+        if size >= _PROGRESS_BYTES:
+            progress(size)
+            size = 0
+    if size:
+        progress(size)
+    return last_offset, unmapped
+
+
+def filter_small_batches(
+    batches: Iterator[tuple[int, BatchHeader, memoryview]],
+    last_mapped_offset: int,
+    retained: set[int],
+    offsets: dict[bytes, int],
+    digest_bytes: int,
+    get: Callable[[bytes], int],
+    keep: Callable[[bytes, int, int], None],
+    pause: Pause,
+    progress: Callable[[int], None],
+) -> tuple[int, int, memoryview | None]:
+    """Drop small batches whose records are all obsolete, and keep those that need no change.
+
+    `retained` has the last offsets of the batches that must not be dropped. `keep` is called with each kept batch, its
+    last offset and its max timestamp.
+
+    Returns:
+        The numbers of kept and of dropped records, and the first batch that was neither kept nor dropped or None.
+    """
+    kept = dropped = size = 0
+    undecided: memoryview | None = None
+    for _, header, data in batches:
+        count, last_offset, survivors = header[12], header[0] + header[6], -1
+        batch = b""
+        if _is_small_and_plain(header):
+            batch = bytes(data)
+            try:
+                records, has_tombstones = filter_records(
+                    batch[_HEADER_BYTES:], count, header[0], last_mapped_offset, True, offsets, digest_bytes, get, pause
+                )
+                survivors = -1 if has_tombstones else len(records)
+            except ValueError:
+                pass  # The general path reports the error.
+        if survivors > 0 and survivors == count:
+            keep(batch, last_offset, header[8])
+            kept += count
+        elif survivors == 0 and last_offset not in retained:
+            dropped += count
+        else:
+            undecided = data
+            break
+        size += header[1] + 12
+        if size >= _PROGRESS_BYTES:
+            progress(size)
+            size = 0
+    if size:
+        progress(size)
+    return kept, dropped, undecided
 
 
 # Recovery

@@ -80,6 +80,22 @@ def _record_results(kernel: ModuleType, data: bytes, count: int, numbers: list[i
     return results
 
 
+def _small_batch_results(kernel: ModuleType, data: bytes, count: int, numbers: list[int]) -> list[Any]:
+    base, low, high, offset = numbers
+    header = (base, HEADER_SIZE - 12 + len(data), 0, 2, 0, 0, count - 1, 5, 6, -1, -1, -1, count)
+    batches = [(0, header, memoryview(bytes(HEADER_SIZE) + data))] * 5
+    offsets = {b"a": offset}
+    calls: list[Any] = []
+
+    def record(*arguments: Any) -> bool:
+        calls.append(arguments)
+        return len(calls) < 4
+
+    mapped = kernel.map_small_batches(iter(batches), low, offsets, 40, record, record, record)
+    filtered = kernel.filter_small_batches(iter(batches), high, {offset}, offsets, 40, len, record, record, record)
+    return [mapped, filtered, offsets, calls]
+
+
 def _recovery_results(kernel: ModuleType, seed: int) -> list[Any]:
     rng = random.Random(seed)
     offset = first = rng.choice(EDGES)
@@ -128,6 +144,8 @@ def compare(kernel: ModuleType, seed: int, batches: int) -> Counter[str]:
         results = _record_results(kernel, data, count, numbers)
         where = f"seed {seed}, batch {number}"
         assert results == _record_results(source, data, count, numbers), where
+        small = _small_batch_results(kernel, data, count, numbers)
+        assert small == _small_batch_results(source, data, count, numbers), where
         assert _recovery_results(kernel, seed + number) == _recovery_results(source, seed + number), where
         if count > 0:
             tally["valid" if _check_against_reader(data, count, results) else "invalid"] += 1

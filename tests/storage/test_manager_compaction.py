@@ -78,14 +78,15 @@ def test_step_finished_just_before_shutdown_starts_no_further_step(office: LogMa
     assert not given, "no further step"
 
 
-def test_topic_recreated_during_a_round_gets_no_cleaned_files(office: LogManagerHarness) -> None:
+@pytest.mark.parametrize("is_writing", [False, True], ids=["mapping", "writing"])
+def test_topic_recreated_during_a_round_gets_no_cleaned_files(office: LogManagerHarness, is_writing: bool) -> None:
     log = compacted(office)
     due = find_cleanable_range(log, 0, office.clock.time_ms())
     assert due is not None
     made: list[Log] = []
 
     def recreate(size: int) -> None:
-        if size > 300 and not made:  # the cleaned segment is about to be written
+        if not made and is_writing == any(name.endswith(".cleaned") for name in office.disk.list(log.directory)):
             office.manager.delete("compacted", 0)
             made.append(office.manager.create("compacted", 0, ID_B))
             fill(made[0], 1, clock=office.clock)

@@ -17,7 +17,7 @@ Invariants:
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from struct import Struct
 
 from blumfeld.kernel import kernel, let_threads_run
@@ -38,7 +38,9 @@ from blumfeld.protocol.compression import compress, decompress_to_bytes
 from blumfeld.protocol.primitives import Buffer, decode_varlong, encode_varint
 from blumfeld.storage.cleaner.cleaned_transactions import CleanedTransactions
 from blumfeld.storage.cleaner.offset_map import DIGEST_BYTES, OffsetMap
+from blumfeld.storage.segment.scan import HeaderFields
 
+Scan = Iterator[tuple[int, HeaderFields, memoryview]]
 MAX_DECOMPRESSED_BYTES = 256 << 20
 _BELOW_ANY_OFFSET = -(1 << 32)
 _SIGN = 1 << 63
@@ -51,6 +53,7 @@ class BatchFilter:
     Attributes:
         upper: The end offset of the segment that is being written.
         last_batches: For each active producer, the last offset of its newest data batch (-1 if none) and its epoch.
+        small_records_dropped: The number of records that `clean_small` has removed.
         yield_cpu: Called frequently, to let other threads run.
     """
 
@@ -61,6 +64,7 @@ class BatchFilter:
         "offsets",
         "records_kept",
         "records_read",
+        "small_records_dropped",
         "transactions",
         "upper",
         "yield_cpu",
@@ -86,6 +90,39 @@ class BatchFilter:
         self.yield_cpu = yield_cpu
         self.records_read = 0
         self.records_kept = 0
+        self.small_records_dropped = 0
+
+    def retained_offsets(self) -> set[int]:
+        """Return a set that includes the last offset of every data batch that must be kept even if it is empty."""
+        return {self.upper - 1, *(last_offset for last_offset, _ in self.last_batches.values())}
+
+    def clean_small(
+        self,
+        batches: Scan,
+        retained: set[int],
+        keep: Callable[[bytes, int, int], None],
+        progress: Callable[[int], None],
+    ) -> RecordBatch | None:
+        """Keep or drop whole small batches of a scan, and return the first batch that needs `clean`, or None.
+
+        The arguments are those of `kernel.filter_small_batches`.
+        """
+        offsets = self.offsets
+        kept, dropped, data = kernel.filter_small_batches(
+            batches,
+            offsets.latest_offset,
+            retained,
+            offsets.offsets,
+            DIGEST_BYTES,
+            offsets.get,
+            keep,
+            self.yield_cpu,
+            progress,
+        )
+        self.records_read += kept + dropped
+        self.records_kept += kept
+        self.small_records_dropped += dropped
+        return None if data is None else RecordBatch(data)
 
     def clean(self, batch: RecordBatch) -> Buffer | None:
         """Remove the obsolete records from a batch and return the resulting batch.
@@ -247,6 +284,20 @@ def _encode_batch(
     )
     crc = crc32c(header[ATTRIBUTES_AT:] + payload)
     return b"".join((header[:CRC_AT], _CRC.pack(crc), header[ATTRIBUTES_AT:], payload))
+
+
+def map_small_batches(
+    offsets: OffsetMap, batches: Scan, start: int, progress: Callable[[int], None]
+) -> RecordBatch | None:
+    """Add the keys of a scan's small batches to the offset map.
+
+    Return the first batch that needs `add_to_offset_map`, or None at the end of the scan.
+    """
+    last_offset, data = kernel.map_small_batches(
+        batches, start, offsets.offsets, DIGEST_BYTES, offsets.put, let_threads_run, progress
+    )
+    offsets.latest_offset = max(offsets.latest_offset, last_offset)
+    return None if data is None else RecordBatch(data)
 
 
 def add_to_offset_map(offsets: OffsetMap, batch: RecordBatch, start: int, transactions: CleanedTransactions) -> bool:

@@ -22,7 +22,7 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.protocol.batch import RecordBatch
-from blumfeld.storage.cleaner.batch_filter import BatchFilter, add_to_offset_map
+from blumfeld.storage.cleaner.batch_filter import BatchFilter, add_to_offset_map, map_small_batches
 from blumfeld.storage.cleaner.cleaned_transactions import CleanedTransactions
 from blumfeld.storage.cleaner.offset_map import OffsetMap
 from blumfeld.storage.log import max_timestamps, removal
@@ -198,11 +198,12 @@ class CompactionRound:
     # The following methods run in a worker thread.
     @contextmanager
     def _open_segment(self, segment: Segment) -> Iterator[File]:
-        """Pin and yield a segment's data file. Raise `CompactionAborted` if retention has deleted the segment."""
+        """Pin and yield a segment's data file. Raise `CompactionAborted` if the segment or its log was deleted."""
         try:
             with segment.data.pinned() as file:
                 yield file
         except FileNotFoundError:
+            self._check_not_aborted()
             self._check_segment_exists(segment)
             raise
 
@@ -237,11 +238,13 @@ class CompactionRound:
             if end <= first_dirty:
                 continue
             with self._open_segment(segment) as file:
-                for _, _, data in scan(file, 0, segment.size):
-                    batch = RecordBatch(data)
+                batches = scan(file, 0, segment.size)
+                while (
+                    batch := map_small_batches(self._offsets, batches, first_dirty, self._check_and_throttle)
+                ) is not None:
                     if batch.last_offset < first_dirty:
                         continue
-                    self._check_and_throttle(len(data))
+                    self._check_and_throttle(batch.length)
                     if not add_to_offset_map(self._offsets, batch, first_dirty, transactions):
                         return
             self._offsets.latest_offset = max(self._offsets.latest_offset, end - 1)
@@ -288,29 +291,33 @@ class CompactionRound:
 
     def _copy(self, segment: Segment, cleaned: Segment) -> bool:
         """Append the surviving batches of `segment` to `cleaned`. Return whether any batch was changed or removed."""
-        changed = False
         parts: list[Buffer] = []
         batch_infos: list[tuple[int, int, int]] = []
         pending = 0
+
+        def keep(data: Buffer, last_offset: int, max_timestamp: int) -> None:
+            nonlocal pending
+            parts.append(data)
+            batch_infos.append((len(data), last_offset, max_timestamp))
+            pending += len(data)
+            if pending >= self._limits.buffer_bytes:
+                self._write(cleaned, parts, batch_infos)
+                pending = 0
+
+        batch_filter, changed = self._filter, False
+        dropped, retained = batch_filter.small_records_dropped, batch_filter.retained_offsets()
         with self._open_segment(segment) as file:
-            for _, _, data in scan(file, 0, segment.size):
-                self._check_and_throttle(len(data))
-                batch = RecordBatch(data)
-                filtered = self._filter.clean(batch)
+            batches = scan(file, 0, segment.size)
+            while (batch := batch_filter.clean_small(batches, retained, keep, self._check_and_throttle)) is not None:
+                self._check_and_throttle(batch.length)
+                filtered = batch_filter.clean(batch)
                 rewritten = not isinstance(filtered, memoryview)  # A memoryview is the unchanged batch.
                 changed = changed or rewritten
-                if filtered is None:
-                    continue
-                parts.append(filtered)
-                size = len(filtered)
-                pending += size
-                timestamp = max_timestamps.of_batch(RecordBatch(filtered) if rewritten else batch, cleaned.config)
-                batch_infos.append((size, batch.last_offset, timestamp))
-                if pending >= self._limits.buffer_bytes:
-                    self._write(cleaned, parts, batch_infos)
-                    pending = 0
+                if filtered is not None:
+                    timestamp = max_timestamps.of_batch(RecordBatch(filtered) if rewritten else batch, cleaned.config)
+                    keep(filtered, batch.last_offset, timestamp)
         self._write(cleaned, parts, batch_infos)
-        return changed
+        return changed or batch_filter.small_records_dropped != dropped
 
     def _write(self, cleaned: Segment, parts: list[Buffer], batch_infos: list[tuple[int, int, int]]) -> None:
         if parts:

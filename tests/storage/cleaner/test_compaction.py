@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import random
 from dataclasses import replace
 from typing import Any
 
@@ -12,6 +13,8 @@ from hypothesis import strategies as st
 
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.protocol.batch import RecordBatch
+from blumfeld.storage.cleaner import compaction
+from blumfeld.storage.cleaner.batch_filter import BatchFilter
 from blumfeld.storage.cleaner.compaction import (
     CompactionAborted,
     CompactionLimits,
@@ -470,3 +473,34 @@ def test_compaction_matches_the_model_for_any_history(actions: list[tuple[object
 def _has_data(view: bytes) -> bool:
     batch = RecordBatch(view)
     return not batch.is_control and batch.record_count > 0
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_small_batches_are_compacted_as_by_the_general_path(seed, monkeypatch):
+    def compact_twice():
+        rng, history, results = random.Random(seed), History(delete_retention_ms=10), []
+        for _ in range(2):
+            for number in range(150):
+                key = rng.choice(("a", "b", "long" * 20, f"unique-{number}"))
+                producer = rng.choice(({}, {}, {"producer_id": rng.randint(1, 9)}))
+                history.put(key, None if rng.random() < 0.1 else str(number), **producer)
+            history.roll()
+            history.clock.advance(ms=100)
+            now_ms = history.clock.time_ms()
+            limits = CompactionLimits(map_bytes=rng.choice((3000, 1 << 20)))
+            steps = CompactionRound(find_cleanable_range(history.log, 0, now_ms), now_ms, limits).steps()
+            try:
+                while True:
+                    next(steps)()
+            except StopIteration as end:
+                results.append(end.value)
+            results += [bytes(segment.data.use().read_at(0, segment.size)) for segment in history.log.segments]
+        return results
+
+    def next_batch(batches):
+        return next((RecordBatch(data) for _, _, data in batches), None)
+
+    with_fast_path = compact_twice()
+    monkeypatch.setattr(compaction, "map_small_batches", lambda _, batches, *__: next_batch(batches))
+    monkeypatch.setattr(BatchFilter, "clean_small", lambda _, batches, *__: next_batch(batches))
+    assert with_fast_path == compact_twice()
