@@ -2,7 +2,7 @@
 
 glibc allocates large blocks with mmap and unmaps them when they are freed. However, each such free raises the mmap
 threshold, up to 32 MiB, and lets glibc retain twice that amount. A few very large requests or decompressed batches
-would therefore raise memory use permanently. This module fixes the threshold with `mallopt`, which Python does not
+would therefore raise memory use permanently. This module fixes both limits with `mallopt`, which Python does not
 expose. It has no effect with other C libraries.
 """
 
@@ -10,20 +10,28 @@ from __future__ import annotations
 
 from typing import Final
 
-MMAP_THRESHOLD_BYTES: Final = 4 << 20
+MMAP_THRESHOLD_BYTES: Final = 5 << 20
 """The size from which glibc allocates a memory block with mmap.
 
-A mapped block costs one page fault per page, so the threshold is above the size of normal requests.
+A mapped block costs one page fault per page, so the threshold is above the size of normal requests. It is also above
+the two buffers of just over 4 MiB that lz4 allocates for each batch of a producer that uses the largest block size.
 """
+TRIM_THRESHOLD_BYTES: Final = 2 * MMAP_THRESHOLD_BYTES
+"""The free memory that glibc keeps at the top of the heap, so that the heap does not shrink after each batch."""
+_M_TRIM_THRESHOLD: Final = -1
+"""The value of M_TRIM_THRESHOLD in <malloc.h>."""
 _M_MMAP_THRESHOLD: Final = -3
 """The value of M_MMAP_THRESHOLD in <malloc.h>."""
 
 
 def set_mmap_threshold() -> bool:
-    """Set the mmap threshold for the whole process. Return False if the platform does not support this."""
+    """Set the mmap and trim thresholds for the whole process. Return False if the platform does not support this."""
     try:
         import ctypes
 
-        return bool(ctypes.CDLL(None).mallopt(_M_MMAP_THRESHOLD, MMAP_THRESHOLD_BYTES))
+        mallopt = ctypes.CDLL(None).mallopt
+        return bool(
+            mallopt(_M_MMAP_THRESHOLD, MMAP_THRESHOLD_BYTES) and mallopt(_M_TRIM_THRESHOLD, TRIM_THRESHOLD_BYTES)
+        )
     except (ImportError, OSError, AttributeError, TypeError):  # Python lacks ctypes, or the C library is not glibc
         return False
