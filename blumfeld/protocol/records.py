@@ -249,9 +249,11 @@ def build_batch(
     if not records and (last_offset is None or max_timestamp is None):
         raise ValueError("a batch without records requires last_offset and max_timestamp")
     if max_timestamp is None:
-        max_timestamp = max(record.timestamp for record in records)
+        max_timestamp = max([record.timestamp for record in records])
     base_timestamp = delete_horizon if delete_horizon is not None else _first_timestamp(records, max_timestamp)
-    payload = compress(codec, _encode_records(records, base_offset, base_timestamp)) if records else b""
+    payload = _encode_records(records, base_offset, base_timestamp)
+    if codec and records:
+        payload = compress(codec, payload)
     attributes = (
         codec
         | APPEND_TIME_FLAG * bool(timestamp_type)

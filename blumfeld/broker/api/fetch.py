@@ -44,6 +44,7 @@ if TYPE_CHECKING:
     from blumfeld.storage.log.unified_log import Log
 
 _PartitionResponse = FetchResponse.Topic.Partition
+_NONE = ErrorCode.NONE  # a global is several times faster to read than an enum member
 
 FOLLOWER_READS_VERSION: Final = 11
 TOPIC_ID_VERSION: Final = 13
@@ -74,15 +75,18 @@ def fetch(
     The fetch waits up to `max_wait_ms` for `min_bytes` of data, unless there is an error to report.
     """
     operation = FetchOperation(broker, context, request)
-    if operation.plan.error is not ErrorCode.NONE:
+    if operation.plan.error is not _NONE:
         return FetchResponse(error_code=operation.plan.error, responses=[])
-    is_wide = len(operation.plan.entries) > budgets.REQUEST_PARTITIONS
-    # The first slice runs here, so that the scheduler charges it to this connection.
-    pending = broker.pace.result_of(_read_steps(operation, broker.env.clock.monotonic()))
-    if pending is not None or is_wide:
-        return _fetch_in_slices(broker, request, context.api_version, operation, pending)
+    count, now = len(operation.plan.entries), broker.env.clock.monotonic()
+    if count <= budgets.FETCH_PARTITIONS:
+        operation.read_all(now)
+    else:
+        # The first slice runs here, so that the scheduler charges it to this connection.
+        pending = broker.pace.result_of(_read_steps(operation, now))
+        if pending is not None or count > budgets.REQUEST_PARTITIONS:
+            return _fetch_in_slices(broker, request, context.api_version, operation, pending)
     if not operation.bytes and operation.has_changed:
-        operation.read_again()
+        operation.read_all(None)
     if operation.cold:
         return _respond_after_disk_reads(operation)
     if operation.is_ready or request.max_wait_ms <= 0 or operation.has_nothing_to_wait_for:
@@ -167,7 +171,7 @@ async def read_cold(operation: FetchOperation) -> None:
             reading.blocking_read = None
             reading.records, reading.next_offset = result.records, result.next_offset
             available_bytes -= len(result.records)
-            if result.error is not ErrorCode.NONE:
+            if result.error is not _NONE:
                 operation.readings[entry] = error_result(result.error)
 
 
@@ -246,10 +250,12 @@ class FetchOperation:
 
     # Reading.
 
-    def read_again(self) -> None:
-        """Read all partitions of this fetch again, without yielding to the event loop."""
-        for _ in _read_steps(self, None):
-            pass
+    def read_all(self, now: float | None) -> None:
+        """Read all partitions of this fetch without yielding to the event loop. `now` is as for `_read_steps`."""
+        self.begin_reading(now)
+        if not self.is_superseded:
+            self.read_partitions([*self.plan.entries], now)
+        self.end_reading()
 
     def begin_reading(self, now: float | None) -> None:
         """Reset the read results and byte limits before the fetch's partitions are read."""
@@ -299,11 +305,7 @@ class FetchOperation:
             remaining = max(remaining - size, 0)
             if remaining < self.bytes >> NEARLY_FULL_SHIFT and self.bytes >= LARGE_BYTES:
                 remaining = 0
-            if (
-                reading.error is not ErrorCode.NONE
-                or reading.diverging is not None
-                or reading.preferred_read_replica >= 0
-            ):
+            if reading.error is not _NONE or reading.diverging is not None or reading.preferred_read_replica >= 0:
                 self.has_error = True
         self._remaining_bytes = remaining
 
@@ -368,7 +370,7 @@ class FetchOperation:
             )
             if preferred_replica >= 0:
                 reading = partition.read_offsets(entry.current_leader_epoch)
-                reading.preferred_read_replica = preferred_replica if reading.error is ErrorCode.NONE else -1
+                reading.preferred_read_replica = preferred_replica if reading.error is _NONE else -1
                 return reading
         return partition.read_as_consumer(
             entry.offset,
@@ -447,7 +449,7 @@ class FetchOperation:
         if not self.is_worth_reading(key):
             return None
         if not self.is_superseded:
-            self.read_again()
+            self.read_all(None)
             if key is not EXPIRED and not self.is_ready:
                 return None
         return self.respond()
@@ -475,9 +477,7 @@ class FetchOperation:
         if self._replica_id >= 0:
             return any(entry.partition and entry.partition.log.size != entry.seen_bytes for entry in self.readings)
         return any(
-            reading.error is ErrorCode.NONE
-            and entry.partition
-            and entry.partition.high_watermark != reading.high_watermark
+            reading.error is _NONE and entry.partition and entry.partition.high_watermark != reading.high_watermark
             for entry, reading in self.readings.items()
         )
 
@@ -560,7 +560,7 @@ class FetchOperation:
         entry.reported_log_start = reading.log_start_offset
         if high_watermark > entry.sent_high_watermark:
             entry.sent_high_watermark = high_watermark
-        more = reading.error is not ErrorCode.NONE or reading.diverging is not None or self._has_more(entry)
+        more = reading.error is not _NONE or reading.diverging is not None or self._has_more(entry)
         if not more or len(reading.records):
             session.ready.pop(entry, None)
         if more:
@@ -660,7 +660,7 @@ def _must_include(entry: FetchEntry, reading: PartitionReadResult) -> bool:
         or reading.log_start_offset != entry.reported_log_start
         or len(reading.records) > 0
         or reading.blocking_read is not None
-        or reading.error is not ErrorCode.NONE
+        or reading.error is not _NONE
         or reading.diverging is not None
         or reading.preferred_read_replica >= 0
     )

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Generator, Hashable, Iterable
+from functools import partial
 from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar, cast
 
 from blumfeld.broker.metadata.leader_hints import leader_of, node_endpoints
@@ -116,7 +117,7 @@ def share_fetch(
     fetched = run_to_completion(work.acquire_records()) if work.wants_records else {}
     if fetched is not None:
         return work.respond(fetched, acknowledged)
-    return work.respond(broker.purgatory.wait(work.keys(), request.max_wait_ms, work.try_complete), acknowledged)
+    return work.wait_for_records(acknowledged)
 
 
 def run_to_completion(work: Generator[None, None, T]) -> T:
@@ -184,10 +185,25 @@ def _session(
     return session
 
 
+def _is_pending(acknowledged: AcknowledgeResults) -> bool:
+    """Return whether any acknowledgement is still being persisted."""
+    return any(isinstance(result, asyncio.Future) for result in acknowledged.values())
+
+
 class ShareFetchOperation:
     """The state of one in-progress ShareFetch request."""
 
-    __slots__ = ("_broker", "_can_read", "_context", "_epoch", "_limits", "_request", "_session", "_share_partitions")
+    __slots__ = (
+        "_acknowledged",
+        "_broker",
+        "_can_read",
+        "_context",
+        "_epoch",
+        "_limits",
+        "_request",
+        "_session",
+        "_share_partitions",
+    )
 
     def __init__(self, broker: Broker, context: Context, request: ShareFetchRequest, session: ShareSession) -> None:
         self._broker = broker
@@ -198,6 +214,7 @@ class ShareFetchOperation:
         self._limits = broker.share_partitions.limits(session.key.group_id)
         self._share_partitions: list[SharePartition] = []
         self._can_read = topic_read_check(broker, context)
+        self._acknowledged: dict[TopicPartition, ErrorCode] = {}
 
     # Acquiring records.
 
@@ -333,6 +350,18 @@ class ShareFetchOperation:
         """True if the member has sent a newer request or its session has closed."""
         return self._session.epoch != self._epoch or not self._broker.share_partitions.sessions.is_open(self._session)
 
+    def wait_for_records(self, acknowledged: AcknowledgeResults) -> Reply[ShareFetchResponse]:
+        """Wait in the purgatory until records can be acquired, and return the pending response."""
+        wait = partial(self._broker.purgatory.wait, self.keys(), self._request.max_wait_ms)
+        if _is_pending(acknowledged):
+            return self._respond_later(wait(self.try_complete), acknowledged)
+        self._acknowledged = cast("dict[TopicPartition, ErrorCode]", acknowledged)
+        return wait(self._try_respond)
+
+    def _try_respond(self, key: Hashable) -> ShareFetchResponse | None:
+        fetched = self.try_complete(key)
+        return None if fetched is None else self._respond(fetched, self._acknowledged)
+
     def try_complete(self, key: Hashable) -> FetchedPartitions | None:
         """Try again to acquire records. Return the results, or None to keep waiting. Called by the purgatory."""
         if self.is_superseded:
@@ -361,9 +390,7 @@ class ShareFetchOperation:
         self, fetched: FetchedPartitions | Awaitable[FetchedPartitions], acknowledged: AcknowledgeResults
     ) -> Reply[ShareFetchResponse]:
         """Combine the acquired records and acknowledgement results into a response, waiting for them if necessary."""
-        if isinstance(fetched, dict) and not any(
-            isinstance(result, asyncio.Future) for result in acknowledged.values()
-        ):
+        if isinstance(fetched, dict) and not _is_pending(acknowledged):
             return self._respond(fetched, cast("dict[TopicPartition, ErrorCode]", acknowledged))
         return self._respond_later(fetched, acknowledged)
 
@@ -397,7 +424,7 @@ class ShareFetchOperation:
             responses=list(topics.values()),
             node_endpoints=[
                 ShareFetchResponse.NodeEndpoint(node_id=n.node_id, host=n.host, port=n.port, rack=n.rack)
-                for n in node_endpoints(self._broker, self._context, leaders)
+                for n in (node_endpoints(self._broker, self._context, leaders) if leaders else ())
             ],
         )
 

@@ -48,6 +48,7 @@ class SharePartitionManager:
         self.sessions = ShareSessionCache(config.int("group.share.max.share.sessions"))
         self._clock = clock
         self._config = config
+        self._default_limits = ShareGroupLimits.of(config, {})
         self._replicas = replicas
         self._states = states
         self._share_partitions: dict[ShareKey, SharePartition] = {}
@@ -72,7 +73,7 @@ class SharePartitionManager:
     def limits(self, group_id: str) -> ShareGroupLimits:
         """Return a group's current settings."""
         configs = self._replicas.image.configs.of(ConfigResource(ConfigResourceType.GROUP, group_id))
-        return ShareGroupLimits.of(self._config, configs)
+        return ShareGroupLimits.of(self._config, configs) if configs else self._default_limits
 
     # Share-partitions.
 

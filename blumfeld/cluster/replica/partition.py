@@ -58,6 +58,12 @@ class Role(IntEnum):
     LEADER = 2
 
 
+# Globals are several times faster to read than enum members.
+_NONE: Final = ErrorCode.NONE
+_LEADER: Final = Role.LEADER
+_FOLLOWER: Final = Role.FOLLOWER
+
+
 class Partition:
     """The local replica of one partition. Callers must recheck its role after every await.
 
@@ -136,7 +142,7 @@ class Partition:
     @property
     def is_leader(self) -> bool:
         """Whether this replica is the leader according to the last applied metadata."""
-        return self.role is Role.LEADER
+        return self.role is _LEADER
 
     @property
     def high_watermark(self) -> int:
@@ -174,13 +180,13 @@ class Partition:
         """Apply metadata that makes this replica the leader. Return whether a new leader epoch has started."""
         if registration.partition_epoch < self.partition_epoch:
             return False
-        leader_state, was_leader = self.leader_state, self.role is Role.LEADER
+        leader_state, was_leader = self.leader_state, self.role is _LEADER
         new_epoch = registration.leader_epoch > self.leader_epoch
         is_consecutive = was_leader and registration.leader_epoch == self.leader_epoch + 1
         is_known = was_leader and registration.partition_epoch == self.partition_epoch
         if not is_known:
             leader_state.commit_isr(registration.isr)
-        self.role = Role.LEADER
+        self.role = _LEADER
         self.leader_id = self.membership.node_id
         self.partition_epoch = registration.partition_epoch
         replicas_changed = leader_state.assign(registration)
@@ -202,8 +208,8 @@ class Partition:
         """
         if registration.partition_epoch < self.partition_epoch:
             return False
-        new_epoch = registration.leader_epoch > self.leader_epoch or self.role is not Role.FOLLOWER
-        self.role = Role.FOLLOWER
+        new_epoch = registration.leader_epoch > self.leader_epoch or self.role is not _FOLLOWER
+        self.role = _FOLLOWER
         self.leader_id = registration.leader
         self.leader_epoch = registration.leader_epoch
         self.partition_epoch = registration.partition_epoch
@@ -255,7 +261,7 @@ class Partition:
             transaction_version: The transaction version, if the batch is a transaction marker.
             validated: The result of validating the batch's records in advance.
         """
-        if self.role is not Role.LEADER:
+        if self.role is not _LEADER:
             return AppendResult(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         if leader_epoch is not None and leader_epoch != self.leader_epoch:
             return AppendResult(self.check_epoch(leader_epoch, must_lead=True))
@@ -281,7 +287,7 @@ class Partition:
                 transaction_version=transaction_version,
                 validated=validated,
             )
-        if result.error is ErrorCode.NONE:
+        if result.error is _NONE:
             if leader_state.followers:
                 leader_state.mark_caught_up(end)
             leader_state.advance_high_watermark(now)
@@ -296,7 +302,7 @@ class Partition:
         is fenced, or None if the transaction has already written to this partition. `bumped` is true if the producer's
         epoch increases with each transaction.
         """
-        if self.role is not Role.LEADER:
+        if self.role is not _LEADER:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER
         producers = self.log.producers
         if producers.is_fenced(producer_id, epoch):
@@ -309,7 +315,7 @@ class Partition:
         `offset` is the offset after the append's last record. The code is NONE on success, and NOT_LEADER_OR_FOLLOWER
         if this replica has lost the leadership.
         """
-        if self.role is not Role.LEADER:
+        if self.role is not _LEADER:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER
         return self.leader_state.commit_state(offset)
 
@@ -318,7 +324,7 @@ class Partition:
 
         Return an error code and the offset that was used.
         """
-        if self.role is not Role.LEADER:
+        if self.role is not _LEADER:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER, -1
         if not self.log.config.delete:
             return ErrorCode.POLICY_VIOLATION, -1
@@ -340,14 +346,14 @@ class Partition:
         if current_leader_epoch >= 0 and current_leader_epoch != self.leader_epoch:
             older = current_leader_epoch < self.leader_epoch
             return ErrorCode.FENCED_LEADER_EPOCH if older else ErrorCode.UNKNOWN_LEADER_EPOCH
-        if self.role is Role.LEADER or (self.role is Role.FOLLOWER and not must_lead):
-            return ErrorCode.NONE
+        if self.role is _LEADER or (self.role is _FOLLOWER and not must_lead):
+            return _NONE
         return ErrorCode.NOT_LEADER_OR_FOLLOWER
 
     def read_offsets(self, current_leader_epoch: int) -> PartitionReadResult:
         """Check the client's leader epoch and return the log's offsets without reading records."""
         error = self.check_epoch(current_leader_epoch, must_lead=False)
-        return empty_result(self.log) if error is ErrorCode.NONE else error_result(error)
+        return empty_result(self.log) if error is _NONE else error_result(error)
 
     def read_as_consumer(
         self,
@@ -367,9 +373,9 @@ class Partition:
         result may be returned as a file slice instead of being read into memory.
         """
         error = self.check_epoch(current_leader_epoch, must_lead=must_lead)
-        if error is not ErrorCode.NONE:
+        if error is not _NONE:
             return error_result(error)
-        if self.role is Role.FOLLOWER and self.confirmed_epoch != self.leader_epoch:
+        if self.role is _FOLLOWER and self.confirmed_epoch != self.leader_epoch:
             return error_result(ErrorCode.OFFSET_NOT_AVAILABLE)
         log = self.log
         if last_fetched_epoch >= 0:
@@ -379,7 +385,7 @@ class Partition:
         if not committed_only:
             return self._read(offset, max_bytes, log.high_watermark, at_least_one, in_file=in_file)
         read_result = self._read(offset, max_bytes, log.last_stable_offset, at_least_one, in_file=in_file)
-        if read_result.error is ErrorCode.NONE:
+        if read_result.error is _NONE:
             result = ReadResult(read_result.records, read_result.next_offset, blocking_read=read_result.blocking_read)
             read_result.blocking_read = log.preload_aborted(offset, result)
             if read_result.blocking_read is not None:
@@ -406,7 +412,7 @@ class Partition:
         whose offset is no longer current.
         """
         error = self._check_follower(replica_id, broker_epoch, current_leader_epoch)
-        if error is not ErrorCode.NONE:
+        if error is not _NONE:
             return error_result(error)
         if last_fetched_epoch >= 0:
             diverged = self._check_divergence(offset, last_fetched_epoch)
@@ -414,7 +420,7 @@ class Partition:
                 return diverged
         end = self.log.log_end_offset
         read_result = self._read(offset, max_bytes, None, at_least_one)
-        if read_result.error is ErrorCode.NONE and now is not None:
+        if read_result.error is _NONE and now is not None:
             self.leader_state.record_fetch(replica_id, offset, log_start_offset, end, broker_epoch, now)
             read_result.high_watermark = self.log.high_watermark
             if offset < end and self.leader_state.followers[replica_id].repeated_fetches == STUCK_AFTER_FETCHES:
@@ -423,7 +429,7 @@ class Partition:
 
     def _check_follower(self, replica_id: int, broker_epoch: int, current_leader_epoch: int) -> ErrorCode:
         error = self.check_epoch(current_leader_epoch, must_lead=True)
-        if error is not ErrorCode.NONE:
+        if error is not _NONE:
             return error
         follower = self.leader_state.followers.get(replica_id)
         if follower is None:
@@ -433,7 +439,7 @@ class Partition:
             broker_epoch < self.membership.registered_epoch(replica_id)
             or (follower.broker_epoch is not None and broker_epoch < follower.broker_epoch)
         )
-        return ErrorCode.NOT_LEADER_OR_FOLLOWER if is_stale else ErrorCode.NONE
+        return ErrorCode.NOT_LEADER_OR_FOLLOWER if is_stale else _NONE
 
     def _read(
         self, offset: int, max_bytes: int, upper: int | None, at_least_one: bool, *, in_file: bool = True
@@ -448,7 +454,7 @@ class Partition:
             read_result.next_offset = offset
             return read_result
         result = log.read(offset, max_bytes, upper=upper, at_least_one=at_least_one, in_file=in_file)
-        if result.error is not ErrorCode.NONE:
+        if result.error is not _NONE:
             return error_result(result.error)
         read_result.records = result.records
         read_result.next_offset = result.next_offset
@@ -491,7 +497,7 @@ class Partition:
 
         `records` may be empty. The high watermark is capped at the local log end offset.
         """
-        assert self.role is Role.FOLLOWER
+        assert self.role is _FOLLOWER
         log = self.log
         self.confirmed_epoch = self.leader_epoch
         if len(records):
@@ -500,7 +506,7 @@ class Partition:
                 records, leader_log_start
             ):
                 result = log.append_as_follower(records)
-            if result.error is not ErrorCode.NONE:
+            if result.error is not _NONE:
                 return result
         else:
             result = _EMPTY_APPEND_RESULT
@@ -527,7 +533,7 @@ class Partition:
 
     def truncate_to(self, offset: int) -> bool:
         """Truncate the follower's log to `offset`. Return False if the disk failed, which takes the log offline."""
-        assert self.role is Role.FOLLOWER
+        assert self.role is _FOLLOWER
         log, high_watermark = self.log, self.log.high_watermark
         try:
             if offset >= high_watermark or not log.log_dir.keeps_strays:
@@ -550,7 +556,7 @@ class Partition:
 
     def truncate_fully_and_start_at(self, offset: int) -> bool:
         """Discard the follower's log and restart it at `offset`. Return False if the disk failed."""
-        assert self.role is Role.FOLLOWER
+        assert self.role is _FOLLOWER
         try:
             self.log.truncate_and_start_at(offset)
         except OSError:

@@ -331,7 +331,7 @@ class GroupMachine:
     def replay(self, record: LogRecord, offset: int, producer_id: int = -1) -> None:
         """Apply a record that was just written or was loaded from the log."""
         key, value = record.key, record.value
-        if isinstance(key, OffsetCommitKey | LegacyOffsetCommitKey):
+        if isinstance(key, (OffsetCommitKey, LegacyOffsetCommitKey)):
             if value is None:
                 self.offsets.remove(key.group, key.topic, key.partition)
                 return

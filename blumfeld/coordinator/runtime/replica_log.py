@@ -60,7 +60,7 @@ class ReplicaLog:
         if partition is None:
             return AppendResult(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         result = partition.append_as_leader(
-            batch,
+            bytearray(batch),  # the log sets the offset in place, which is faster than writing two buffers
             acks=_ALL_IN_SYNC,
             now=self._clock.monotonic(),
             now_ms=now_ms,

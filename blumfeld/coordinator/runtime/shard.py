@@ -19,6 +19,7 @@ from enum import IntEnum
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
 
+from blumfeld.concurrency.notifying_future import NotifyingFuture
 from blumfeld.concurrency.time_slicing import TimeSlicer
 from blumfeld.coordinator.runtime.deadlines import NEVER
 from blumfeld.coordinator.runtime.decision import Completion, Decision, LogRecord, StateMachine, Ticket
@@ -84,7 +85,7 @@ class RequestTicket(Ticket, Generic[R]):
         if self._has_response:
             assert self._response is not None
             return self._response
-        self._future = asyncio.get_running_loop().create_future()
+        self._future = NotifyingFuture()
         return self._future
 
 
@@ -290,8 +291,10 @@ class Shard(Generic[M]):
             responses = chain(responses, follow_up.responses) if responses else follow_up.responses
         if committed is not None:
             self._commit_callbacks.append((self._written, committed))
-        if responses:
+        if responses and (self._waiting or self._commit_callbacks or not self.is_committed):
             self._wait(responses)
+        elif responses:  # Without followers, an append is committed at once.
+            self._deliver(responses)
         self.log.notify_waiters()
         self.release()
 
@@ -343,7 +346,7 @@ class Shard(Generic[M]):
 
         A short list is sent immediately. A long list or an iterator is sent in time slices.
         """
-        if isinstance(responses, list | tuple) and len(responses) <= RESPONSES_PER_SLICE:
+        if isinstance(responses, (list, tuple)) and len(responses) <= RESPONSES_PER_SLICE:
             for completion in responses:
                 _ticket_of(completion).respond(completion.response)
             return
