@@ -1,8 +1,8 @@
 """Runs one or several benchmarks: `python -m bench [NAME] [options]`.
 
-NAME is broker, workloads, tls, topics, neighbours, cluster, scale, transactions, rebalance, protocol, storage, kernel,
-overhead, client, fixture, snapshots, metrics, console, registry, or all. Without a name, the single-broker benchmarks
-run (broker, topics, protocol).
+NAME is broker, workloads, background, tls, topics, neighbours, cluster, scale, transactions, rebalance, protocol,
+storage, kernel, overhead, client, fixture, snapshots, metrics, console, registry, or all. Without a name, the
+single-broker benchmarks run (broker, topics, protocol).
 
 `python -m bench NAME --help` lists the options of one benchmark. Without a name, or with `all`, only the common options
 are accepted: `--alone`, `--range` and `--patience SECONDS`.
@@ -19,6 +19,7 @@ from bench.options import add_common
 COMPARED_WITH_KAFKA = (
     "broker",
     "workloads",
+    "background",
     "tls",
     "topics",
     "neighbours",
@@ -48,7 +49,7 @@ ALIASES = {"floor": "overhead", "kit": "snapshots", "meter": "metrics", "settlin
 def run(name: str, arguments: list[str]) -> int:
     """Run one benchmark with the given command-line arguments, and return its exit code."""
     print(f"\n## {name}\n", flush=True)
-    if name in COMPARED_WITH_KAFKA and name != "workloads" and "--alone" not in arguments:
+    if name in COMPARED_WITH_KAFKA and name not in ("workloads", "background") and "--alone" not in arguments:
         print(COLD_JVM, flush=True)
     sys.argv = [f"bench {name}", *arguments]
     code: int | None = importlib.import_module(f"bench.{name}").main()

@@ -92,7 +92,9 @@ def _title(workload: str, nodes: int) -> str:
 def _factories(options: argparse.Namespace) -> dict[str, MakePeer]:
     found = peers(alone=options.alone)
     if KafkaPeer.name in found:  # With Kafka's default of 2, share groups do not work on a single broker.
-        found[KafkaPeer.name] = partial(KafkaPeer, properties={"share.coordinator.state.topic.min.isr": "1"})
+        found[KafkaPeer.name] = partial(
+            KafkaPeer, properties={"share.coordinator.state.topic.min.isr": "1"}, own_session=True
+        )
     if options.checkout is not None:
         found[f"{OURS} ({options.checkout.resolve().name})"] = partial(BlumfeldPeer, checkout=options.checkout)
     return found

@@ -14,6 +14,7 @@ import pytest
 
 from bench import __main__ as everything
 from bench import (
+    background,
     broker,
     cluster,
     failover,
@@ -83,6 +84,15 @@ def test_workloads_benchmark_fills_every_row_for_both_checkouts(capsys: pytest.C
     for column in (3, 4):
         assert len(rows(output, column)) == 3
         assert all(rows(output, column).values())
+
+
+@pytest.mark.full
+def test_background_benchmark_fills_every_row(capsys, monkeypatch):
+    monkeypatch.setattr(background, "PARTITIONS", 1)
+    assert background.main(["--alone", "--rounds", "1", "--records", "4000"]) == 0
+    found = rows(capsys.readouterr().out)
+    assert len(found) == 3
+    assert all(found.values())
 
 
 def test_scale_benchmark_fills_every_row(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
