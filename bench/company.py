@@ -110,7 +110,10 @@ def members(servers: str, scale: float) -> None:
 def next_generation(connections: list[Raw], ids: list[str]) -> list[str]:
     """Join and sync all members, one per connection, and return their IDs. Pass empty IDs for new members."""
     while True:
-        joined = send_all(connections, [_join(GROUP, member_id) for member_id in ids], 3)
+        # With unchanged metadata, a member that rejoins before the leader would get the old generation again, and the
+        # leader's rebalance would then wait for that member until the rebalance timeout.
+        metadata = os.urandom(100)
+        joined = send_all(connections, [_join(GROUP, member_id, metadata) for member_id in ids], 3)
         assert not any(response.error_code for response in joined), joined[0]
         ids = [response.member_id for response in joined]
         assignments = [SyncGroupRequest.Assignment(member_id=each, assignment=bytes(100)) for each in ids]
@@ -132,14 +135,14 @@ def next_generation(connections: list[Raw], ids: list[str]) -> list[str]:
         ids = ["" if error == ErrorCode.UNKNOWN_MEMBER_ID else each for each, error in zip(ids, found, strict=True)]
 
 
-def _join(group: str, member_id: str) -> JoinGroupRequest:
+def _join(group: str, member_id: str, metadata: bytes = bytes(100)) -> JoinGroupRequest:
     return JoinGroupRequest(
         group_id=group,
         session_timeout_ms=SESSION_MS,
         rebalance_timeout_ms=SESSION_MS,
         member_id=member_id,
         protocol_type="bench",
-        protocols=[JoinGroupRequest.Protocol(name="any", metadata=bytes(100))],
+        protocols=[JoinGroupRequest.Protocol(name="any", metadata=metadata)],
     )
 
 

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import sys
 from collections.abc import AsyncIterator
 
 import pytest
 
-from blumfeld.broker.network import heartbeat_poller, listener
+from blumfeld.broker.network import heartbeat_poller, listener, request_cost
 from blumfeld.concurrency import budgets
 from blumfeld.protocol.keys import ApiKey
 from tests.broker.listener_harness import ListenerHarness, correlation_ids, heartbeat, list_groups, produce
@@ -20,6 +21,8 @@ pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has 
 async def scene(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[ListenerHarness]:
     monkeypatch.setattr(listener, "POLLER_MIN_CONNECTIONS", 2)
     monkeypatch.setattr(heartbeat_poller, "REQUIRED_HEARTBEATS", 1)
+    # On a busy machine, a preempted request would count as slow and move its connection to another scheduler queue.
+    monkeypatch.setattr(request_cost, "QUICK_S", math.inf)
     scene = ListenerHarness()
     await scene.open()
     yield scene
