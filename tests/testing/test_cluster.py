@@ -10,7 +10,7 @@ import pytest
 from confluent_kafka import Producer
 
 import blumfeld
-from blumfeld.testing import Cluster, StartFailed
+from blumfeld.testing import Cluster, StartFailed, environment
 
 OTHERS = {
     "CLUSTER_ID": "somebody-elses",
@@ -57,6 +57,7 @@ def test_environment_settings_for_another_broker_are_ignored(job: pytest.MonkeyP
 
 
 def test_invalid_environment_values_are_ignored_with_a_warning(job: pytest.MonkeyPatch) -> None:
+    environment._warn.cache_clear()  # Each warning is issued once per process, possibly in an earlier test.
     job.setenv("KAFKA_COMPRESSION_TYPE", "none")
     job.setenv("KAFKA_CFG_LOG_RETENTION_MS", "a week")
     job.setenv("KAFKA_DEFAULT_REPLICATION_FACTOR", "3")
