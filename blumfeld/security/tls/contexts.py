@@ -7,6 +7,7 @@ default TLS 1.3 suites.
 
 from __future__ import annotations
 
+import logging
 import ssl
 from typing import TYPE_CHECKING
 
@@ -18,6 +19,8 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from blumfeld.config.kafka_config import Config
+
+_log = logging.getLogger(__name__)
 
 _VERSIONS = {
     "TLSv1": ssl.TLSVersion.TLSv1,
@@ -122,6 +125,12 @@ def _set_suites(context: ssl.SSLContext, config: Config) -> None:
     if not names:
         return
     suites = to_openssl_suites(names)
+    if suites.unsupported:  # Lists written for Java often include obsolete suites. Omitting them weakens nothing.
+        _log.warning(
+            "%s lists unsupported cipher suites, which stay disabled: %s. Correct or remove these names",
+            name,
+            ", ".join(suites.unsupported),
+        )
     for old in suites.legacy:
         try:
             context.set_ciphers(old)

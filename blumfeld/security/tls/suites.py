@@ -41,14 +41,13 @@ class Suites(NamedTuple):
 
     tls13: tuple[str, ...]
     legacy: tuple[str, ...]
+    unsupported: tuple[str, ...]
+    """The Java names that have no translation."""
 
 
 def to_openssl_suites(names: Iterable[str]) -> Suites:
-    """Convert Java or OpenSSL cipher suite names to OpenSSL names.
-
-    Java suites whose cipher is missing from this module's translation table are skipped.
-    """
-    new, old = [], []
+    """Convert Java or OpenSSL cipher suite names to OpenSSL names."""
+    new, old, unsupported = [], [], []
     for name in names:
         if name in _OF_TLS_1_3:
             new.append(name)
@@ -57,4 +56,6 @@ def to_openssl_suites(names: Iterable[str]) -> Suites:
         elif (cipher := _CIPHERS.get(found["cipher"])) is not None:
             exchange = found["exchange"].replace("_", "-")
             old.append(cipher if exchange == "RSA" else f"{exchange}-{cipher}")
-    return Suites(tuple(new), tuple(old))
+        else:
+            unsupported.append(name)
+    return Suites(tuple(new), tuple(old), tuple(unsupported))

@@ -42,12 +42,13 @@ def test_listener_tls_versions_follow_the_config(setting: str, versions: tuple[i
     assert (context.minimum_version, context.maximum_version) == versions
 
 
-def test_only_configured_cipher_suites_are_enabled_before_tls_1_3() -> None:
+def test_only_configured_cipher_suites_are_enabled_before_tls_1_3(caplog: pytest.LogCaptureFixture) -> None:
     suites = (
         "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,TLS_RSA_WITH_AES_256_CBC_SHA,SSL_RSA_WITH_3DES_EDE_CBC_SHA,AES128-SHA"
     )
     found = [each["name"] for each in server(f"cipher.suites={suites}").get_ciphers() if each["protocol"] != "TLSv1.3"]
     assert found == ["ECDHE-RSA-AES128-GCM-SHA256", "AES256-SHA", "AES128-SHA"]
+    assert "which stay disabled: SSL_RSA_WITH_3DES_EDE_CBC_SHA." in caplog.text
 
 
 @pytest.mark.parametrize(
