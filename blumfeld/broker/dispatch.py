@@ -4,7 +4,8 @@ Broker and controller listeners use the same class with different API tables.
 
 A handler is called as `handler(subject, context, request)`. It returns a response (possibly already encoded), `None` if
 no response is sent (Produce with acks=0), or an awaitable of either. A synchronous result creates no future or task. A
-large request is decoded in a worker thread and blocks later requests on its connection until it completes.
+request that is slow to decode (`network/large_requests.py`) is decoded in a worker thread and blocks later requests on
+its connection until it completes.
 
 An unknown API key, an unsupported version or an undecodable body raises `ProtocolError`, which closes the connection as
 in Apache Kafka. The exception is an unknown ApiVersions version, which gets a version 0 response (KIP-511).

@@ -1,13 +1,15 @@
 """A fair scheduler for the connections of one listener.
 
 Reading a socket only queues its connection. After the event loop has read all ready sockets, the scheduler makes one
-pass over the queued connections: it first handles their requests for a total of `BURST_S`, and then writes their
-responses. Separating the three phases keeps the CPU caches warm, because every socket write can wake a client that
-then runs on the same core. Each listener has its own scheduler, so the passes of several busy listeners add up.
+pass of about `BURST_S` over its queues. For each queue, it first handles the requests of the connections, and then
+writes their responses. Separating reading, handling and writing keeps the CPU caches warm, because every socket write
+can wake a client that then runs on the same core. Each listener has its own scheduler, so the passes of several busy
+listeners add up.
 
 There are three queues: Produce and Fetch, other requests, and slow requests. The non-empty queues get equal shares of a
 pass. A small request therefore never waits behind many expensive fetches, and a produce does not wait behind thousands
-of heartbeats.
+of heartbeats. `Connection.queue_class` chooses the queue; the response to a fetch that had to wait is sent from the
+queue of other requests.
 
 Invariants:
 - A queued worker is called exactly once, and must queue itself again if it has more work.
@@ -25,7 +27,10 @@ from collections.abc import Callable
 from typing import Final, Protocol
 
 BURST_S: Final = 0.001
-"""The longest time that the event loop handles requests before it polls its sockets again."""
+"""The target time for handling requests in one pass, after which the event loop polls its sockets again.
+
+A pass can take longer, because every non-empty queue runs at least one worker and a turn is never interrupted.
+"""
 SAMPLE_INTERVAL_S: Final = 0.01
 LATENESS_MS: Final = (1, 2, 5, 10, 20, 50, 100, 200, 500, 1000)
 FREQUENT_LAG_COUNT: Final = 10
@@ -53,7 +58,7 @@ class Worker(Protocol):
         ...
 
     def end_turn(self) -> None:
-        """Send the results of the last turn, after the other workers have had their turns. This must not raise."""
+        """Send the results of the last turn, after this queue's other turns in the pass. This must not raise."""
         ...
 
 

@@ -567,7 +567,7 @@ class FetchOperation:
             session.ready[entry] = None
 
     def _has_more(self, entry: FetchEntry) -> bool:
-        """Return whether any partition has new data to send.
+        """Return whether the entry's partition has new data to send.
 
         New data means unread records, a new high watermark or a new log start offset.
         """
@@ -645,7 +645,7 @@ def _expected_bytes(log: Log, offset: int) -> int:
 
 
 def _has_unsent_offsets(entry: FetchEntry) -> bool:
-    """Return whether the follower needs a new high watermark or log start offset for any partition."""
+    """Return whether the follower needs a new high watermark or log start offset for the entry's partition."""
     partition = entry.partition
     return partition is not None and (
         partition.high_watermark > entry.sent_high_watermark

@@ -2,12 +2,12 @@
 
 Version 2 adds a strict record limit (KIP-1206) and the renewal of acquisition locks (KIP-1222).
 
-A fetch that gets records or an error completes immediately. Otherwise it waits in the purgatory until a log grows, a
-record is released, a lock expires or a partition's state is loaded. Fetches of many partitions are processed in time
-slices (`broker/share/sliced_share_fetch.py`).
+A fetch that gets records or a partition error completes as soon as its acknowledgements are persisted. Otherwise it
+waits in the purgatory until a high watermark advances, a record is released, a lock expires or a partition's state is
+loaded. Fetches of many partitions are processed in time slices (`broker/share/sliced_share_fetch.py`).
 
-Unlike Apache Kafka, the broker reads at most `PARTITION_BYTES` per partition and omits partitions with nothing to
-report.
+Unlike Apache Kafka, the broker reads at most `PARTITION_BYTES` per partition, unless the first batch is larger, and
+omits partitions with nothing to report.
 """
 
 from __future__ import annotations

@@ -5,7 +5,8 @@ meaning that they may have something to report. A fetch reads only ready partiti
 bandwidth.
 
 Invariants:
-- A session's epoch is the one that its next request must carry. A request with another epoch changes nothing.
+- A session's epoch is the one that its next request must carry. A request with epoch 0 or -1 closes the session. A
+  request with any other epoch is rejected and leaves the session unchanged.
 - An entry is ready if it is new or updated, if its partition changed, or if it had records or an error last time. All
   entries become ready when the ACLs change. They also do after a follower has not fetched for longer than the replica
   lag limit, because it may need to rejoin the ISRs.

@@ -9,8 +9,9 @@ Followers and transaction markers are exempt, and acks=0 requests are exempt fro
 Invariants:
 - Clients without a quota are unaffected.
 - A client with a quota has one request in progress per connection, even for Produce.
-- A fetch over the quota gets a response without records, and the withheld bytes are not counted. A single response that
-  exceeds a whole window's quota is sent anyway and throttled afterwards, because it could otherwise never be delivered.
+- A Fetch over the quota gets a response without records, and the withheld bytes are not counted. If the client has no
+  other usage in the window, the response is sent anyway and throttled afterwards, because it could otherwise never be
+  delivered. A ShareFetch always gets its records and is throttled afterwards.
 """
 
 from __future__ import annotations

@@ -6,16 +6,18 @@ several reads gets its own buffer, from which its records go directly to the log
 Invariants:
 - Responses are sent in request order.
 - A request starts only after all earlier ones have completed, except that Produce requests may start while earlier
-  Produce requests wait for replication. (Apache Kafka handles one request per connection at a time.)
+  Produce requests wait for replication or a flush. (Apache Kafka handles one request per connection at a time.)
 - An oversized frame closes the connection before its body is read. A frame's memory grows with the bytes received, not
   with its declared length.
 - Reading pauses while the client does not consume its responses or too many requests are queued. Some queueing is
   allowed because a disconnect can only be detected by reading.
 - A frame that needs its own buffer is read only when `queued.max.request.bytes`, if set, has room for it.
-- Requests start only in the connection's turn, and their responses are written when that turn ends
-  (`concurrency/scheduler.py`).
-- After a disconnect, no responses are sent and read-only requests are dropped. Writes that were waiting only for the
-  scheduler, or for an acks=0 Produce request that is being validated, still run in order.
+- Requests start only in the connection's turn (`concurrency/scheduler.py`). The responses that are ready are written
+  when the turn ends, or earlier if they reach `FLUSH_THRESHOLD_BYTES`. A response that completes later needs another
+  turn.
+- After a disconnect, no responses are sent, and reads and classic group membership requests (`DROPPABLE_APIS`) are
+  dropped. Other requests that were waiting only for the scheduler, or for an acks=0 Produce request that is being
+  validated, still run in order.
 """
 
 from __future__ import annotations

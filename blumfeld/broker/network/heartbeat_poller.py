@@ -6,8 +6,8 @@ or SyncGroup is therefore paused in its transport and read here.
 
 An idle poller reads a connection as soon as data arrives. After a poll that found only heartbeats and no full batch,
 the next poll waits for `POLL_DELAY_S`. Any other request, such as a commit or a fetch, returns the connection to its
-transport until it has sent `REQUIRED_HEARTBEATS` consecutive heartbeats. A member that commits every few seconds is
-therefore delayed only once.
+transport until it sends JoinGroup, SyncGroup or `REQUIRED_HEARTBEATS` consecutive heartbeats. A member that commits
+every few seconds is therefore delayed only once between rebalances.
 
 Invariants:
 - A connection is read by either its transport or the poller, never by both. Only the transport handles EOF.

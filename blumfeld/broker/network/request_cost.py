@@ -1,8 +1,11 @@
 """Predict, per connection and API key, whether a request will take under 0.5 ms.
 
 The prediction comes from the connection's earlier requests. Without history it is based on the request's size, because
-a fetch of many partitions is a large request. Timings use wall time and can be inflated by preemption, so one fast
-request marks an API as fast, but only several consecutive slow ones change that.
+a fetch of many partitions is a large request. The exception is Produce, which starts as fast.
+
+A measurement covers a whole scheduler turn and counts for the API of the turn's last request. Timings use wall time and
+can be inflated by preemption, so one fast turn marks an API as fast, but only several consecutive slow ones change
+that.
 """
 
 from __future__ import annotations

@@ -2,7 +2,8 @@
 
 Each part is handled by `api/produce.py` as a separate request. If the parts are not all appended in the first time
 slice, later requests on the same connection wait until the whole request completes, which preserves the producer's
-batch order. All parts are appended even if the client disconnects.
+batch order. They also wait if the request is transactional or has acks=0. All parts are appended even if the client
+disconnects, except for parts that still wait for transaction verification.
 """
 
 from __future__ import annotations

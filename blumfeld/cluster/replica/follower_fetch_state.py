@@ -7,7 +7,7 @@ Invariants:
 - A response changes a partition only if the partition still follows this leader in the same leader epoch, and its fetch
   position is the one that was sent. Late and duplicate responses have no effect.
 - A diverging log is truncated to the last offset that it shares with the leader (KIP-595). It is discarded entirely
-  only if the leader's log starts above its end.
+  only if it is empty or the leader's log starts at or above its end.
 - A partition-level error delays only that partition. A session error restarts the fetch session, and any other
   top-level error also delays every partition.
 - If the flush policy requires it, a partition is flushed before it is fetched again, because the leader treats the next

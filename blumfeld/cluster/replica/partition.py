@@ -134,7 +134,10 @@ class Partition:
 
     @property
     def committed(self) -> Signal:
-        """The purgatory key that is signalled when the high watermark, the ISR or the leadership changes."""
+        """The purgatory key that is signalled when the high watermark, the ISR or the leadership changes.
+
+        It is also signalled when the last stable offset or a replica's log start offset changes.
+        """
         if self.notified.committed is None:
             self.notified.committed = Signal(f"{self.topic}-{self.index} committed")
         return self.notified.committed

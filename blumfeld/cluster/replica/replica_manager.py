@@ -12,7 +12,7 @@ Invariants:
 - `notify_waiters` is called after every change of a partition, except for ISR changes on a follower, which no request
   waits for.
 - A partition is fetched exactly while this broker follows it, it has a leader, and its log directory is online.
-- There is no task or timer per partition.
+- There is no task or timer per partition, except for the task of a move between log directories.
 """
 
 from __future__ import annotations

@@ -4,8 +4,8 @@ Requests from the controller listener, from broker envelopes and from the broker
 here. The principal is the client on whose behalf a broker forwards a request, or else the connection's peer. This
 node's own requests are not checked.
 
-Requests that do not concern topics, groups or configs require an operation on the cluster, which is CLUSTER_ACTION for
-inter-node and quorum requests.
+Requests that do not concern topics, groups, configs or delegation tokens require an operation on the cluster, which is
+CLUSTER_ACTION for inter-node and Raft requests.
 """
 
 from __future__ import annotations
