@@ -1,11 +1,12 @@
 """Chooses the default replication factor of a topic: the number of brokers, but at most three.
 
 The final number of brokers is often unknown when a topic is created. A topic that should get more replicas later
-carries two hidden topic configs, which are removed when they have been applied:
+carries one or two hidden topic configs, which are removed when they have been applied:
 
 - `TARGET_FACTOR`: the controller adds replicas as brokers join, until every partition has that many.
-- `TARGET_MIN_ISR`: the topic's `min.insync.replicas` once it has three replicas. It is 1 until then, so that a second
-  replica that is still catching up, or is down, does not stop the writes that one replica accepted before.
+- `TARGET_MIN_ISR`, for internal topics only: the topic's `min.insync.replicas` once it has three replicas. It is 1
+  until then, so that a second replica that is still catching up, or is down, does not stop the writes that one replica
+  accepted before.
 
 Invariants:
 - A topic without `TARGET_FACTOR` is never expanded. Replicas are only added, and only on active brokers.

@@ -8,7 +8,8 @@ that lacks committed ones. Two rules prevent that:
 - A replica with an empty log cannot know whether it is new or was wiped. It does not vote, even for itself, until it
   has received a request from every other voter, and the longest of their logs becomes its floor. If it has seen only
   empty logs after `RaftOptions.blank_voter_wait_ms`, it assumes a new cluster, which needs only a majority to start.
-  Voters that keep their logs in memory always stop waiting at that time.
+  Voters that keep their logs in memory always stop waiting at that time. A node that has partition logs on disk is not
+  new, so it waits without a time limit.
 """
 
 from __future__ import annotations

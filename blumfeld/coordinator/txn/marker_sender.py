@@ -8,9 +8,10 @@ If a partition rejects a marker because its producer epoch is old, the partition
 as done. In Apache Kafka, the transaction would stay prepared until its coordinator moves.
 
 Invariants:
-- `done` is called at most once, in a later loop iteration than `send`. It is not called after `cancel_partition`, or if
-  a later `send` has replaced the markers.
-- A partition is done when its leader reports that all in-sync replicas have the marker, or when it is deleted.
+- `done` is called at most once, in a later loop iteration than `send`. It is not called after `cancel_partition`, if a
+  later `send` has replaced the markers, or if a partition reports that a newer coordinator has taken over.
+- A partition is done when its leader reports that all in-sync replicas have the marker, when its leader returns another
+  of the `FINAL_RESULTS`, or when it is deleted.
 - Memory is bounded by the coordinator's prepared transactions.
 """
 

@@ -11,7 +11,8 @@ Invariants:
 - Between steps 1 and 3, two directories have the partition's name. The longer log contains all records of the other, so
   `FutureLogs.choose` picks it at the next startup.
 - Flushed records stay durable, because the former log is deleted only after the new one has been flushed.
-- A partition is not compacted while it has a future log, which could otherwise copy a value but miss its tombstone.
+- No compaction starts while a partition has a future log, which could otherwise copy a value but miss its tombstone.
+  Copying waits for a compaction that is already running.
 """
 
 from __future__ import annotations

@@ -4,7 +4,8 @@ A log becomes a stray when the broker cannot use it and nothing proves that its 
 renamed to `topic-N.<unique>-stray`, as in Apache Kafka. Records that are cut off the end of a log, but may have been
 acknowledged, are saved in a directory with the same kind of name.
 
-Invariant: the broker never changes or deletes a stray log.
+Invariant: the broker never changes or deletes a stray log, except to remove the `.deleted` files that were already
+scheduled for deletion before the rename.
 """
 
 from __future__ import annotations

@@ -3,8 +3,9 @@
 Opening has three steps:
 1. Finish or roll back interrupted operations: delete `.deleted` and `.cleaned` files, and move `.swap` files into
    place.
-2. Load the segments. After an unclean shutdown, scan the batches from the recovery point on, checking CRCs and offsets
-   and rebuilding the indexes, leader epochs and producer state in one pass. Truncate the log at the first bad batch.
+2. Load the segments, and delete those below the log start offset. After an unclean shutdown, scan the batches from the
+   segment with the recovery point on, checking CRCs and offsets and rebuilding the indexes, leader epochs and producer
+   state in one pass. Truncate the log at the first bad batch.
 3. Load the leader epochs, and replay the producer state from the newest snapshot.
 
 A gap between two scanned segments also counts as damage: a power failure has lost the tail of the earlier segment.
@@ -13,7 +14,7 @@ Blumfeld itself leaves offset gaps only inside segments.
 A bad batch below the recovery point is damage to flushed data, not a torn write. Kafka truncates there and loses the
 rest; this module raises `CorruptLog`, so that the replica stays offline until another replica or an operator restores
 it. Above the recovery point the log is truncated, but intact batches after the bad one are saved as a stray log,
-because they may have been acknowledged.
+because they may have been acknowledged. A bad batch below the high watermark is saved too, unless it is only zeros.
 
 Invariant: opening a log twice gives the same result.
 """

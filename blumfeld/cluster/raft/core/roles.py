@@ -3,8 +3,9 @@
 The transitions are implemented in `election.py`, `replication.py` and `raft_client.py`:
 
 - Unattached or Follower to Prospective: the election timeout or fetch timeout expires.
-- Prospective to Candidate: a majority grants pre-votes.
+- Prospective to Candidate: a majority grants pre-votes, or a voter does not support pre-votes.
 - Prospective to Follower, or to Unattached if no leader is known: the pre-vote is lost or times out.
+- Prospective or Candidate to Unattached: a replica with an empty log learns that another voter has records.
 - Candidate to Leader: a majority grants votes.
 - Candidate to Prospective: the election is lost or times out.
 - Leader to Resigned: the leader shuts down, resigns, or receives no fetches from a majority in time.
@@ -14,7 +15,7 @@ The transitions are implemented in `election.py`, `replication.py` and `raft_cli
   the same epoch.
 
 Observers are only ever Unattached or Follower. A voter that is being removed can take any role until its removal is
-committed.
+committed. A leader then becomes Resigned, although it is no longer a voter.
 
 Invariant: a replica votes at most once per epoch. `voted` is preserved across role changes within an epoch.
 """
