@@ -172,7 +172,8 @@ def test_new_log_goes_to_the_directory_with_the_fewest_logs(two: LogManagerHarne
 def test_non_partition_directories_are_ignored(office: LogManagerHarness) -> None:
     office.open()
     office.release()
-    for name in ("lost+found", "notes", "t-0.abc-future", "t-1.abc-stray", "__cluster_metadata-0"):
+    kept = {"lost+found", "notes-to-delete", "t-0.to-delete", "t-0.abc-future", "t-1.abc-stray", "__cluster_metadata-0"}
+    for name in sorted(kept):
         office.disk.make_directories(f"{office.roots[0]}/{name}")
     office.disk.make_directories(f"{office.roots[0]}/old-0.0123-delete")
     office.open()
@@ -180,7 +181,7 @@ def test_non_partition_directories_are_ignored(office: LogManagerHarness) -> Non
     office.advance()
     names = office.disk.list(office.roots[0])
     assert "old-0.0123-delete" not in names
-    assert {"lost+found", "notes", "t-0.abc-future", "t-1.abc-stray", "__cluster_metadata-0"} <= set(names)
+    assert kept <= set(names)
 
 
 # Deleting.

@@ -18,15 +18,17 @@ Invariants:
 from __future__ import annotations
 
 import logging
+import sys
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from blumfeld.protocol.batch import RecordBatch
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.storage.errors import StorageError
+from blumfeld.storage.errors import CorruptLog, StorageError
 from blumfeld.storage.log.leader_epoch_cache import LeaderEpochs
 from blumfeld.storage.log.unified_log import FUTURE
+from blumfeld.storage.log.verification import check_continuity
 
 if TYPE_CHECKING:
     from blumfeld.protocol.primitives import Records
@@ -140,11 +142,22 @@ def _newest_epoch(log: Log) -> int:
 
 
 def _contains(log: Log, other: Log) -> bool:
-    """Return whether the leader epochs prove that `log` has every record of `other`."""
+    """Return whether the leader epochs and sizes show that `log` has every record of `other`."""
     if not other.size:
         return True
     epoch, end = log.end_offset_for_epoch(other.latest_epoch)
-    return epoch == other.latest_epoch and end >= other.log_end_offset
+    if epoch != other.latest_epoch or end < other.log_end_offset:
+        return False
+    return log.size == other.size or (log.size > other.size and not _has_gap(log))
+
+
+def _has_gap(log: Log) -> bool:
+    """Return whether offsets are missing between two segments, because of compaction or a lost file."""
+    try:
+        check_continuity(log, 0, sys.maxsize)
+    except CorruptLog:
+        return True
+    return False
 
 
 class FutureLogs:
@@ -222,9 +235,9 @@ class FutureLogs:
     def choose(self, topic: str, partition: int, topic_id: bytes, directory_id: bytes) -> None:
         """Choose a partition's current log if several log directories contain one. May raise OSError.
 
-        The copy with this topic ID and the highest leader epoch and end offset is chosen. It is flushed first, because
-        its records may be durable only in another copy. A copy that has additional records becomes a stray log. Of the
-        remaining copies, the one in `directory_id` becomes the future log and the others are deleted.
+        The copy with this topic ID and the highest leader epoch, end offset and size is chosen. It is flushed first,
+        because its records may be durable only in another copy. A copy that may have additional records becomes a stray
+        log. Of the remaining copies, the one in `directory_id` becomes the future log and the others are deleted.
         """
         key = (topic, partition)
         future = self._futures.get(key)
@@ -240,7 +253,8 @@ class FutureLogs:
         best = None
         if candidates:
             best = max(
-                candidates, key=lambda log: (_newest_epoch(log), log.log_end_offset, log.log_dir.id == directory_id)
+                candidates,
+                key=lambda log: (_newest_epoch(log), log.log_end_offset, log.size, log.log_dir.id == directory_id),
             )
             self._current[key] = best
             copies.remove(best)
@@ -252,6 +266,8 @@ class FutureLogs:
             elif log.log_dir.id == directory_id and key not in self._futures:
                 self._futures[key] = log
                 _set_topic_id(log, topic_id)
+                if _has_gap(log):  # Copying only appends, so it would never fill the gap.
+                    log.truncate_and_start_at(best.segments[0].base_offset)
             else:
                 self._dispose(log, None)
 

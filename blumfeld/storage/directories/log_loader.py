@@ -4,15 +4,15 @@ Small logs in the page cache are recovered sequentially, because threads would o
 takes over once recovery turns out to be slow or to wait for the disk.
 
 Invariants:
-- A directory that is not named like a partition is ignored, except that `-delete` directories are deleted.
+- A directory that is not named like a partition is ignored. Only `topic-N.<unique>-delete` directories are deleted.
 - A damaged future log becomes a stray log and is copied again.
 """
 
 from __future__ import annotations
 
 import logging
+import re
 from collections.abc import Iterator
-from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from blumfeld.storage.directories import checkpoint, strays
@@ -30,6 +30,7 @@ _logger = logging.getLogger("blumfeld.storage.loading")
 
 METADATA_TOPIC = "__cluster_metadata"
 _DELETED = "-delete"
+_DELETED_NAME = re.compile(rf"(?P<topic>[\w.-]+)-(?P<partition>[0-9]+)\.[0-9a-f]+{_DELETED}")
 _MAX_NAME_LENGTH = 255
 _SLOW_LOG_S = 0.005
 """The average recovery time per log above which a thread pool is used."""
@@ -94,15 +95,14 @@ def _partitions(directory: DataDirectory) -> list[str]:
 def _handle_other_entry(directory: DataDirectory, name: str, now_ms: int) -> None:
     """Handle an entry of a log directory that is not named like a partition.
 
-    A `-delete` directory is scheduled for deletion, any other directory is logged as a warning, and a file is ignored.
+    A deleted log is scheduled for removal, any other directory is logged as a warning, and a file is ignored.
     """
     path = f"{directory.path}/{name}"
     if not directory.disk.is_directory(path):
         return
-    if name.endswith(_DELETED):
+    if deleted := _DELETED_NAME.fullmatch(name):
         directory.schedule_deletion(path, now_ms)
-        with suppress(ValueError):
-            directory.deleted_at_start.add(parse_name(name.rpartition(".")[0]))
+        directory.deleted_at_start.add((deleted["topic"], int(deleted["partition"])))
     elif (stray := _stray(directory, name)) is not None:
         _logger.warning("Ignoring stray log %s (%d bytes). %s", path, stray.size_bytes, strays.ADVICE)
     else:
@@ -141,7 +141,7 @@ def open_intact_part(directory: DataDirectory, key: tuple[str, int], damage: Cor
         directory.disk,
         directory.clock,
         recovery_point=damage.intact_offset,
-        log_start_offset=directory.written[checkpoint.LOG_START_OFFSETS].get(key, 0),
+        log_start_offset=_start_offset(directory, key),
         high_watermark=directory.checkpointed_end(key),
         log_dir=directory,
     )
@@ -150,8 +150,8 @@ def open_intact_part(directory: DataDirectory, key: tuple[str, int], damage: Cor
 def _start_offset(directory: DataDirectory, key: tuple[str, int]) -> int:
     """Return the checkpointed log start offset of a partition, or 0 if it is missing or corrupt.
 
-    After a clean shutdown, a value beyond the checkpointed log end counts as corrupt. Using it would delete all
-    segments.
+    After a clean shutdown, a value beyond the checkpointed log end counts as corrupt. Using it would empty the
+    log.
     """
     start, end = directory.written[checkpoint.LOG_START_OFFSETS].get(key, 0), directory.checkpointed_end(key)
     if directory.clean_epoch is not None and 0 < end < start - 1:

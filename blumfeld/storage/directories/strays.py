@@ -113,6 +113,10 @@ class SavedTail:
             disk.write_file_atomically(f"{self.path}/{PARTITION_METADATA}", encode_partition_metadata(log.topic_id))
         disk.sync_directory(log_dir.path)
 
+    def segment_path(self, base_offset: int) -> str:
+        """Return the path that a segment with this base offset has in the stray log."""
+        return f"{self.path}/{base_offset:020}{LOG_SUFFIX}"
+
     def copy(self, segment: Segment, start: int, end: int, base_offset: int, suffix: str = "") -> None:
         """Durably copy a byte range of a segment into the stray log.
 
@@ -120,7 +124,7 @@ class SavedTail:
         """
         if start >= end:
             return
-        target = self._disk.open(f"{self.path}/{base_offset:020}{LOG_SUFFIX}{suffix}", create=True)
+        target = self._disk.open(self.segment_path(base_offset) + suffix, create=True)
         try:
             for position in range(start, end, CHUNK_BYTES):
                 target.append(segment.data.use().read_at(position, min(CHUNK_BYTES, end - position)))
@@ -131,5 +135,5 @@ class SavedTail:
 
     def move(self, path: str, base_offset: int) -> None:
         """Move a whole segment file into the stray log."""
-        self._disk.rename(path, f"{self.path}/{base_offset:020}{LOG_SUFFIX}")
+        self._disk.rename(path, self.segment_path(base_offset))
         self._disk.sync_directory(self.path)

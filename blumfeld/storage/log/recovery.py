@@ -3,9 +3,9 @@
 Opening has three steps:
 1. Finish or roll back interrupted operations: delete `.deleted` and `.cleaned` files, and move `.swap` files into
    place.
-2. Load the segments, and delete those below the log start offset. After an unclean shutdown, scan the batches from the
-   segment with the recovery point on, checking CRCs and offsets and rebuilding the indexes, leader epochs and producer
-   state in one pass. Truncate the log at the first bad batch.
+2. Load the segments. After an unclean shutdown, scan the batches from the segment with the recovery point on, checking
+   CRCs and offsets and rebuilding the indexes, leader epochs and producer state in one pass. Truncate the log at the
+   first bad batch. Delete the segments below the log start offset.
 3. Load the leader epochs, and replay the producer state from the newest snapshot.
 
 A gap between two scanned segments also counts as damage: a power failure has lost the tail of the earlier segment.
@@ -96,7 +96,7 @@ def _open(log: Log, clean: bool, recovery_point: int, log_start_offset: int, hig
     if is_partition and expected_end > log_start_offset and not _offsets_of(names, LOG_SUFFIX):
         raise IncompleteLog(f"{log.directory} has no segment files, but had records up to offset {expected_end - 1}")
     without_index = _load_segments(log, names)
-    _drop_below(log, log_start_offset)
+    below_start = _detach_below(log, log_start_offset)
     stored_epochs = _load_epochs(log, names)
     if log.segments:
         log.found_epoch = log.epochs.latest
@@ -114,6 +114,7 @@ def _open(log: Log, clean: bool, recovery_point: int, log_start_offset: int, hig
         _recover(log, first, recovery_point, log_start_offset, high_watermark)
     elif log.segments:
         _load_clean_end_offset(log, expected_end)
+    _remove_below_start(log, below_start, log_start_offset)
     _set_offsets(log, clean, log_start_offset)
     if stored_epochs is None and first and log.segments[0].size:  # Otherwise the scan has rebuilt them.
         _rebuild_epochs(log)
@@ -241,13 +242,45 @@ def _load_segments(log: Log, names: list[str]) -> list[Segment]:
     return without_index
 
 
-def _drop_below(log: Log, start_offset: int) -> None:
-    """Delete the segments that lie entirely below the log start offset.
+def _detach_below(log: Log, start_offset: int) -> list[Segment]:
+    """Remove the segments that lie entirely below the log start offset from the log, and return them.
 
     Such segments can reappear if a crash undoes their deletion.
     """
+    detached = []
     while len(log.segments) > 1 and log.segments[1].base_offset <= start_offset:
-        for path in log.segments.pop(0).paths():
+        detached.append(log.segments.pop(0))
+    return detached
+
+
+def _remove_below_start(log: Log, segments: list[Segment], start_offset: int) -> None:
+    """Delete the files of the detached `segments`, and empty a log that ends below its start offset.
+
+    Such a log lost its tail in a power failure, or its start offset is corrupt: the checkpoint file has no checksum.
+    The two cases look alike, so the records are saved as a stray log.
+    """
+    if log.segments and log.log_end_offset < start_offset:
+        segments = [*segments, *log.segments][::-1]  # Newest first, so that a crash leaves no hole.
+        log.segments.clear()
+        log.epochs.clear()
+        log.snapshots.remove_above(-1)
+        log.producers.clear(start_offset)
+        outcome = "deleting all its segments"
+        if log.log_dir.keeps_strays and any(segment.size for segment in segments):
+            saved = SavedTail(log)
+            for segment in segments:
+                segment.data.close()
+                saved.move(segment.data.path, segment.base_offset)
+            outcome = f"its records are saved in {saved.path}. Read them with `blumfeld dump-log`"
+        _logger.warning(
+            "%s ends at offset %d, below its log start offset %d; %s",
+            log.topic_partition,
+            log.log_end_offset,
+            start_offset,
+            outcome,
+        )
+    for segment in segments:
+        for path in segment.paths():
             if log.log_dir.disk.exists(path):
                 log.log_dir.disk.remove(path)
         log.names_changed = True
@@ -522,22 +555,6 @@ def _set_offsets(log: Log, clean: bool, log_start_offset: int) -> None:
 
     A log without segments gets an empty one.
     """
-    disk = log.log_dir.disk
-    if log.segments and log.log_end_offset < log_start_offset:
-        _logger.warning(
-            "%s ends at offset %d, below its log start offset %d; deleting all its segments",
-            log.topic_partition,
-            log.log_end_offset,
-            log_start_offset,
-        )
-        for segment in reversed(log.segments):
-            for path in segment.paths():
-                if disk.exists(path):
-                    disk.remove(path)
-        log.segments.clear()
-        log.epochs.clear()
-        log.snapshots.remove_above(-1)
-        log.producers.clear(log_start_offset)
     if not log.segments:
         segment = Segment(log.log_dir, log.directory, log_start_offset, log.config)
         segment.create()

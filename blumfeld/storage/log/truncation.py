@@ -163,9 +163,11 @@ def drop_segment(log: Log, index: int, saved: SavedTail | None = None) -> None:
     segment.data.close()
     segment.offset_index.release()
     segment.time_index.release()
-    paths = segment.rename("", DELETED)
-    if saved is not None:
-        saved.move(paths.pop(0), segment.base_offset)
+    if saved is None:
+        paths = segment.rename("", DELETED)
+    else:  # The data file must never have the suffix `.deleted`, because recovery would delete it after a crash.
+        paths = segment.rename("", DELETED, data_path=saved.segment_path(segment.base_offset))[1:]
+        log.log_dir.disk.sync_directory(saved.path)
     log.names_changed = True
     if segment.base_offset in log.snapshots.offsets and index:
         log.snapshots.remove(segment.base_offset)

@@ -395,13 +395,18 @@ class Segment:
         """Return the paths of the data file and the indexes, including those that do not exist."""
         return [self.data.path, self.offset_index.path, self.time_index.path, self.txn_index.path]
 
-    def rename(self, old_suffix: str, new_suffix: str) -> list[str]:
-        """Change the suffix of the segment's files, data file first, and return the new paths. This is thread-safe."""
+    def rename(self, old_suffix: str, new_suffix: str, *, data_path: str | None = None) -> list[str]:
+        """Change the suffix of the segment's files, data file first, and return the new paths. This is thread-safe.
+
+        If `data_path` is given, the data file is moved there instead.
+        """
         disk = self.log_dir.disk
         renamed = []
         with self.log_dir.lock:  # Files are opened by path under this lock.
             for holder in (self.data, self.offset_index, self.time_index, self.txn_index):
                 target = holder.path.removesuffix(old_suffix) + new_suffix
+                if holder is self.data and data_path is not None:
+                    target = data_path
                 try:
                     disk.rename(holder.path, target)
                 except FileNotFoundError:

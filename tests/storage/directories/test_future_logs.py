@@ -83,6 +83,33 @@ def test_longest_of_duplicate_logs_becomes_current(two: LogManagerHarness) -> No
     assert all_offsets(other) == [*range(5)]
 
 
+@pytest.mark.parametrize("damaged", [0, 1])
+@pytest.mark.parametrize("extra", [0, 4])
+def test_duplicate_with_a_missing_segment_does_not_replace_the_complete_log(
+    two: LogManagerHarness, damaged: int, extra: int
+) -> None:
+    """The damaged copy is the source or the destination of the move, and may have `extra` newer records."""
+    copies = moving(two, count=0, copied=0)
+    for _ in range(3):
+        for log in copies:
+            log.roll()
+            fill(log, 3, clock=two.clock)
+    fill(copies[damaged], extra, clock=two.clock)
+    future_logs.prepare(copies[1])
+    two.manager.close(1)
+    two.disk.remove(copies[damaged].segments[-2].data.path)
+    second = two.open().directories[1]
+    two.manager.futures.choose("t", 0, ID_A, second.id)
+    if extra:
+        assert [name.rpartition("-")[2] for name in names(two, 1 - damaged)] == (
+            [] if second.disk_is_memory else ["stray"]
+        )
+        return
+    assert all_offsets(two.manager.get("t", 0)) == [*range(9)]
+    if damaged == 1:
+        assert all_offsets(two.manager.futures.get("t", 0)) == []
+
+
 def test_a_log_of_an_earlier_topic_of_that_name_becomes_a_stray(two: LogManagerHarness) -> None:
     """Its directory was offline when the earlier topic was deleted."""
     first, second = two.manager.directories
