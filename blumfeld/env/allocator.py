@@ -2,8 +2,8 @@
 
 glibc allocates large blocks with mmap and unmaps them when they are freed. However, each such free raises the mmap
 threshold, up to 32 MiB, and lets glibc retain twice that amount. A few very large requests or decompressed batches
-would therefore raise memory use permanently. This module fixes both limits with `mallopt`, which Python does not
-expose. It has no effect with other C libraries.
+would therefore raise memory use permanently. This module sets both limits to constant values with `mallopt`, which
+Python does not expose. It has no effect with other C libraries.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Clocks: wall-clock time for record timestamps and monotonic time for timers.
 
 This module only reads the time; timers and sleeping belong to the event loop. Tests can control the wall clock and
-`elapsed()`, which drives client sessions, record locks and quotas. Timeouts between nodes use `monotonic()`.
+`elapsed()`, which is the time source for client sessions, share group record locks and quotas. Timeouts between nodes
+use `monotonic()`.
 
 Invariant: `monotonic()` and `elapsed()` never decrease; `time_ms()` can.
 """

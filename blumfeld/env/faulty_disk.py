@@ -8,7 +8,8 @@ tracks the changed entries since the last `sync_directory()`. `crash()` uses the
 - Size: the size reverts to a value it had since the last sync. Sectors that were never written back read as zeros.
 - Truncation is atomic: truncated data never reappears next to data written after the truncation.
 - Directory entries: creations, removals and renames can be undone, but changes to one name keep their order and a
-  rename is atomic. Half of the seeds order all changes, as a journaling file system does.
+  rename is atomic. For half of the seeds, changes to different names keep their order too, as in a journaling file
+  system.
 
 `kill()` simulates a process crash, which keeps all written data. Both methods invalidate every handle and lock. ENOSPC,
 EIO or a silent no-op can be injected into any call. Open handles are tracked so that tests can detect leaks.
@@ -82,9 +83,11 @@ class FaultyNode(Node):
         self.size = self.durable_size
 
     def _persist_changes(self, random: Random, until: int, *, ordered: bool) -> None:
-        """Apply the first `until` unsynced changes to the file's durable contents.
+        """Make some of the file's unsynced changes durable, as a power loss would leave them.
 
-        Unless `ordered` is set, each disk sector instead keeps a random number of the writes to it.
+        The file gets the size that it had after the first `until` changes. If `ordered` is true, those changes are
+        applied in order, and the last one may be torn. Otherwise each sector independently keeps its first few writes,
+        and their number is random.
         """
         pending, size = self.pending, self.durable_size
         for position, data in pending[:until]:
@@ -161,7 +164,10 @@ _Name = tuple[Directory[FaultyNode], str]
 
 
 class _Change:
-    """A directory change that moves `node` from `source` to `target`. Either end may be None."""
+    """A directory change that moves `node` from `source` to `target`.
+
+    `source` is None for a creation, and `target` is None for a removal.
+    """
 
     __slots__ = ("node", "source", "target")
 

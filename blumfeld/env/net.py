@@ -3,7 +3,8 @@
 A failed connection attempt raises `ConnectionRefusedError` if nothing listens on the port, `TimeoutError` if the peer
 does not respond in time, `UnknownHost` if the name does not resolve, and another `OSError` otherwise.
 
-Invariant: the event loop receives only IP addresses. It would resolve names in threads that delay its shutdown.
+Invariant: the event loop receives only IP addresses. Given a host name, the loop would resolve it in a thread that can
+delay the loop's shutdown.
 """
 
 from __future__ import annotations
@@ -156,8 +157,8 @@ async def _connect_to_any(
 ) -> tuple[asyncio.Transport, P]:
     """Connect to the first of the addresses that accepts a connection.
 
-    If all attempts fail, raise the first error that is not a ConnectionRefusedError, or that error if there is no
-    other.
+    If all attempts fail, raise the first error that is not a ConnectionRefusedError. If every attempt was refused,
+    raise ConnectionRefusedError.
     """
     loop = asyncio.get_running_loop()
     failed: OSError | None = None

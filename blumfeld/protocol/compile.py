@@ -36,7 +36,7 @@ _MISSING: Any = object()
 
 
 class Layout(NamedTuple):
-    """The fields of a struct in one version, divided into sequential, tagged and absent fields."""
+    """The fields of a struct in one version: untagged fields (`sequence`), tagged fields, and fields that it lacks."""
 
     sequence: list[Field]
     tagged: list[Field]
@@ -73,7 +73,8 @@ class Dialect(NamedTuple):
     def tagged(self, field: Field) -> bool:
         """Return whether the field is tagged in this version.
 
-        A nullable struct is prefixed by the int8 1 or -1 (null), but by 1 or 0 (null) if it is tagged.
+        This also affects the int8 that precedes a nullable struct. That byte is 1 if the struct is present. For null,
+        it is 0 in a tagged field and -1 otherwise.
         """
         return self.version in field.tagged
 

@@ -120,7 +120,8 @@ class _DecoderSource:
     def _struct(self, struct: StructMeta, x: str) -> None:
         """Generate the code that decodes a struct at position `p` into the variable `x`.
 
-        The last fixed-width fields may be deferred, so that they are unpacked together with the fields that follow.
+        If the struct ends with fixed-width fields, their code may be emitted later, so that one call unpacks them
+        together with the fields that follow.
         """
         source = self._source
         layout = layout_of(struct, self._dialect.version)
@@ -179,7 +180,8 @@ class _DecoderSource:
     def _check_element_budget(self, count: str, name: str) -> None:
         """Generate the code that rejects a message with too many elements.
 
-        A message may have one element per input byte, and at most MAX_ELEMENTS in total.
+        Array elements and tagged fields both count. Their total in a message may exceed neither the number of input
+        bytes nor MAX_ELEMENTS.
         """
         self._source.add(f"room -= {count}")
         with self._source.block("if room < 0:"):

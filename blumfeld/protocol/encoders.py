@@ -153,7 +153,7 @@ class _EncoderSource:
     def _flush_with_length(self, length: str, compact: bool, code: str) -> None:
         """Generate the code that writes the deferred fixed-width fields, followed by a length prefix.
 
-        Both use one `struct` call, unless the prefix is a long varint.
+        A single `struct` call packs the fields and the prefix, unless the prefix is a varint of more than one byte.
         """
         if not compact:
             self._write(code, length)
@@ -170,7 +170,8 @@ class _EncoderSource:
     def _struct(self, struct: StructMeta, x: str) -> None:
         """Generate the code that encodes the struct in the variable `x`.
 
-        The last fixed-width fields may be deferred, so that they are packed together with the fields that follow.
+        If the struct ends with fixed-width fields, their code may be emitted later, so that one call packs them
+        together with the fields that follow.
         """
         layout = layout_of(struct, self._dialect.version)
         for field in layout.absent:

@@ -73,8 +73,9 @@ def _api_key(key: int) -> ApiKey:
 def decode_request_header(frame: Buffer) -> tuple[RequestHeader, memoryview]:
     """Decode a request header, and return it with a view of the request body.
 
-    The frame is passed without its size prefix. The API version may be unsupported or unknown, because later versions
-    of a flexible API are also flexible. Raises ProtocolError for an unknown API key or a malformed header.
+    The frame is passed without its size prefix. The header can be decoded even if the API version is unsupported or
+    unknown, because all versions after an API's first flexible version use the same header format. Raises ProtocolError
+    for an unknown API key or a malformed header.
     """
     view = memoryview(frame)
     header = object.__new__(RequestHeader)

@@ -14,7 +14,8 @@ class StorageError(Exception):
 class CorruptLog(StorageError):
     """Flushed data is damaged or missing, so the log cannot be served.
 
-    `intact_offset` is the base offset of a segment. The segments before it need no recovery if the loss is accepted.
+    If the caller accepts the data loss, the log is reopened with `intact_offset` as its recovery point. This is the
+    base offset of the first segment that recovery must scan.
     """
 
     def __init__(self, message: str, *, intact_offset: int = 0) -> None:

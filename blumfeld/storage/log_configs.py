@@ -28,8 +28,8 @@ BROKER_WIDE = (
 class LogConfigs:
     """A cache of log configurations for one broker configuration.
 
-    A new instance is created when the broker's configuration changes. It reuses the unchanged objects of `before`, so
-    that their logs need no update.
+    A new instance is created when the broker's configuration changes. It reuses each unchanged `LogConfig` object of
+    the previous instance, `before`, so that the logs with that configuration need no update.
     """
 
     def __init__(self, config: Config, before: LogConfigs | None = None) -> None:

@@ -261,8 +261,9 @@ class LogManager:
         """Return a partition's log with the topic's configuration applied, creating it if necessary.
 
         A new log is placed in the directory `directory_id` if one is assigned, and otherwise normally in the directory
-        with the fewest logs. If `holds_data` is true, the replica is known to have records. An empty log is then not
-        created in place of one in a directory that is offline or no longer in log.dirs.
+        with the fewest logs. If `holds_data` is true, the replica is known to have records. If those records may be in
+        a directory that is offline or no longer in log.dirs, this method raises an error instead of creating an empty
+        log.
 
         Raises:
             StorageError: No directory is online, or the log is damaged, is unavailable or has another topic ID.
@@ -308,8 +309,8 @@ class LogManager:
     ) -> None:
         """Check a log found at startup for missing segments and damaged batches.
 
-        A damaged log is closed. `leader_epoch` is the partition's current leader epoch. `was_lost` is true if an
-        earlier start reported the replica as lost. Raises OSError.
+        A damaged log is closed. `leader_epoch` is the partition's current leader epoch. `was_lost` is true if the
+        broker reported at an earlier startup that this replica had lost records. Raises OSError.
         """
         key, log = (topic, partition), self.get(topic, partition)
         if log is None or log not in self._unconfigured:
@@ -458,8 +459,8 @@ class LogManager:
     def _check_newest(self, log: Log, directory_id: bytes | None) -> None:
         """Raise an error if `log` may be an outdated copy of the partition.
 
-        That is the case if the replica is assigned to a different directory, which is offline or whose copy is damaged.
-        A move to that directory may have completed, so it may hold a newer copy.
+        That is the case if the replica is assigned to another log directory, and that directory is offline or holds a
+        damaged copy. A move to that directory may have completed, so its copy may be newer than `log`.
         """
         key = (log.topic, log.partition)
         for directory in self.directories:
@@ -758,9 +759,10 @@ class LogManager:
     def _collect_and_write_checkpoints(
         self, directory: DataDirectory, collect: Callable[[list[Log]], Checkpoints]
     ) -> None:
-        """Collect checkpoint offsets in batches, yielding to the event loop between them, and then write them.
+        """Collect the checkpoint offsets of a directory's logs, and then write the checkpoint files.
 
-        A truncation during the collection invalidates the write.
+        The logs are processed in groups, and the event loop runs between the groups. If a log is truncated during the
+        collection, the write is skipped.
         """
         logs, as_of = self._logs_in(directory), directory.next_version()
         collected: dict[str, dict[TopicPartition, int]] = {}

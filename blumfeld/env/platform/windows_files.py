@@ -1,8 +1,9 @@
 """POSIX file semantics on Windows: positional I/O, and renaming or removing files that are open.
 
-Windows renames or removes an open file only if it was opened with FILE_SHARE_DELETE. Even then, it neither replaces the
-file nor renames its directory. This module therefore tracks the open files. It moves an open file aside before it is
-replaced, and closes and reopens the files of a directory that is renamed. Their descriptor numbers stay the same.
+Windows renames or removes an open file only if it was opened with FILE_SHARE_DELETE. Even then, Windows can neither
+replace the open file nor rename its directory. This module therefore tracks the open files. Before an open file is
+replaced, it gets a temporary name. When a directory is renamed, its files are closed and reopened with the same
+descriptor numbers.
 
 Invariant: a descriptor is used only under its own lock, and `_names_lock` is taken before any such lock.
 """

@@ -34,7 +34,7 @@ class ListOffsetsRequest(Request, key=ApiKey.LIST_OFFSETS, versions="1-11", flex
 
 
 class ListOffsetsResponse(Response, key=ApiKey.LIST_OFFSETS, versions="1-11", flexible="6+"):
-    """The first offset at or after each requested timestamp, with its own timestamp. Both are -1 if there is none.
+    """The offset and timestamp of the first record at or after each requested timestamp, or -1 for both if none exists.
 
     Version 2 adds the throttle time. Version 4 adds the leader epoch of the offset (KIP-320). Version 5 can return
     OFFSET_NOT_AVAILABLE (KIP-207).

@@ -71,8 +71,8 @@ class UnregisterBrokerRecord(Record, key=1, versions="0", flexible="0+"):
 class BrokerRegistrationChangeRecord(Record, key=17, versions="0-3", flexible="0+"):
     """A record that changes a broker's registration.
 
-    For the flags, -1 means false, 0 means unchanged and 1 means true. Empty log directories and null cordoned
-    directories also mean unchanged.
+    For `fenced` and `in_controlled_shutdown`, -1 means false, 0 means unchanged and 1 means true. An empty `log_dirs`
+    list and a null `cordoned_log_dirs` also mean unchanged.
 
     Version 1 adds the controlled shutdown flag (KIP-841). Version 2 adds directory ids (KIP-858). Version 3 adds
     cordoned log directories (KIP-1066).

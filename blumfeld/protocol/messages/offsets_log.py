@@ -128,7 +128,8 @@ class ConsumerGroupMemberMetadataKey(Record, key=5, versions="0"):
 class ConsumerGroupMemberMetadataValue(Record, key=5, versions="0", flexible="0+"):
     """A consumer group member and its subscription. During a migration, the member may use the classic protocol.
 
-    For all other members, pass `classic_member_metadata=None` explicitly, because None is not the default.
+    For a member that does not use the classic protocol, pass `classic_member_metadata=None` explicitly, because None is
+    not the default.
     """
 
     class ClassicMemberMetadata(Struct):

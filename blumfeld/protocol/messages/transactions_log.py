@@ -19,7 +19,7 @@ class TransactionLogKey(Record, key=0, versions="0"):
 class TransactionLogValue(Record, key=0, versions="0-1", flexible="1+"):
     """The state of a transactional id.
 
-    Version 1 adds tagged fields for the producer ids and epochs around an epoch bump (KIP-890).
+    Version 1 adds tagged fields for the producer ids and epochs before and after an epoch bump (KIP-890).
     """
 
     producer_id: Int64

@@ -103,7 +103,10 @@ class BatchFilter:
         keep: Callable[[bytes, int, int], None],
         progress: Callable[[int], None],
     ) -> RecordBatch | None:
-        """Keep or drop whole small batches of a scan, and return the first batch that needs `clean`, or None.
+        """Compact the next `batches`, using the fast path for small batches.
+
+        The fast path keeps or drops a small, uncompressed, non-transactional batch as a whole. Stop at the first batch
+        that it cannot handle, and return that batch for `clean`. Return None if no batches are left.
 
         The arguments are those of `kernel.filter_small_batches`.
         """
@@ -289,9 +292,10 @@ def _encode_batch(
 def map_small_batches(
     offsets: OffsetMap, batches: Scan, start: int, progress: Callable[[int], None]
 ) -> RecordBatch | None:
-    """Add the keys of a scan's small batches to the offset map.
+    """Add the keys of the next `batches` to the offset map, using the fast path for small batches.
 
-    Return the first batch that needs `add_to_offset_map`, or None at the end of the scan.
+    The fast path handles only small, uncompressed, non-transactional batches. Stop at the first batch that it cannot
+    handle, and return that batch for `add_to_offset_map`. Return None if no batches are left.
     """
     last_offset, data = kernel.map_small_batches(
         batches, start, offsets.offsets, DIGEST_BYTES, offsets.put, let_threads_run, progress

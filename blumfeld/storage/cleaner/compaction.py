@@ -1,13 +1,13 @@
 """Decides when a log needs compaction, and runs one compaction round over it.
 
-A round is a generator. It yields functions to run in a worker thread, and the code between them runs on the event loop
-without file I/O, except to delete the output of an aborted round. A round first builds the offset map from the dirty
-section (thread). Then, for each group of segments, it writes a cleaned segment (thread), swaps it in (event loop) and
-deletes the old files (thread).
+A round is one run of the cleaner over a log, implemented as a generator. It yields functions to run in a worker thread,
+and the code between them runs on the event loop without file I/O, except to delete the output of an aborted round. A
+round first builds the offset map from the dirty section (thread). Then, for each group of segments, it writes a cleaned
+segment (thread), swaps it in (event loop) and deletes the old files (thread).
 
 Invariants:
-- Records at or above the last stable offset, in the active segment, or newer than min.compaction.lag.ms are not
-  compacted.
+- A record is not compacted if it is at or above the last stable offset, is in the active segment, or is newer than
+  min.compaction.lag.ms.
 - The offset map stays within its memory limit. Keys that do not fit are left for the next round.
 - If the log is truncated or deleted, or a segment is removed during the round, the round stops with `CompactionAborted`
   and discards the segment that it was writing.

@@ -1,1 +1,1 @@
-"""The entries of `log.dirs`: checkpoints, loading, future logs and stray logs."""
+"""The log directories in `log.dirs`: their checkpoints, the loading of their logs, future logs and stray logs."""

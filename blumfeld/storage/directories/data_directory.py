@@ -1,15 +1,16 @@
-"""Manages the root files of one `log.dirs` entry: the lock, meta.properties, checkpoints and clean shutdown marker.
+"""Manages the top-level files of a log directory: the lock, meta.properties, checkpoints and clean shutdown marker.
 
-Checkpoints are written only when they change. Their on-disk contents are tracked, because recovery after a crash
-depends on those and not on the state in memory.
+Checkpoints are written only when they change. This module tracks what each file on disk contains, because recovery
+after a crash depends on the files and not on the state in memory.
 
 Invariants:
 - One process at a time uses the directory (`.lock`), and it belongs to one cluster and node (`meta.properties`).
 - `.kafka_cleanshutdown` is removed before any log is opened, and written only after all logs are closed.
 - The directory is synced at startup before its checkpoints are used, because the previous process may have stopped
   between renaming a checkpoint and syncing it.
-- A recovery point on disk never exceeds the durable data. It is lowered before a truncation and removed before a
-  partition with the same name is created. Checkpoint writes that were queued earlier are then skipped.
+- A recovery point on disk never exceeds the durable data. The recovery point is lowered before its log is truncated,
+  and removed before a new partition with the same name is created. In both cases, checkpoint writes that were queued
+  earlier are skipped.
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ _CHECKPOINTS = (
 
 
 class DataDirectory(LogDirectory):
-    """A log directory with its root files. `written` holds the contents of the checkpoints on disk."""
+    """A log directory with its top-level files. `written` holds the contents of the checkpoints on disk."""
 
     _lock: Lock | None = None
     clean_epoch: int | None = None
@@ -231,8 +232,8 @@ class DataDirectory(LogDirectory):
     def remove_from_checkpoints(self, key: TopicPartition, existing: Callable[[], Iterable[TopicPartition]]) -> None:
         """Remove a partition's checkpoint entries before a new log with the same name is created.
 
-        The entries of all other partitions that are not in `existing` are removed too, so that recreating many
-        partitions needs only one write.
+        `existing` returns the partitions that have a log. The entries of other partitions without a log are removed
+        too, so that recreating many partitions needs only one write.
         """
         with self._write_lock:
             self._invalidate_queued_writes()

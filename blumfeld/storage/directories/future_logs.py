@@ -3,16 +3,16 @@
 A future log is stored in a directory named `topic-N.<unique>-future`. The swap has three steps, so that a crash at any
 point leaves a complete log:
 1. `prepare` (in a thread) flushes the future log and renames its directory to `topic-N`.
-2. `FutureLogs.swap` makes the future log current once it has all records. This happens only in memory; the old log
-   becomes the former log.
+2. `FutureLogs.swap` makes the future log current once it has all records. This happens only in memory. The replaced log
+   is called the "former log" from then on.
 3. `FutureLogs.drop_former` deletes the former log once the new one is durable.
 
 Invariants:
 - Between steps 1 and 3, two directories have the partition's name. The longer log contains all records of the other, so
   `FutureLogs.choose` picks it at the next startup.
 - Flushed records stay durable, because the former log is deleted only after the new one has been flushed.
-- No compaction starts while a partition has a future log, which could otherwise copy a value but miss its tombstone.
-  Copying waits for a compaction that is already running.
+- No compaction starts while a partition has a future log. Otherwise the future log could receive a value but miss its
+  tombstone. Copying waits for a compaction that is already running.
 """
 
 from __future__ import annotations
@@ -43,7 +43,8 @@ def truncate_to_match(future: Log, current: Log) -> None:
     """Truncate `future` to the records that it shares with `current` (KIP-101). May raise OSError.
 
     After a crash, `current` can start at a lower offset than before, because the log start offset is checkpointed only
-    periodically. Records cannot be prepended, so `future` is then emptied and copied again.
+    periodically. If it starts before `future`, then `future` is emptied so that copying starts again, because records
+    cannot be prepended to a log.
     """
     while current.log_start_offset >= future.segments[0].base_offset < future.log_end_offset:
         epoch, end = current.end_offset_for_epoch(min(future.latest_epoch, current.latest_epoch))
@@ -111,7 +112,7 @@ def _update_paths(log: Log, directory: str) -> None:
 
 
 def _transfer_state(future: Log, current: Log) -> None:
-    """Transfer the in-memory state of `current`, which cannot all be derived from its records, to `future`."""
+    """Transfer the in-memory state of `current` to `future`, because the records do not determine all of it."""
     assert future.log_end_offset == current.log_end_offset, "the future log must have caught up before the swap"
     snapshot_offset = future.producers.snapshot_offset
     future.producers, current.producers = current.producers, future.producers
@@ -136,7 +137,8 @@ def _set_topic_id(log: Log, topic_id: bytes) -> None:
 def _newest_epoch(log: Log) -> int:
     """Return the last leader epoch of a log.
 
-    For an empty log, the epoch comes from the leader epoch checkpoint, to which an unclean election adds an entry.
+    For an empty log, return the last epoch that its leader epoch checkpoint had when the log was opened. An unclean
+    election adds an entry to that file even if the log has no records.
     """
     return log.latest_epoch if log.size else log.found_epoch
 
@@ -235,9 +237,12 @@ class FutureLogs:
     def choose(self, topic: str, partition: int, topic_id: bytes, directory_id: bytes) -> None:
         """Choose a partition's current log if several log directories contain one. May raise OSError.
 
-        The copy with this topic ID and the highest leader epoch, end offset and size is chosen. It is flushed first,
-        because its records may be durable only in another copy. A copy that may have additional records becomes a stray
-        log. Of the remaining copies, the one in `directory_id` becomes the future log and the others are deleted.
+        Copies with another topic ID are not eligible. The others are ranked by leader epoch, then by end offset, then
+        by size, and the highest is chosen. The chosen copy is flushed before any other is removed, because its records
+        may be durable only in another copy.
+
+        A copy that may have records that the chosen copy lacks becomes a stray log. Of the remaining copies, the one in
+        the log directory `directory_id` becomes the future log, and the others are deleted.
         """
         key = (topic, partition)
         future = self._futures.get(key)

@@ -123,7 +123,8 @@ class LogDirectory:
     def schedule_deletion(self, path: str, due_ms: int) -> None:
         """Schedule a file or directory for deletion at `due_ms`.
 
-        On an in-memory disk there is no delay, because the memory is needed and readers keep access to the data anyway.
+        On an in-memory disk, the deletion is due immediately. This frees the memory sooner, and a reader that already
+        holds the data can still use it.
         """
         if self.disk_is_memory:
             due_ms = 0

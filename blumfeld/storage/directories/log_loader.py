@@ -5,7 +5,7 @@ takes over once recovery turns out to be slow or to wait for the disk.
 
 Invariants:
 - A directory that is not named like a partition is ignored. Only `topic-N.<unique>-delete` directories are deleted.
-- A damaged future log becomes a stray log and is copied again.
+- A damaged future log becomes a stray log, and the partition is copied to a new future log.
 """
 
 from __future__ import annotations
@@ -95,7 +95,8 @@ def _partitions(directory: DataDirectory) -> list[str]:
 def _handle_other_entry(directory: DataDirectory, name: str, now_ms: int) -> None:
     """Handle an entry of a log directory that is not named like a partition.
 
-    A deleted log is scheduled for removal, any other directory is logged as a warning, and a file is ignored.
+    The directory of a deleted log is scheduled for removal. Any other directory causes a warning, and a file is
+    ignored.
     """
     path = f"{directory.path}/{name}"
     if not directory.disk.is_directory(path):
@@ -222,7 +223,7 @@ def _recover_batches(
 ) -> Iterator[tuple[int, list[Log]]]:
     """Recover the logs in groups, first sequentially and then in threads.
 
-    For each group, yield the number of logs in it and the logs that were opened.
+    For each group, yield a pair: the size of the group, and the list of its logs that could be opened.
     """
     clock = directory.clock
     done, started_at, waits = 0, clock.monotonic(), threads.voluntary_switches()

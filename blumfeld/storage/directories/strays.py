@@ -102,7 +102,7 @@ def _unused_name(log_dir: LogDirectory, topic: str, partition: int) -> str:
 
 
 class SavedTail:
-    """A new stray log that receives the records truncated from the end of `log`. All methods raise OSError."""
+    """A new stray log that receives the records truncated from the end of `log`. All methods may raise OSError."""
 
     def __init__(self, log: Log) -> None:
         log_dir = log.log_dir

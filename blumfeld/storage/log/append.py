@@ -148,8 +148,8 @@ def _find_original_batch(log: Log, batch: RecordBatch) -> WrittenBatch | None:
 
     Raises:
         AppendRejected: The earlier batch belongs to a finished transaction. After an abort, librdkafka reuses the
-            sequences of unacknowledged records for new records, which would be acknowledged as duplicates but never
-            stored.
+            sequences of unacknowledged records for new records. Without this error, the new records would be
+            acknowledged as duplicates but never stored.
     """
     producer = log.producers.by_id.get(batch.producer_id)
     if producer is None or producer.epoch != batch.producer_epoch:
@@ -342,8 +342,9 @@ def append_as_follower(log: Log, records: Buffer, now_ms: int) -> AppendResult:
 def _append_plain_fetched(log: Log, records: memoryview, now_ms: int) -> AppendResult | None:
     """Append fetched batches that continue the active segment in the same leader epoch and are not transactional.
 
-    Such batches cannot be rejected once they are written, so their producers need no staged copies. Return None,
-    without changing the log, if any batch needs the general path.
+    This is the follower's fast path. It updates the producer state directly after the write, without validating the
+    batches on a copy of that state, because the update cannot fail for such batches. Return None, without changing the
+    log, if any batch needs the general path.
     """
     batch_infos: list[tuple[int, int, int]] = []
     by_producer: dict[int, list[HeaderFields]] = {}
@@ -418,7 +419,7 @@ def _split_fetched(log: Log, records: Buffer) -> tuple[list[RecordBatch], int]:
 
 
 def _stage_fetched(log: Log, batches: list[RecordBatch]) -> _Staged:
-    """Stage the producer state changes of fetched batches, without repeating the leader's validation."""
+    """Return the state changes to apply for fetched batches, without repeating the leader's validation."""
     staged = _Staged()
     for batch in batches:
         staged.batch_infos.append((batch.length, batch.last_offset, max_timestamps.of_batch(batch, log.config)))
@@ -437,9 +438,12 @@ def _stage_fetched(log: Log, batches: list[RecordBatch]) -> _Staged:
 def roll(log: Log, base_offset: int) -> Segment:
     """Roll the log to a new active segment, write a producer snapshot, and return the segment.
 
-    `base_offset` is the offset of the next batch. The new segment normally begins at the log end offset even if
-    compaction on the leader left a gap before that batch, whereas Kafka begins it at the batch. This lets recovery
-    detect a segment that has lost its tail. An empty active segment that already begins there is reused.
+    `base_offset` is the offset of the next batch. It is above the log end offset if compaction on the leader left a
+    gap. Kafka then begins the new segment at `base_offset`. This function begins it at the log end offset, unless the
+    gap is too large for a relative offset. Segments thus have no gaps between them, so recovery can detect a segment
+    that has lost its tail.
+
+    If the active segment is empty and already has the new base offset, it is reused.
     """
     previous = log.segments[-1]
     if base_offset - log.log_end_offset <= MAX_RELATIVE_OFFSET:

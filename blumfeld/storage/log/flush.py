@@ -1,16 +1,16 @@
 """Flushes and closes logs, and lets concurrent flush requests share one fsync.
 
 A flush writes the leader epoch file and `partition.metadata` if they have changed, and syncs the data files, the
-indexes of sealed segments, the producer snapshots, the log's directory and finally its parent. It can run in any
-thread, but only one runs per log at a time.
+indexes of sealed (no longer written) segments, the producer snapshots, the log's directory and finally its parent. It
+can run in any thread, but only one runs per log at a time.
 
 Invariants:
 - The recovery point advances only after all of these steps have succeeded, and not if the log was truncated meanwhile.
-- All segments before the base offset `sealed_to` are durable together with their indexes. Flushing the active segment
-  can move the recovery point beyond it, but recovery must still scan from `sealed_to`. Checkpoints therefore store
-  `Log.checkpoint_point`.
-- A `GroupCommit` request for an offset that is not durable yet is completed by a flush that started after the request.
-  Cancelling it does not affect others.
+- `Log.sealed_to` is the base offset below which all segments are durable, including their indexes. Flushing the active
+  segment can move the recovery point beyond `sealed_to`, but recovery must still scan from `sealed_to`. The checkpoint
+  file therefore stores `Log.checkpoint_point` instead of the recovery point.
+- If a `GroupCommit` request is for an offset that is not durable yet, only a flush that started after the request
+  completes it. Cancelling one request does not affect the other requests.
 """
 
 from __future__ import annotations

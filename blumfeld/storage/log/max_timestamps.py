@@ -1,11 +1,12 @@
 """Determines the max timestamp of batches whose header does not contain it.
 
 Some producers (sarama up to 1.45.0) leave the header's max timestamp at -1. A leader corrects the header on append.
-Earlier releases stored such batches unchanged, and a leader of such a release still replicates them. They are never
-rewritten, because replicas must hold identical bytes. Instead, time indexes and timestamp lookups use the records'
-timestamps.
+Earlier Blumfeld releases stored such batches unchanged, and a leader that runs such a release still sends them to its
+followers. Stored batches are never rewritten, because replicas must hold identical bytes. Instead, time indexes and
+timestamp lookups use the records' timestamps.
 
-Invariant: once a log directory has `MARKER`, its time indexes include the timestamps of such batches.
+Invariant: once a log directory contains the file named by `MARKER`, its time indexes include the timestamps of such
+batches.
 """
 
 from __future__ import annotations
@@ -47,8 +48,8 @@ NO_TIMESTAMP: Final = -1
 def is_unset(attributes: int, base_timestamp: int, max_timestamp: int) -> bool:
     """Return whether a producer left the max timestamp in a batch header unset.
 
-    It counts as unset if it is negative or lower than the timestamp of the first record. In a batch with LogAppendTime,
-    it always counts as set.
+    The max timestamp counts as unset if it is negative, or if it is lower than the base timestamp of a batch without a
+    delete horizon. In a batch with LogAppendTime, it always counts as set.
     """
     if attributes & APPEND_TIME_FLAG:
         return False

@@ -5,7 +5,7 @@ find its end. A reader at the tail of the log usually has cached positions for b
 from the page cache. Records are never decoded.
 
 Invariant: a read returns complete batches exactly as stored. The first batch ends at or after the requested offset, and
-every batch ends below `upper`.
+every batch ends below `upper`, the caller's exclusive offset limit.
 """
 
 from __future__ import annotations
@@ -140,8 +140,8 @@ def _add_hint(hints: dict[int, tuple[Segment, int]], offset: int, segment: Segme
 def _defer_to_thread(log: Log, request: _SegmentRead) -> ReadResult:
     """Return a result whose `blocking_read` performs the read in a worker thread.
 
-    If the log is truncated or the segment is removed in the meantime, the read returns no records and the caller
-    retries, because the file name may then belong to another segment.
+    If the log is truncated or the segment is removed in the meantime, the file name may belong to another segment. The
+    read then returns no records, and the caller retries.
     """
     segment = request.segment
     request.index_copy = segment.offset_index.copy()
@@ -248,7 +248,7 @@ class _SegmentRead:
         self._read: _Read
 
     def run(self, read: _Read) -> ReadResult | None:
-        """Read from the segment by calling the function `read`.
+        """Perform the planned read, using the function `read` to get bytes from the segment file.
 
         Return None if the segment has no batch at or after the requested offset.
         """

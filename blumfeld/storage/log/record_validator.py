@@ -1,7 +1,8 @@
 """Validates the records inside one batch, and rewrites the batch if it cannot be stored as it is.
 
 This is the part of Kafka's `LogValidator` whose cost depends on the records. The Produce handler runs it before the
-append, in a thread if the batch exceeds a `Budget`, and passes the result to the log.
+append and passes the result to the log. It runs in a thread if the work exceeds the limit for the event loop
+(`Budget`).
 
 Invariants:
 - `validate_records` reads only its arguments and modifies only the budget, so it can run in any thread.
@@ -42,7 +43,7 @@ Snappy blocks are decompressed one by one in a Python loop, and a block can be a
 
 
 class Budget:
-    """A limit on the record validation that may run on the event loop, equal to one or two milliseconds.
+    """A limit on the record validation that may run on the event loop. It allows about 1 to 2 ms of work.
 
     The work is counted in bytes and in steps, where a step is one record or one record header.
     """

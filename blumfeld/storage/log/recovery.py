@@ -3,9 +3,9 @@
 Opening has three steps:
 1. Finish or roll back interrupted operations: delete `.deleted` and `.cleaned` files, and move `.swap` files into
    place.
-2. Load the segments. After an unclean shutdown, scan the batches from the segment with the recovery point on, checking
-   CRCs and offsets and rebuilding the indexes, leader epochs and producer state in one pass. Truncate the log at the
-   first bad batch. Delete the segments below the log start offset.
+2. Load the segments. After an unclean shutdown, scan the batches, starting with the segment that contains the recovery
+   point. This single pass checks CRCs and offsets, and rebuilds the indexes, leader epochs and producer state. Truncate
+   the log at the first bad batch. Delete the segments below the log start offset.
 3. Load the leader epochs, and replay the producer state from the newest snapshot.
 
 A gap between two scanned segments also counts as damage: a power failure has lost the tail of the earlier segment.
@@ -254,10 +254,11 @@ def _detach_below(log: Log, start_offset: int) -> list[Segment]:
 
 
 def _remove_below_start(log: Log, segments: list[Segment], start_offset: int) -> None:
-    """Delete the files of the detached `segments`, and empty a log that ends below its start offset.
+    """Delete the files of `segments`, which `_detach_below` has removed from the log.
 
-    Such a log lost its tail in a power failure, or its start offset is corrupt: the checkpoint file has no checksum.
-    The two cases look alike, so the records are saved as a stray log.
+    If the log ends below its start offset, also empty the log. Either it lost its tail in a power failure, or its start
+    offset is corrupt (the checkpoint file has no checksum). The two cases look alike, so the records are saved as a
+    stray log.
     """
     if log.segments and log.log_end_offset < start_offset:
         segments = [*segments, *log.segments][::-1]  # Newest first, so that a crash leaves no hole.
@@ -389,9 +390,9 @@ class _Progress:
 
 
 def _prepare_producers(log: Log, first: int, log_start_offset: int) -> None:
-    """Restore the producer state as of the first segment to scan.
+    """Restore the producer state at the base offset of the segment with index `first`, where recovery starts.
 
-    The state is that at the start of the segment. All later snapshots are deleted.
+    The producer snapshots above that offset are deleted.
     """
     base = log.segments[first].base_offset
     log.snapshots.remove_above(base)
@@ -405,8 +406,9 @@ def _recover_segment(
 ) -> tuple[BadBatch | None, int]:
     """Validate a segment's batches, and rebuild the indexes, epochs and producer state from them.
 
-    Return the first error, or None, and the end offset of the valid batches. `stored_starts` has the epoch start
-    offsets from the leader epoch file. They are used for epochs whose first batches were removed by compaction.
+    Return a pair: the first error (None if there is none), and the end offset of the valid batches. `stored_starts` has
+    the epoch start offsets from the leader epoch file. They are used for epochs whose first batches were removed by
+    compaction.
     """
     segment.reset_indexes()
     base_offset = segment.base_offset
@@ -521,7 +523,7 @@ def _truncate_at_damage(
 
 
 def _save_tail(log: Log, index: int, position: int, end_offset: int, *, is_committed: bool) -> SavedTail | None:
-    """Save the data that recovery is about to truncate as a stray log.
+    """Save the data that recovery is about to truncate in a new stray log.
 
     The data starts at byte `position` of the segment with the given index. It is not saved if it is only a torn last
     write.

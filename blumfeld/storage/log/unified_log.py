@@ -1,7 +1,7 @@
 """Implements the log of one partition: its segments, offsets, leader epochs and producer state.
 
-The caller decides who may append and where the high watermark is. An open log belongs to the event loop; other threads
-may only call `flush`, run a result's `blocking_read`, and use methods that are documented as thread-safe.
+The caller checks whether an append is allowed, and sets the high watermark. An open log belongs to the event loop;
+other threads may only call `flush`, run a result's `blocking_read`, and use methods that are documented as thread-safe.
 
 Invariants:
 - log_start_offset <= last_stable_offset <= high_watermark <= log_end_offset, and recovery_point <= log_end_offset.
@@ -228,7 +228,8 @@ class Log:
     def last_stable_offset(self) -> int:
         """The last stable offset (LSO), up to which read_committed consumers can read.
 
-        It is the first offset of the oldest open or unreplicated transaction, capped at the high watermark.
+        It is the first offset of the oldest transaction that is open or whose marker is not yet below the high
+        watermark. It never exceeds the high watermark.
         """
         unstable = self.producers.first_unstable_offset
         if unstable < 0:

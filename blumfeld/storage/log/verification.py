@@ -1,7 +1,8 @@
 """Checks for records that a log has lost although it opens normally.
 
-Opening a log reads only the part that was not flushed. Before a replica can be elected, these checks look for missing
-segment files and damaged batches in the rest. They read a bounded amount, newest segments first, and change nothing.
+Opening a log reads only the part that was not flushed. Before a replica can be elected leader, these checks look for
+missing segment files and damaged batches in the flushed part. They read a bounded amount, newest segments first, and
+change nothing.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ _BOUNDARY_COST_BYTES: Final = 16 << 10
 def check_start(log: Log) -> None:
     """Raise `CorruptLog` if the leader epoch file proves that the first segments are missing.
 
-    The file is current only after a clean shutdown.
+    The leader epoch file is guaranteed to be up to date only after a clean shutdown.
     """
     first = log.segments[0].base_offset
     if log.found_start_offset < first:
@@ -78,8 +79,8 @@ def check_continuity(log: Log, from_offset: int, max_bytes: int) -> None:
 def check_last_batch(log: Log, leader_epoch: int, *, is_compacted: bool) -> None:
     """Raise `CorruptLog` if the log's end offset or last leader epoch is implausible.
 
-    The CRC covers neither field, and a value that is too high would win an election against intact replicas.
-    `leader_epoch` is the partition's current one.
+    A batch's CRC covers neither its base offset nor its leader epoch. If corruption raised either value, this replica
+    could win an election against intact replicas. `leader_epoch` is the partition's current leader epoch.
     """
     segment = log.active
     if log.found_epoch != log.latest_epoch > leader_epoch:

@@ -3,8 +3,8 @@
 A producer snapshot stores only each producer's last batch. A retry of one of the four batches before it would get
 OUT_OF_ORDER_SEQUENCE_NUMBER, which is fatal for an idempotent producer although its records were written. Apache Kafka
 returns that error, but rarely, because another replica usually leads during a restart. The lookup runs at most once per
-producer, and only when it sends an unexpected sequence. Batches more than about `MAX_SEARCH_BYTES` before the oldest
-known one are not found.
+producer, and only when it sends an unexpected sequence. It searches only about `MAX_SEARCH_BYTES` of the log before the
+producer's oldest known batch.
 
 Invariant: recovered batches precede the known ones and have the same producer epoch. At most `BATCHES_KEPT` are kept.
 """

@@ -139,7 +139,10 @@ class Snapshots:
         return bool(removed)
 
     def remove_below(self, offset: int) -> None:
-        """Delete the producer snapshots below `offset`, because the records that follow them no longer exist."""
+        """Delete the producer snapshots below `offset`, the offset at which the log's segments begin.
+
+        Such a snapshot is useless, because the batches that would have to be replayed after it no longer exist.
+        """
         for other in [other for other in self.offsets if other < offset]:
             self.remove(other)
 

@@ -1,13 +1,14 @@
 """Tracks the producers that write to a log: their epochs, sequences and transactions (KIP-98, KIP-890).
 
 For each producer ID, the state holds the epoch, the last five batches and the first offset of any open transaction. It
-also holds the unreplicated transactions and the pending verifications. Data records are never decoded.
+also holds the pending transaction verifications and the unreplicated transactions, which have ended but whose markers
+are not yet below the high watermark. Data records are never decoded.
 
 Invariants:
-- The state reflects the log below `end_offset`, apart from expired producers. Batches are validated on staged copies,
-  which are adopted only after the write.
+- The state reflects the log below `end_offset`, apart from expired producers. Batches are validated on working
+  ("staged") copies of their producers' states. The copies replace the originals only after the write.
 - A producer with an open transaction never expires.
-- `ongoing` is ordered by first offset.
+- `ongoing`, the table of open transactions, is ordered by first offset.
 """
 
 from __future__ import annotations
@@ -67,8 +68,9 @@ class WrittenBatch:
 class Producer:
     """The state of one producer ID in one log (Kafka's `ProducerStateEntry`).
 
-    `last_sequence` and `last_offset` are -1 until the producer writes a data batch in its current epoch.
-    `has_all_batches` is false after a snapshot is loaded, until `batch_recovery.py` has completed `batches`.
+    `last_sequence` and `last_offset` are -1 until the producer writes a data batch in its current epoch. A snapshot
+    stores only the last batch, so `has_all_batches` is false after one is loaded. It becomes true once
+    `batch_recovery.py` has searched the log for the earlier batches.
     """
 
     __slots__ = (
@@ -349,9 +351,9 @@ class ProducerStates:
     def adopt(self, staged: dict[int, Producer], completed: Sequence[CompletedTransaction] = ()) -> None:
         """Replace the producers' states with their working copies, after the batches have been written.
 
-        `completed` lists the transactions that these batches end; they stay open until `complete` is called. A follower
-        appends many batches at once, so a transaction can both start and end in them, and starts must be sorted by
-        offset.
+        `completed` lists the transactions that these batches end. Those transactions stay open until `complete` is
+        called. A follower appends many batches at once, so one append can start several transactions and also end them.
+        All started transactions are therefore added to `ongoing` in the order of their first offsets.
         """
         begun = [(transaction.first_offset, transaction.producer_id) for transaction in completed]
         for producer_id, producer in staged.items():
@@ -387,8 +389,8 @@ def stage_data(
     """Validate a data batch and apply it to its producer's state.
 
     Return an error code and message if the batch is rejected, and None otherwise. `sequences` enables the sequence
-    checks, for client batches. `fenced` enables the epoch and transaction checks, which are skipped for batches that a
-    leader has already accepted.
+    checks; pass True for batches from clients. `fenced` enables the epoch and transaction checks; pass False for
+    batches that a leader has already accepted.
     """
     epoch = batch.producer_epoch
     if fenced and epoch < producer.epoch:
@@ -436,7 +438,7 @@ def _check_sequence(producer: Producer, batch: RecordBatch, verification: Verifi
 def stage_marker(
     producer: Producer, batch: RecordBatch, offset: int, *, fenced: bool = True, bumped: bool = False
 ) -> CompletedTransaction | Rejection | None:
-    """Apply a transaction marker to a staged producer. Return the completed transaction or an error.
+    """Apply a transaction marker to a working copy of a producer's state. Return the ended transaction or an error.
 
     Return None if the transaction has no data in this log or compaction has emptied the batch. `bumped` is true if
     every marker increases the epoch (transaction version 2), so that a marker with the current epoch is a late

@@ -50,7 +50,7 @@ class LoadedIndexes:
         self._queue: deque[Index] = deque()
 
     def open(self, index: Index, *, create: bool) -> File:
-        """Open an index file while holding the lock, so that no thread is renaming it."""
+        """Open an index file under the cache's lock, so that no other thread can rename the file meanwhile."""
         with self.lock:
             return self.disk.open(index.path, create=create)
 
@@ -340,7 +340,8 @@ class OffsetIndex(Index):
         """Return the range of file positions in which to search for the batch with `offset`.
 
         The result is the lowest and highest position at which the batch can start. The highest is -1 if no later entry
-        bounds it. If `nonblocking_bytes` is set, the index is loaded with `load_nonblocking`.
+        bounds it. If `nonblocking_bytes` is set, raise `WouldBlock` instead of loading an index file that is larger
+        than that or is not in the page cache.
         """
         relative = offset - self.base_offset
         tail = self._tail
@@ -439,7 +440,7 @@ class TimeIndex(Index):
         return timestamp, self.base_offset + relative
 
     def offset_before(self, timestamp: int) -> int:
-        """Return the offset of the last entry below `timestamp`, or the base offset if there is none."""
+        """Return the offset of the last entry with a timestamp below `timestamp`, or the base offset if none exists."""
         tail = self._tail
         data = tail if tail and _unpack_int64(tail)[0] < timestamp else self._content()
         low, high = 0, len(data) // 12

@@ -4,7 +4,8 @@ Invariants:
 - The first `size` bytes of the file are complete batches with increasing offsets from `base_offset` on. Readers never
   read beyond `size`.
 - An index entry is added after its batch is written, and only if more than index.interval.bytes were written since the
-  previous entry. Sealing and rebuilding also add a final time index entry.
+  previous entry. A final time index entry is also added when the segment is sealed (closed for writing) or its indexes
+  are rebuilt.
 - The indexes are sparse, but every entry is correct. A missing or corrupt index is rebuilt.
 """
 
