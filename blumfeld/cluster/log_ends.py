@@ -1,15 +1,16 @@
 """Encodes and decodes the log end offsets that brokers report to the controller for leaderless partitions.
 
 The controller compares the reports when no ISR or ELR member can lead (`controller/unclean_recovery.py`). A report is a
-tagged field of BrokerHeartbeat that Apache Kafka does not define, so other controllers skip it. Heartbeats are used
-because they are already authenticated and reach the controller before a broker is unfenced.
+tagged field of BrokerHeartbeat that Apache Kafka does not define, so Apache Kafka controllers skip it. Heartbeats are
+used because they are already authenticated and reach the controller before a broker is unfenced.
 
 Invariants:
 - Every heartbeat has the field, even when it is empty. A heartbeat without it comes from a broker that cannot report.
 - An entry names the leader epoch in which the partition has no leader. No replica appends or truncates in that epoch,
   so the entry is valid for exactly as long as the partition stays in it.
 - Partitions with one replica are not reported, because there is nothing to compare.
-- A report has at most `MAX_ENTRIES` entries. The remaining partitions follow as the reported ones get leaders.
+- A report has at most `MAX_ENTRIES` entries. The remaining partitions are included in later reports, as the reported
+  ones get leaders.
 """
 
 from __future__ import annotations
@@ -42,7 +43,7 @@ class LogEnd(NamedTuple):
 
     Attributes:
         leader_epoch: the partition's leader epoch when the report was made.
-        last_epoch: the leader epoch of the last record, -1 for a blank log.
+        last_epoch: the leader epoch of the last record, -1 for an empty log.
         end_offset: the log end offset.
     """
 

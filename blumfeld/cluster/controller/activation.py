@@ -33,8 +33,8 @@ def activation_records(
     """Return the metadata records to append when a controller becomes active. The list is usually empty.
 
     Args:
-        first: Additional bootstrap records for a new cluster. If they set metadata.version, no default feature levels
-            are added.
+        first: Additional bootstrap records for a new cluster. If these records set metadata.version, no default feature
+            levels are added.
         min_in_sync: This controller's static min.insync.replicas. It becomes the cluster-wide value if eligible leader
             replicas are enabled (KIP-966).
 

@@ -1,12 +1,12 @@
 """Chooses the default replication factor of a topic: the number of brokers, but at most three.
 
 The final number of brokers is often unknown when a topic is created. A topic that should get more replicas later
-carries one or two hidden topic configs, which are removed when they have been applied:
+carries one or two hidden topic configs. Each config is removed once its target is reached:
 
 - `TARGET_FACTOR`: the controller adds replicas as brokers join, until every partition has that many.
-- `TARGET_MIN_ISR`, for internal topics only: the topic's `min.insync.replicas` once it has three replicas. It is 1
-  until then, so that a second replica that is still catching up, or is down, does not stop the writes that one replica
-  accepted before.
+- `TARGET_MIN_ISR`, for internal topics only: the topic's `min.insync.replicas` once it has three replicas. Until then,
+  `min.insync.replicas` is 1. Otherwise a second replica that is down or still catching up would block writes that
+  succeeded while the topic had one replica.
 
 Invariants:
 - A topic without `TARGET_FACTOR` is never expanded. Replicas are only added, and only on active brokers.
@@ -71,9 +71,9 @@ class ReplicationDefaults(NamedTuple):
     def targets(self, factor: int, voters: int) -> dict[str, str]:
         """Return the hidden topic config that makes the controller add replicas to a new topic later.
 
-        The result is empty unless the topic's default replication factor, `factor`, is expected to grow. Growth is
-        expected if this controller is also a broker, because the other voters are then probably brokers that have not
-        registered yet.
+        The result is empty unless more brokers are expected than `factor`, the topic's default replication factor. If
+        this controller is also a broker, one broker per voter is expected, up to three, because the other voters are
+        then probably brokers that have not registered yet.
         """
         expected = min(FULL_FACTOR, voters) if self.follows_brokers and self.is_broker else 0
         return {TARGET_FACTOR: str(expected)} if factor < expected else {}

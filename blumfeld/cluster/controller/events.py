@@ -1,11 +1,12 @@
 """The active controller's log of cluster events: registrations, fencing, elections, ISR changes, offline partitions.
 
-Events are derived from the metadata deltas that the controller appends, so no decider has to log. Routine events are
-logged at INFO, which the launcher enables for this logger by default; in a cluster of one broker they are DEBUG.
+Events are derived from the metadata deltas that the controller appends, so no request handler has to log. Routine
+events are logged at INFO, which the launcher enables for this logger by default; in a cluster of one broker they are
+DEBUG.
 
 Invariants
 - Each kind of partition event writes at most one line per second, with a few examples and the total.
-- Offline partitions are reported once they have stopped changing, and again only when the report differs.
+- Offline partitions are logged after the set of them has stopped changing. An unchanged line is not logged again.
 - No timer runs while nothing is pending.
 """
 

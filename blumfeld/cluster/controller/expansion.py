@@ -1,7 +1,8 @@
 """Adds replicas to topics that were created with the default replication factor, as more brokers join.
 
 `default_replication.py` describes the target replication factor that such topics carry. An expansion is an ordinary
-reassignment that only adds replicas. A partition that is offline, or is being reassigned, is expanded afterwards.
+reassignment that only adds replicas. An offline partition is expanded once it has a leader, and a partition that is
+being reassigned is expanded once that reassignment ends.
 """
 
 from __future__ import annotations
@@ -150,7 +151,7 @@ def after_reassignment(
     """Return the record that stops a topic's automatic replica expansion after a manual reassignment.
 
     The record is keyed by topic name. The result is empty if the topic has no target replication factor, or if the
-    reassignment is a new one that keeps the replication factor.
+    reassignment keeps the replication factor and does not replace an ongoing reassignment.
     """
     topic = state.image.topics.get(name)
     if topic is None or TARGET_FACTOR not in state.image.configs.of_topic(name):

@@ -6,13 +6,13 @@ pauses of the controller's own process (`extend_deadlines`).
 Invariants:
 - A session belongs to one broker epoch. A new incarnation of the broker starts without a session.
 - The controller waits only for the earliest deadline; there is no timer per broker.
-- The broker in the controller's own process never times out, because both pause together. After a restart, its previous
-  incarnation is known to be dead and does not block registration.
+- The broker in the controller's own process never times out, because a pause of the process stops the controller too.
+  After a restart, that broker's previous incarnation is known to be dead and does not block registration.
 - A session that is marked unreachable does not block the registration of a new incarnation.
 - A broker counts as connected only while the connection that carried its last heartbeat to this controller is open. A
   session created at failover shows only that the broker was unfenced at that time.
-- A process that has served as a broker is superseded once a later process has served under the same ID. This history is
-  lost when the controller resigns.
+- A broker process that has been unfenced counts as replaced (superseded) once a later process with the same broker ID
+  has been unfenced. The controller discards this history when it resigns.
 """
 
 from __future__ import annotations
@@ -164,8 +164,8 @@ class BrokerSessions:
     def is_alive(self, broker_id: int, now: float) -> bool:
         """Return whether the broker's heartbeats are arriving.
 
-        A broker that has been silent for half of the session timeout does not count as alive. Brokers that fail
-        together are fenced one after the other, so it may already be dead.
+        A broker that has been silent for half of the session timeout does not count as alive. Such a broker may be dead
+        although it is not fenced yet, because brokers that fail together are fenced one after the other.
         """
         session = self._sessions.get(broker_id)
         return (

@@ -3,7 +3,8 @@
 If they left one after the other, the last one could commit records alone with `min.insync.replicas=1`. The loss of its
 disk would then need an unclean election. Leaving together makes both eligible leader replicas.
 
-Invariant: the second to last broker keeps serving while it waits, so the wait costs no availability.
+Invariant: the first of the two brokers to request a shutdown keeps serving while it waits for the other, so the wait
+costs no availability.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ The delay lets both stop together if the other broker is stopping too.
 
 
 def last_partner(state: ControllerState, broker: BrokerRegistration) -> BrokerRegistration | None:
-    """Return the other active broker if `broker` is one of exactly two, and None otherwise.
+    """Return the other active broker if `broker` is one of exactly two active brokers, and None otherwise.
 
     The result is also None if `broker` is an Apache Kafka broker, which would repeat its shutdown request only after a
     whole heartbeat interval.

@@ -12,16 +12,17 @@ picks the first of:
 Eligible leader replicas (ELR; KIP-966) are replicas that left the ISR when or after it fell below min.insync.replicas.
 No records have been committed since then, so they have every committed record unless their broker shut down uncleanly.
 
-The last known ELR lists the other replicas that held every committed record when they left the ISR or ELR. It is
-cleared as soon as a live leader can commit without them. A leader that the controller has not heard from may have died
-together with them, so it does not clear the list. Without a leader, the list begins with the last leader, which is all
-that Apache Kafka stores there.
+The last known ELR lists the replicas that are now in neither the ISR nor the ELR, but held every committed record when
+they left. The list is cleared as soon as a live leader can commit without those replicas. It is not cleared while the
+leader's heartbeats are missing, because the leader may have died together with those replicas. If the partition has no
+leader, the list begins with the last leader. Apache Kafka stores only the last leader in this list.
 
 Invariants:
 - With ELR enabled, the ISR and the ELR are disjoint, the ELR is empty while the ISR is large enough, and the ISR may be
   empty. With ELR disabled, the ISR keeps its last member and the leader becomes -1.
-- The leader epoch increases whenever the record sets a leader, even the same one. Removing a replica does so, because a
-  removed replica must not continue in the old epoch. Shrinking the ISR does not (from metadata.version 12).
+- The leader epoch increases whenever the record sets a leader, even the same one. Removing a replica increases the
+  leader epoch, because a removed replica must not continue in the old epoch. Shrinking the ISR does not increase it
+  (from metadata.version 12).
 - The partition epoch increases with every change.
 - A reassignment completes in the first change that meets the conditions of `complete_reassignment`.
 """

@@ -1,13 +1,15 @@
 """Schedules the periodic tasks of the active controller.
 
-The tasks fence brokers whose sessions have expired, reconcile partitions with broker states, add replicas to growing
-topics, write NoOp records, run preferred and unclean elections, and remove expired delegation tokens. This module does
-no I/O: `next_deadline` returns the time at which to call `due_tasks`, which yields the deciders to run.
+The tasks fence brokers whose sessions have expired, reconcile partitions with broker states, add replicas to topics
+that are below their target replication factor, write NoOp records, run preferred and unclean elections, and remove
+expired delegation tokens. This module does no I/O: `next_deadline` returns the time at which to call `due_tasks`, and
+`due_tasks` yields the task functions to run.
 
 Invariants:
 - An idle cluster with one node and one broker has no deadline, unless it has delegation tokens.
 - There is no timer per broker or partition.
-- A pause of the controller's process does not count against brokers: a late call extends every session by the delay.
+- A pause of the controller's process does not expire broker sessions: if `due_tasks` is called late, it extends every
+  session by the delay.
 """
 
 from __future__ import annotations
@@ -167,8 +169,8 @@ class PeriodicTasks:
     def _needs_reconciliation(self, image: MetadataImage) -> bool:
         """Return whether leaders and ISRs may need to be updated to match the current broker states.
 
-        The result is always False for a single broker with few partitions, which are all updated together with the
-        broker's state.
+        The result is always False for a single broker with few partitions, because a change of that broker's state
+        updates all of its partitions immediately.
         """
         if image.cluster is self._reconciled and self._sessions.revision == self._reconciled_revision:
             return False

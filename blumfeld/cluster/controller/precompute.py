@@ -1,8 +1,8 @@
 """Computes expensive controller decisions in a worker thread, so that they do not block the event loop.
 
-Creating a topic with thousands of partitions is an example. Deciders and deltas are pure functions of an immutable
-image, so they can run in any thread. The controller appends the result only if its image has not changed in the
-meantime.
+Creating a topic with thousands of partitions is an example. The request handler and the computation of its metadata
+delta are pure functions of an immutable metadata image, so they can run in any thread. The controller appends the
+result only if its image has not changed in the meantime.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """Runs the controller of one node, which is active while the node leads the metadata quorum.
 
-A request goes through these steps: a decider returns records and a response; the Raft replica appends the records; the
-records are replayed immediately onto the speculative image (committed metadata plus uncommitted records), so that the
-next decision sees them; the response is sent once they are committed. Read-only requests also wait, because they may
-have read uncommitted records.
+A request goes through these steps: a request handler (a decider) returns records and a response; the Raft replica
+appends the records; the records are replayed immediately onto the speculative image (committed metadata plus
+uncommitted records), so that the next decision sees them; the response is sent once they are committed. Read-only
+requests also wait, because they may have read uncommitted records.
 
 Invariants:
 - Deciders run one at a time, each on the image left by the previous one, with no await in between. A decision computed

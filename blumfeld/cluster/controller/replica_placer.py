@@ -1,10 +1,10 @@
 """Places the replicas of new partitions, striping them across racks and then across the brokers of each rack.
 
-Racks are used in random order, and each partition starts one rack further. Within a rack, brokers are used in random
-order, unfenced before fenced, and each partition starts one broker further. This spreads leaders and replicas evenly,
-and puts consecutive replicas in different racks while there are enough racks. The orders are reshuffled after as many
-partitions as there are unfenced brokers, so that each leader's followers are spread too. Existing replicas are not
-considered.
+Racks are used in random order, and the starting rack advances by one with each partition. Within a rack, brokers are
+used in random order, unfenced before fenced, and the starting broker also advances by one with each partition. This
+spreads leaders and replicas evenly, and puts consecutive replicas in different racks while there are enough racks. The
+orders are reshuffled after as many partitions as there are unfenced brokers, so that each leader's followers are spread
+too. Existing replicas are not considered.
 
 Invariants:
 - A broker holds at most one replica of a partition.

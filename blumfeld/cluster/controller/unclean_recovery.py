@@ -7,14 +7,16 @@ A candidate is a replica that held every committed record when it left the ISR o
 metadata lists the candidates as the last known ELR.
 
 Invariants:
-- An automatic election waits for every candidate whose log may still exist, so the start order does not matter.
-- If another replica has a better log than every candidate, the candidates may have lost records. The election then
-  waits for all replicas.
-- A killed broker cannot always detect that its log was shortened. While other replicas are offline, a candidate that
-  has just started therefore waits one session timeout for them, unless a second replica has the same records.
-- An automatic election needs evidence that the winner is complete: a candidate's log survived, or the winner ends
-  exactly where a candidate's lost log ended at its clean shutdown. An empty log counts as a survivor only if no other
-  replica has records.
+- An automatic election, which runs when unclean elections are not allowed, waits for every candidate whose log may
+  still exist. The order in which the brokers start therefore does not matter.
+- If a replica that is not a candidate has a better log than every candidate, the candidates may have lost records. The
+  election then waits for all replicas.
+- A killed broker cannot always detect that its log was shortened. If the best log belongs to a candidate that has just
+  started, the election therefore waits up to one session timeout for offline replicas, unless a second replica has the
+  same records.
+- An automatic election needs evidence that the best log is complete. Either a candidate's log still exists, or a
+  candidate's log was lost and the best log ends at the offset that this candidate recorded at its clean shutdown. A
+  candidate's empty log counts as evidence only if no other replica has records.
 - An unclean election waits only for the reports of active brokers, which arrive with their next heartbeat.
 - The log of a broker that sends no reports (Apache Kafka, older Blumfeld) is assumed to be intact.
 """
@@ -102,7 +104,7 @@ def choose_automatically(
 ) -> int:
     """Choose a leader that is safe to elect automatically when no ISR or ELR member can lead.
 
-    Return NO_LEADER unless the replicas' reported log ends show that the best log is complete.
+    Return NO_LEADER unless the reported log ends show that the most up-to-date log has every committed record.
     """
     surviving = [replica for replica in replicas if replica.status is not Status.LOST]
     absent = {replica.id for replica in surviving if replica.status is Status.OFFLINE}

@@ -14,12 +14,14 @@ Invariants:
   because a delayed request from the previous process may have replaced its registration. (Apache Kafka's brokers do not
   register again.) While that registration is rejected, the broker has no epoch and does not fetch.
 - A broker is superseded when the metadata shows a later registration of another process under its id. A broker that is
-  still starting is superseded only once that process is unfenced. A superseded broker never registers again, because
-  its logs lack the records that its successor acknowledged. A rejected heartbeat does not distinguish a successor from
-  an unregistration, so a broker that has caught up waits for the metadata before it registers again.
+  still starting is superseded only once the other process is unfenced. A superseded broker never registers again,
+  because its logs lack the records that its successor acknowledged. A rejected heartbeat can mean that the broker was
+  superseded or that it was unregistered. A broker that has caught up therefore waits until the metadata shows the cause
+  before it registers again.
 - A process that was frozen for longer than the session timeout may have been replaced, so it accepts no writes until
-  the controller has accepted a new heartbeat. The limit is at least three heartbeat intervals, and does not apply on
-  the cluster's only controller. An unreachable controller alone does not stop writes.
+  the controller has accepted a new heartbeat. The tolerated pause is at least three heartbeat intervals. This rule does
+  not apply to a broker whose node is also the cluster's only controller. An unreachable controller alone does not stop
+  writes.
 - The broker asks to be unfenced only when it is ready and has applied the metadata up to its own registration.
 - Heartbeats begin once the broker has applied the metadata up to its own registration. One is then sent every
   broker.heartbeat.interval.ms, and immediately after a state change. It reports the metadata offset applied at that

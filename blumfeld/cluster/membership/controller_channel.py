@@ -9,8 +9,8 @@ Invariants:
   NOT_CONTROLLER. Every other response is final. The broker's own requests are idempotent or fenced by epochs, but a
   forwarded request can be processed twice. As in Apache Kafka, a CreateTopics whose response was lost fails with
   TOPIC_ALREADY_EXISTS on the retry.
-- Retries end before the timeout if the controller does not support the request, or if the request has `fail_fast` and a
-  majority of the controllers is down.
+- Retries end before the timeout if the controller does not support the request, or if the caller passed `fail_fast` and
+  a majority of the controllers is down.
 - A request that is in flight to a former leader is abandoned and sent to the new leader.
 - The broker's own requests and forwarded requests are pipelined on one connection: each is sent without waiting for
   earlier responses, although the responses arrive in order. A client's short timeout does not close the connection for

@@ -4,9 +4,12 @@
 |---|---|
 | The log is damaged, and there are other voters | The log is backed up and fetched again (`io/healing.py`). |
 | The log is damaged, and this is the only voter | The start fails. |
-| Most voters have a different history at the start | The log is backed up and fetched again. |
-| A leader has a different history later | The replica stops. |
-| The quorum was rebuilt | A former voter is refused until `blumfeld recover rejoin`; others start over or stop. |
+| At startup, the log has diverged from that of most voters (`history.py`) | The log is backed up and fetched again. |
+| After startup, the committed log turns out to have diverged from a leader's | The replica stops. |
+| The quorum was rebuilt without this voter | The replica does not run until `blumfeld recover rejoin` is run. |
+| The quorum was rebuilt, and this is an observer | A running replica stops. At startup, the log is fetched again. |
+
+An operator rebuilds the quorum with `blumfeld recover quorum`.
 
 Invariant: a log that this module discards has been copied to `backups/` first.
 """
@@ -63,7 +66,7 @@ class Admission:
     Args:
         servers: the configured addresses of other controllers.
         listener: the name of the listener used to connect to voters.
-        on_conflict: stops a running replica.
+        on_conflict: called with the error when a running replica must stop.
     """
 
     def __init__(
@@ -166,7 +169,7 @@ class Admission:
         return self._storage.open(self._static_voters)
 
     def _mark_superseded(self) -> HistoryConflictError:
-        """Record on disk that the quorum was rebuilt without this voter.
+        """Record on disk that `blumfeld recover quorum` has rebuilt the quorum without this voter.
 
         This prevents the former voters from electing a leader while the rebuilt quorum is down.
         """

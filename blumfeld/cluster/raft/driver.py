@@ -91,8 +91,8 @@ class RaftDriver:
             voter set takes precedence over them.
         peer_listener: the name of the listener used to connect to controllers.
         bootstrap: the (host, port) pairs of the controllers used to discover the leader.
-        static_voters: the voter set of a kraft.version 0 quorum. Otherwise the set comes from checkpoint 0-0 or the
-            log.
+        static_voters: the voter set of a kraft.version 0 quorum. In other quorums, the set comes from the bootstrap
+            checkpoint or the log.
         on_fault: called with an error message when the replica fails; it must stop the node.
     """
 
@@ -216,8 +216,8 @@ class RaftDriver:
     def _own_endpoints(self, voters: VoterSet) -> tuple[Endpoint, ...]:
         """Return the endpoints that this replica advertises to its peers.
 
-        A listener without a configured address uses its entry in the voter set if peers can reach that, and otherwise
-        the derived address.
+        A listener without a configured address uses its address in the voter set if peers can reach that address.
+        Otherwise it uses the inferred address that was passed to the constructor as `derived`.
         """
         known = voters.get(self._key.id)
         recorded = {} if known is None else {end.name: end for end in known.endpoints if _is_connectable(end)}

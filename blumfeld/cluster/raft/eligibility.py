@@ -3,13 +3,14 @@
 Raft assumes that a voter keeps every record that it acknowledged. A voter that lost records could help elect a leader
 that lacks committed ones. Two rules prevent that:
 
-- A replica with a *vote floor* grants votes only to logs that reach the floor, and is no candidate before its own log
-  does. The floor of a damaged log is its former end.
+- A *vote floor* is a log position (epoch and end offset). A replica with a vote floor votes only for candidates whose
+  logs reach the floor, and does not become a candidate until its own log reaches it. If a replica discards a damaged
+  log, the end of that log becomes its floor.
 - A replica with an empty log cannot know whether it is new or was wiped. It does not vote, even for itself, until it
-  has received a request from every other voter, and the longest of their logs becomes its floor. If it has seen only
-  empty logs after `RaftOptions.blank_voter_wait_ms`, it assumes a new cluster, which needs only a majority to start.
-  Voters that keep their logs in memory always stop waiting at that time. A node that has partition logs on disk is not
-  new, so it waits without a time limit.
+  has received a request from every other voter, and the end of the most up-to-date of their logs becomes its floor. If
+  it has seen only empty logs after `RaftOptions.blank_voter_wait_ms`, it assumes a new cluster, which needs only a
+  majority to start. Voters that keep their logs in memory always stop waiting at that time. A node that has partition
+  logs on disk is not new, so it waits without a time limit.
 """
 
 from __future__ import annotations

@@ -1,12 +1,14 @@
 """Detects a leader whose metadata log does not continue this replica's committed history.
 
-Raft identifies a batch by offset and epoch. That fails when voters that lost their disks start a second log under the
-same cluster id, and after `blumfeld recover quorum`. Following such a leader would truncate this replica's metadata or
-mix two logs. So a replica compares logs with each leader before it accepts records, using ordinary Fetch requests.
+Raft identifies a batch by offset and epoch. That identification fails in two cases: voters that lost their disks start
+a second log under the same cluster id, or an operator rebuilds the quorum with `blumfeld recover quorum`. Following the
+leader of such a log would truncate this replica's metadata or mix two logs. So a replica compares logs with each leader
+before it accepts records, using ordinary Fetch requests.
 
 A rebuilt quorum is recognised by its epoch, which jumps to a multiple of `REBUILD_EPOCH_STEP`.
 
-Invariant: the comparison uses only a position that every leader of the same history has, even a deposed one.
+Invariant: the logs are compared only at a position that every leader with the same history has in its log, even a
+leader that has since been replaced.
 """
 
 from __future__ import annotations
@@ -98,9 +100,10 @@ class HistoryChecker:
     async def check_quorum(self, voters: Collection[Endpoint], servers: Collection[Endpoint]) -> Verdict | None:
         """Compare this replica's log with that of the current leader, before the replica starts.
 
-        The other voters and the bootstrap servers are asked for their leader. The result is DIVERGED only if the
-        remaining voters could not form a majority, so that one wiped voter with a quorum of its own cannot make the
-        others discard their logs. Returns None if the check is inconclusive.
+        The other voters and the bootstrap servers are asked for their leader. The result is DIVERGED only if so many
+        voters report a leader with a diverged log that the rest could not form a majority. One voter that lost its disk
+        and formed its own quorum therefore cannot make the others discard their logs. Returns None if the check is
+        inconclusive.
         """
         tasks = {peer: asyncio.ensure_future(self._check_peer(peer)) for peer in dict.fromkeys((*voters, *servers))}
         tolerated = len(self._log.voters) - self._log.voters.majority
@@ -166,7 +169,7 @@ class HistoryChecker:
         """Return a recent offset and epoch that are known to be committed.
 
         The position was committed in `leader_epoch` or earlier. The first batch of an epoch is known to be committed if
-        a second one follows, because a leader waits for that commit before it appends again.
+        a second batch of that epoch follows, because a leader waits for that commit before it appends again.
         """
         log = self._log
         for epoch, start in reversed(log.epochs):

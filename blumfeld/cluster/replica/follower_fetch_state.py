@@ -163,7 +163,7 @@ class FollowerFetchState:
 
     @property
     def may_overtake(self) -> bool:
-        """Whether a new fetch request may overtake the one that is waiting on the leader.
+        """Whether a new fetch request may be sent while the leader still holds the previous one in a long poll.
 
         That is the case if the fetch session is established and has changes to send. The new request uses a second
         connection and makes the leader complete the previous one.

@@ -4,11 +4,12 @@ This module does no I/O and has no timers. A follower replica also has a `Leader
 
 Invariants:
 - The high watermark is the smallest log end offset of the maximal ISR and of the caught-up followers that may join it.
-  It does not advance while the committed ISR is below both min.insync.replicas and the replication factor, and never
-  decreases within a leader epoch.
+  The maximal ISR is the committed ISR plus any proposed additions. The high watermark does not advance while the size
+  of the committed ISR is below both min.insync.replicas and the replication factor, and never decreases within a leader
+  epoch.
 - A follower is proposed for the ISR once it has reached both the high watermark and the start of this leader epoch, its
-  broker is active with the same broker epoch, and its log directory is online. The epoch start matters because earlier
-  records may be committed although they are above the local high watermark.
+  broker is active with the broker epoch that it sent in its fetch, and its log directory is online. The epoch start
+  matters because earlier records may be committed although they are above the local high watermark.
 - A member is proposed for removal when it has not been caught up for replica.lag.time.max.ms. A member at the log end
   offset counts as caught up even if it has stopped fetching.
 - No change is proposed while another is pending.
@@ -237,7 +238,7 @@ class LeaderState:
     def _may_join(self, follower: Follower) -> bool:
         """Return whether a follower is eligible to join the ISR.
 
-        Its broker must be active in the same epoch, and its log directory must be online.
+        Its broker must be active with the broker epoch that it sent in its fetch, and its log directory must be online.
         """
         membership = self.membership
         return membership.may_join_isr(follower.broker_id, follower.broker_epoch) and membership.has_online_directory(

@@ -5,8 +5,8 @@ again once the metadata shows it (ASSIGNED), swaps the logs (SWAPPED), and ends 
 be cancelled until the swap. `log_dir_mover.py` runs the steps.
 
 Invariants:
-- The controller learns the new directory before the replica moves, and the old one again if the move is cancelled. It
-  therefore never treats a replica in a failed directory as online.
+- The controller learns the new directory before the replica moves, and learns the old one again if the move is
+  cancelled. The controller therefore never treats a replica in a failed directory as online.
 - The logs are swapped while both have the same records, with no append in between.
 - A step takes about a millisecond, regardless of the log's size.
 """

@@ -1,8 +1,9 @@
 """Tracks which of this broker's replicas the metadata log has removed, so that their logs can be deleted.
 
 A log is deleted only when a replayed record says that its topic was deleted or its replica reassigned. A topic that is
-merely absent from an image proves nothing: the metadata may have been damaged or replaced. A snapshot hides the records
-that it covers, so a broker that learns of a removal only from a snapshot keeps the log as a stray.
+merely absent from an image proves nothing: the metadata may have been damaged or replaced. A snapshot does not contain
+the removal records, so a broker that learns of a removal only from a snapshot keeps the log as a stray log (renamed,
+not deleted).
 
 Invariant: only removals of logs that are stored on this broker are remembered, which bounds the memory used.
 """
@@ -66,8 +67,8 @@ class RecordedRemovals:
     def allows_deletion(self, stored: StoredLog) -> bool:
         """Return whether the metadata log allows deleting this replica's log.
 
-        That is the case if it recorded that the topic was deleted or the replica was reassigned to other brokers. A log
-        that has a leader epoch later than the reassignment must not be deleted.
+        That is the case if the metadata log recorded that the topic was deleted or the replica was reassigned to other
+        brokers. A log that has a leader epoch later than the reassignment must not be deleted.
         """
         if stored.topic_id is None:
             return False
@@ -77,9 +78,9 @@ class RecordedRemovals:
         return last_epoch is not None and stored.latest_epoch <= last_epoch
 
     def was_abandoned(self, stored: StoredLog) -> bool:
-        """Return whether this log is obsolete because an unclean election recreated the replica elsewhere.
+        """Return whether this log is obsolete because an unclean election recreated the replica in another directory.
 
-        That happens while the log's directory is missing.
+        Such an election can take place while this log's directory is missing.
         """
         if stored.topic_id is None:
             return False

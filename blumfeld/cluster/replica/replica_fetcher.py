@@ -4,8 +4,8 @@ This module manages connections and timing. `follower_fetch_state.py` builds the
 
 Invariants:
 - There is one incremental fetch session per leader, normally with one request in flight. If partitions are added during
-  a long poll, the next request overtakes it on a second connection, which makes the leader complete the first. Apache
-  Kafka completes it with a harmless error.
+  a long poll, the next request is sent on a second connection without waiting for the response. The new request makes
+  the leader complete the long poll. An Apache Kafka leader completes it with a harmless error.
 - Nothing is fetched before this broker is registered, because the leader needs its broker epoch.
 - After a connection failure, the fetcher backs off for 50 ms, doubling up to replica.fetch.backoff.ms.
 - A leader with no followed partitions has no connection, task or timer.
@@ -431,9 +431,9 @@ class ReplicaFetcherManager:
     def brokers_changed(self, broker_ids: Iterable[int]) -> None:
         """Resume the fetchers of the leaders whose registration has changed.
 
-        If this broker itself was unfenced again in the same epoch, all fetchers reconnect. After a network outage, TCP
-        retransmission backoff could otherwise stall the old connections, and acks=all produces, for as long as the
-        outage lasted.
+        If this broker itself was fenced and then unfenced in the same broker epoch, all fetchers reconnect. After a
+        network outage, TCP retransmission backoff could otherwise stall the old connections, and acks=all produces, for
+        as long as the outage lasted.
         """
         changed = set(broker_ids)
         own = self._membership.cluster.brokers.get(self._membership.node_id)

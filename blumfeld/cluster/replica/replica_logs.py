@@ -4,10 +4,12 @@ This module decides which log a replica uses, which logs are deleted or kept as 
 that has lost records.
 
 Invariants:
-- A log is deleted only if the metadata log has recorded its removal. Every other unwanted log becomes a stray.
-- A replica that has lost records is not opened, so it cannot lead or acknowledge anything. That ends when another
-  replica leads, when an unclean election accepts the loss, or when the files are restored. The exception is a
-  partition's only replica with an `IncompleteLog`, which continues without the missing records.
+- A log is deleted only if the metadata log has recorded its removal. Every other unwanted log is kept as a stray log
+  (renamed, not deleted).
+- A replica that has lost records is not opened, so it cannot lead or acknowledge anything. The replica can be opened
+  again when another replica leads, when an unclean election accepts the loss, or when the files are restored. As an
+  exception, a partition's only replica continues without the missing records if files were removed and the remaining
+  ones are undamaged (`IncompleteLog`).
 """
 
 from __future__ import annotations
@@ -104,8 +106,8 @@ class ReplicaLogs:
         """Handle a replica whose log has lost records.
 
         If another replica leads and this one is not in the ISR or ELR, the log is set aside and replicated again. If
-        this is the only replica and its log is merely incomplete, the loss is accepted. Otherwise the replica cannot be
-        opened.
+        this is the only replica and its log lacks files but is otherwise undamaged, the loss is accepted. Otherwise the
+        replica cannot be opened.
         """
         logs, node_id = self._logs, self._node_id
         is_replicated = len(registration.replicas) > 1

@@ -5,10 +5,11 @@ and notifies the requests that wait for them. Fetching, ISR proposals and the pu
 callbacks.
 
 Invariants:
-- A partition is indexed both by topic ID and by topic name. The partitions of a deleted topic leave the name index
-  first, all at once, so that they cannot receive requests for a new topic with the same name.
-- Metadata is not acted on before `start`. The records replayed at startup are history, with leaderships and assignments
-  that no longer apply.
+- A partition is indexed both by topic ID and by topic name. When a topic is deleted, all of its partitions are removed
+  from the name index before any of them is closed, so that they cannot receive requests for a new topic with the same
+  name.
+- Metadata is not acted on before `start`. The records replayed at startup describe past leaderships and assignments
+  that may no longer apply.
 - `notify_waiters` is called after every change of a partition, except for ISR changes on a follower, which no request
   waits for.
 - A partition is fetched exactly while this broker follows it, it has a leader, and its log directory is online.
@@ -522,7 +523,7 @@ class ReplicaManager:
         return partition
 
     def _clear_unusable(self, topic_id: bytes, index: int) -> bool:
-        """Stop listing a replica as unusable, and return whether it was listed."""
+        """Remove a replica from the set of replicas that could not be opened, and return whether it was in the set."""
         unusable = self._unusable.get(topic_id)
         if unusable is None or unusable.pop(index, None) is None:
             return False

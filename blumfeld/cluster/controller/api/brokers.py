@@ -7,19 +7,22 @@ SHUTDOWN_NOW directly.
 Invariants:
 - A broker's epoch is the offset of its registration record (KIP-631). A request with any other epoch is rejected with
   STALE_BROKER_EPOCH.
-- While one incarnation of a broker is connected, another is rejected with DUPLICATE_BROKER_REGISTRATION. A disconnected
-  incarnation can be replaced before its session expires by one with the same address and log directories, because two
-  live processes cannot share those.
-- A superseded incarnation is rejected, even while its successor is down, if this controller has seen both serve since
-  it became active. After a controller failover, the broker's own check applies (`broker_lifecycle.py`).
-- A new incarnation loses the leaderships of the previous one. The registration record is written last, so a controller
-  failure cannot leave a registered broker with stale leaderships.
-- A broker that does not present its previous epoch, which a clean shutdown stores, may have lost records. It is removed
-  from every ELR (KIP-966).
+- While one incarnation (process) of a broker is connected, another is rejected with DUPLICATE_BROKER_REGISTRATION. A
+  new incarnation with the same address and log directories can replace a disconnected one before the old session
+  expires, because two live processes cannot share an address and directories.
+- An incarnation that a newer one has replaced cannot register again, even while the newer one is down. The controller
+  enforces this only if it has seen both incarnations unfenced since it became active. After a controller failover, the
+  old incarnation must detect its replacement itself (`broker_lifecycle.py`).
+- A new incarnation does not inherit the leaderships of the previous one. The registration record is written last, so a
+  controller failure cannot leave a registered broker with stale leaderships.
+- A broker stores its epoch at a clean shutdown and sends it in its next registration. A broker that registers without
+  that epoch may have lost records, so it is removed from the eligible leader replicas (ELR) of every partition
+  (KIP-966).
 - A controlled shutdown completes when the broker leads no partition and every active broker has applied the leader
-  changes. The last two brokers stop together instead (`joint_shutdown.py`).
-- If fencing, unfencing or a controlled shutdown affects many partitions, some change immediately and
-  `reconcile_partitions` changes the rest in later steps. Other broker changes update all partitions at once.
+  changes. If the last two active brokers both shut down, they stop together instead (`joint_shutdown.py`).
+- If fencing, unfencing or a controlled shutdown affects many partitions, some partitions change immediately and
+  `reconcile_partitions` changes the rest in later steps. All other changes of a broker's state update all partitions at
+  once.
 """
 
 from __future__ import annotations
@@ -375,9 +378,9 @@ def _led_by(broker_id: int) -> Callable[[PartitionRegistration], bool]:
 def fence_expired_broker(state: ControllerState, scan: PartitionScan) -> Decision[bool]:
     """Fence the broker whose heartbeat session expired first, if there is one.
 
-    The result is True if this function should run again. Only one broker is fenced per call, so that the next call sees
-    the resulting metadata. If the broker leads many partitions, its leaderships are first moved over several calls;
-    `scan` keeps the position between them.
+    The decision's `response` is True if this function should run again. Only one broker is fenced per call, so that the
+    next call sees the resulting metadata. If the broker leads many partitions, its leaderships are first moved over
+    several calls; `scan` keeps the position between them.
     """
     for broker_id in state.sessions.expired(state.now):
         session = state.sessions.get(broker_id)

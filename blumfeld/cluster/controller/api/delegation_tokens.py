@@ -3,7 +3,8 @@
 Metadata records do not contain a token's HMAC, which is computed from the token ID.
 
 Invariants:
-- Only a token's owner and renewers can renew or expire it, and not on a connection that was authenticated with a token.
+- Only a token's owner and renewers can renew or expire it. They cannot do so on a connection that was authenticated
+  with a delegation token.
 - A token is never valid beyond its maximum lifetime.
 """
 
@@ -138,7 +139,7 @@ def expire_delegation_token(
 
 
 def sweep_expired_tokens(state: ControllerState) -> Decision[bool]:
-    """Remove a batch of expired delegation tokens. The result is True if more expired tokens remain."""
+    """Remove a batch of expired delegation tokens. The decision's `response` is True if more expired tokens remain."""
     expired = [token for token in state.image.security.tokens.values() if _has_expired(token, state.time_ms)]
     records: list[Record] = []
     for token in expired[: budgets.EXPIRED_TOKENS]:

@@ -176,7 +176,8 @@ class PartitionChangeBuilder:
     ) -> PartitionChangeRecord | None:
         """Return the record that moves a partition to the `target` state, or None if nothing changes.
 
-        `acceptable` replaces the `may_lead` check. `election` defaults to the type that the topic's configs allow.
+        `acceptable` returns whether a replica can become leader, and defaults to `may_lead`. `election` defaults to
+        UNCLEAN if the topic allows unclean elections, and to ONLINE otherwise.
         """
         topic, index, partition = entry
         rules = self._configs.for_elections(self._image, topic.name)
@@ -245,8 +246,9 @@ def leader_and_isr_updates(
 ) -> list[Record]:
     """Return the records that update leaders and ISRs after a broker is removed or unfenced.
 
-    `removed_broker` leaves the ISRs and loses its leaderships. If `lost` is true, it may have lost records and also
-    leaves the ELRs. `unfenced_broker` can be elected for leaderless partitions. At most `limit` records are returned.
+    `removed_broker` leaves the ISRs and loses its leaderships. If `lost` is true, that broker may have lost records, so
+    it also leaves the eligible leader replicas (ELR). `unfenced_broker` can be elected for leaderless partitions. At
+    most `limit` records are returned.
     """
     changes = PartitionChangeBuilder(state, removed_broker=removed_broker, unfenced_broker=unfenced_broker)
     records: list[Record] = []
@@ -391,13 +393,15 @@ def _recreate(cluster: ClusterImage, entry: PartitionEntry) -> PartitionChangeRe
 
 
 def reconcile_partitions(state: ControllerState, scan: PartitionScan) -> Decision[bool]:
-    """Update a batch of partitions to match the broker states. The result is True if more work may remain.
+    """Update the leaders and ISRs of a batch of partitions to match the current broker states.
 
     Brokers that are fenced or shutting down lose their leaderships and leave the ISRs, and leaderless partitions get a
-    leader if a replica is active again. `scan` keeps the position between calls.
+    leader if a replica is active again. `scan` keeps the position between calls. The decision's `response` is True if
+    more work may remain.
 
-    The decision that changes a broker's state updates only a limited number of partitions. Leaders cannot be relied on
-    to shrink the remaining ISRs, because a follower of an idle partition never appears to lag.
+    This function is needed because fencing, unfencing or shutting down a broker updates only a limited number of
+    partitions immediately. Leaders cannot be relied on to shrink the remaining ISRs, because a follower of an idle
+    partition never appears to lag.
     """
     active = {broker.id for broker in state.image.cluster.brokers.values() if broker.active}
     inactive = state.image.cluster.brokers.keys() - active
@@ -427,14 +431,14 @@ def reconcile_partitions(state: ControllerState, scan: PartitionScan) -> Decisio
 
 
 def balance_leaders(state: ControllerState) -> Decision[bool]:
-    """Elect the preferred leader for a batch of partitions. The result is True if more work may remain."""
+    """Elect the preferred leader for a batch of partitions. The decision's `response` is True if work may remain."""
     return _elect_batch(state, lambda partition: not partition.has_preferred_leader, Election.PREFERRED)
 
 
 def elect_unclean_leaders(state: ControllerState) -> Decision[bool]:
     """Run unclean elections for a batch of leaderless partitions whose topics allow them.
 
-    The result is True if more work may remain.
+    The decision's `response` is True if more work may remain.
     """
     return _elect_batch(state, lambda partition: not partition.has_leader, Election.UNCLEAN)
 

@@ -4,9 +4,10 @@ A reassignment is stored in the partition's state. While it is in progress, `rep
 followed by those being removed. `cluster/controller/partition_change_builder.py` completes the reassignment as part of
 an ISR change.
 
-Invariant: cancelling a reassignment removes the replicas that it is adding and keeps all others. If none of those is in
-sync, the topic must allow unclean elections. The original order is not restored, and the replicas that an earlier,
-replaced reassignment was adding are kept too.
+Invariant: cancelling a reassignment removes the replicas that it is adding and keeps all others. If no remaining
+replica is in sync, the cancellation succeeds only if the topic allows unclean elections. The original replica order is
+not restored. If the reassignment replaced an earlier one, the replicas that only the earlier one was adding are kept
+too.
 
 A request that gives one partition two different targets is rejected for that partition. Apache Kafka evaluates both
 against the old state, which can leave a reassignment that lists brokers that are not replicas.

@@ -1,8 +1,8 @@
 """Handles UpdateFeatures (57), which changes finalized feature levels (KIP-584, KIP-778, KIP-1022).
 
 Invariants:
-- A level is finalized only if this controller and all registered brokers and controllers support it, every voter is
-  registered, and metadata.version is high enough.
+- A level is finalized only if this controller and all registered brokers and controllers support it. Every voter must
+  also be registered, and metadata.version must be high enough for that level.
 - metadata.version can be downgraded only to a level with the same record formats.
 - If one update is invalid, the whole request is rejected.
 """

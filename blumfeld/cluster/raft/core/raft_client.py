@@ -1,8 +1,8 @@
 """The Raft core: one replica of the metadata quorum as a pure state machine that turns events into effects.
 
-The core holds the replica's role, its peer state and the outline of its log. It performs no I/O, and receives time and
-randomness as arguments. This module implements stepping and role changes; the handlers are in `election.py`,
-`replication.py`, `snapshot.py` and `voter_changes.py`.
+The core holds the replica's role, its peer state and the outline of its log (offsets, epochs, snapshots and voter sets,
+but no records). It performs no I/O, and receives time and randomness as arguments. This module implements stepping and
+role changes; the handlers are in `election.py`, `replication.py`, `snapshot.py` and `voter_changes.py`.
 
 Invariants:
 - Each epoch has at most one leader, because a replica votes once per epoch and persists its vote before responding.
@@ -72,7 +72,8 @@ class RaftCore:
         persisted: the election state read from disk, or None on the first start.
         random: returns a uniform random number in [0, 1). It is the only source of randomness.
         bootstrap: the endpoints used to discover the leader while no voter is known or reachable.
-        vote_floor: the end of a damaged log that this replica discarded.
+        vote_floor: the end of a damaged log that this replica discarded. The replica votes only for candidates whose
+            logs reach this position.
     """
 
     def __init__(
@@ -190,8 +191,8 @@ class RaftCore:
         """Whether this replica may become a candidate.
 
         It must be a voter, or a former voter whose removal is still uncommitted. A removed voter may be the only
-        replica that has the removal record, in which case no other replica can win. It then leads again until the
-        removal is committed.
+        replica that has the removal record, in which case no other replica can win an election. The removed voter then
+        leads again until the removal is committed.
 
         A replica that discarded a damaged log must also have caught up to that log's former end.
         """

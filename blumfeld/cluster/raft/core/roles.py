@@ -15,7 +15,7 @@ The transitions are implemented in `election.py`, `replication.py` and `raft_cli
   the same epoch.
 
 Observers are only ever Unattached or Follower. A voter that is being removed can take any role until its removal is
-committed. A leader then becomes Resigned, although it is no longer a voter.
+committed. A leader whose own removal is committed becomes Resigned, although it is no longer a voter.
 
 Invariant: a replica votes at most once per epoch. `voted` is preserved across role changes within an epoch.
 """

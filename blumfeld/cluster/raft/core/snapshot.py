@@ -5,7 +5,8 @@ The snapshot files are read and written by `cluster/raft/io/checkpoint.py`.
 Invariants:
 - A snapshot contains only committed records, so its end offset is at or below the high watermark.
 - The log starts at 0 or at the end offset of a snapshot that is on disk.
-- The bootstrap checkpoint 0-0 is never sent. The first leader copies its contents into the log.
+- The bootstrap checkpoint (offset 0, epoch 0) is never sent to another replica. The first leader copies its contents
+  into the log.
 """
 
 from __future__ import annotations

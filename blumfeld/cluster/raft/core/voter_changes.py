@@ -3,7 +3,7 @@
 A leader whose own endpoints have changed writes them at the start of its epoch instead (`raft_client.py`).
 
 Invariants:
-- A voter set takes effect when it is appended, and it also decides its own commit.
+- A voter set takes effect when its record is appended, so a majority of the new set commits that record.
 - Only one change is in progress at a time. The next one starts only after the previous change and a record of the
   leader's epoch are committed. A change adds or removes one voter, so majorities of consecutive sets always overlap.
 - A new voter must have caught up with the leader, so that it does not delay commits for long.
@@ -314,8 +314,8 @@ def next_voter_request(
     """Return the request that a follower must send to correct its entry in the voter set, or None.
 
     A voter with outdated endpoints sends UpdateRaftVoter, and an observer that joins automatically sends AddRaftVoter.
-    If the set has this node id with another, lost directory, that entry is removed first. The check runs once per fetch
-    timeout.
+    If the voter set lists this node id with the id of a directory that was lost, the observer first sends
+    RemoveRaftVoter for that entry. The check runs once per fetch timeout.
     """
     log = core.log
     if core.is_voter and log.end_offset > 0:  # after a later removal, rejoin only if auto-join is enabled

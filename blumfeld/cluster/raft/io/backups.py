@@ -1,8 +1,9 @@
 """Backups of a metadata directory, made before its contents are replaced.
 
 A backup is the directory `__cluster_metadata-0/backups/<UTC time>-<reason>`. It is inside the metadata directory
-because Apache Kafka rejects unknown directories in a log directory. Only backups of damaged logs are
-removed automatically (`healing.py`), because only that accident can repeat without an operator.
+because Apache Kafka rejects unknown directories in a log directory. Only backups of damaged logs are removed
+automatically (`healing.py`), because log damage is the only cause of backups that can recur without an operator's
+action.
 
 Invariant: no file is removed before its copy is durable.
 """
@@ -58,8 +59,9 @@ def list_backups(disk: Disk, directory: str) -> list[str]:
 def clear(disk: Disk, directory: str, keep: Collection[str] = ()) -> None:
     """Delete the metadata log and snapshots in a directory, except for the files named in `keep`.
 
-    An empty segment is left behind, so that the node does not format a new quorum. `flushed-offset` and `superseded`
-    are removed last, so that a start after an interruption does not mistake the remaining files for a complete log.
+    An empty segment is left behind, so that the node does not format a new quorum. The marker files `flushed-offset`
+    and `superseded` (see `marks.py`) are removed last, so that a start after an interruption does not mistake the
+    remaining files for a complete log.
     """
     first = f"{0:020d}{LOG_SUFFIX}"
     last = (marks.FLUSHED, marks.SUPERSEDED)

@@ -1,6 +1,7 @@
-"""Writes the bootstrap checkpoint 0-0 of a newly formatted controller, with kraft.version 1 and the voter set.
+"""Writes the bootstrap checkpoint of a newly formatted controller, with kraft.version 1 and the voter set.
 
-Observers never receive this checkpoint, so the first leader also writes its contents to the log after LeaderChange.
+The checkpoint has offset 0 and epoch 0, and is also called checkpoint 0-0. Observers never receive it, so the first
+leader also writes its contents to the log after LeaderChange.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ if TYPE_CHECKING:
 
 
 def write_bootstrap_checkpoint(disk: Disk, directory: str, voters: VoterSet, *, now_ms: int) -> None:
-    """Write checkpoint 0-0 durably to the `__cluster_metadata-0` directory, creating the directory if needed."""
+    """Write the bootstrap checkpoint durably to `__cluster_metadata-0`, creating that directory if needed."""
     make_durable_directories(disk, directory)
     contents = checkpoint.SnapshotContents(voters, 1, 0, ())
     checkpoint.write(disk, directory, BOOTSTRAP_SNAPSHOT, contents, now_ms=now_ms)

@@ -188,8 +188,8 @@ def _read_batch(file: File, position: int) -> bytes:
 def scan_snapshots(disk: Disk, directory: str) -> dict[OffsetAndEpoch, SnapshotInfo]:
     """Return the complete snapshots in `directory`, and remove partial and deleted snapshot files.
 
-    Only the latest snapshot and checkpoint 0-0 are opened; the voter sets of the others are reported as None. Raises
-    CorruptBatch or OSError.
+    Only the latest snapshot and the bootstrap checkpoint are opened; the voter sets of the others are reported as None.
+    Raises CorruptBatch or OSError.
     """
     found: dict[OffsetAndEpoch, SnapshotInfo] = {}
     for name in disk.list(directory):

@@ -1,7 +1,8 @@
 """Prepares a replica with a damaged metadata log to fetch the log again from the other voters.
 
 The damaged log may have been part of the majority that committed its records. The replica therefore records where that
-log ended (the vote floor) and votes as if it still had it, until it has caught up (`cluster/raft/eligibility.py`).
+log ended (the vote floor) and, until it has caught up, votes as if it still had that log
+(`cluster/raft/eligibility.py`).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Builds the log outline from the log and snapshots that are found on disk at startup.
+"""Builds the Raft core's view of the log (`LogOutline`) from the log and snapshots that are on disk at startup.
 
 This module decides how to reconcile the log with the snapshots after any kind of shutdown. It performs no I/O;
 `storage.py` reads the files and applies the result.
@@ -57,7 +57,8 @@ def recover(
 
     Args:
         epochs: the (epoch, start offset) pairs of the log, in ascending order.
-        snapshots: the complete snapshots. At least the latest one and checkpoint 0-0 must include their contents.
+        snapshots: the complete snapshots. At least the latest one and the bootstrap checkpoint must include their voter
+            set and kraft.version.
         control_batches: the batches of the log that contain a voter set or kraft.version, in ascending order.
     """
     epochs = list(epochs)

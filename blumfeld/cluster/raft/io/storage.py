@@ -62,7 +62,7 @@ class RaftStorage:
     # --- Opening and closing ---
 
     def open(self, static_voters: VoterSet) -> tuple[LogOutline, quorum_state.ElectionState | None]:
-        """Verify and recover the files, and return the log outline and election state. Blocks on disk I/O.
+        """Verify and recover the files, and return the `LogOutline` and election state. Blocks on disk I/O.
 
         Raises OSError, CorruptBatch, CorruptLog, CorruptQuorumStateError or InconsistentLogError.
         """
@@ -196,8 +196,9 @@ class RaftStorage:
     def reset(self, id_: OffsetAndEpoch) -> None:
         """Replace the metadata log and older snapshots with a snapshot that was fetched from the leader.
 
-        `install_snapshot` must have validated the snapshot. It is first renamed to `.fetched`, so that the next startup
-        can finish an interrupted reset. Otherwise a log that ends below a snapshot would look damaged.
+        `install_snapshot` must have validated the snapshot. The snapshot file is first given the suffix `.fetched`, so
+        that the next startup can finish an interrupted reset. Otherwise a log that ends below a snapshot would look
+        damaged.
         """
         self._disk.rename(self._path(id_) + checkpoint.PARTIAL, self._path(id_) + checkpoint.FETCHED)
         self._disk.sync_directory(self.directory)

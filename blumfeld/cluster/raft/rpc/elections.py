@@ -43,7 +43,7 @@ def endpoints_of(named: list[Any]) -> tuple[Endpoint, ...]:
 
 
 def leader_endpoints(node_endpoints: list[Any], leader_id: int, listener: str) -> tuple[Endpoint, ...]:
-    """Return the leader's endpoint from a response, using the name of the listener that the request was sent to."""
+    """Return the leader's endpoint from a response, named after `listener`, the listener that received the request."""
     return tuple(Endpoint(listener, node.host, node.port) for node in node_endpoints if node.node_id == leader_id)
 
 
