@@ -31,8 +31,9 @@ _UNDO: Final = {FAULT: "faults/remove", CLUSTER_FAULT: "troubles/end", CLOCK: "c
 class ActiveFault(NamedTuple):
     """One active request fault, cluster fault or clock change, on one node or on several.
 
-    `ids` maps each node to its ID for the fault. `command` holds the CLI arguments that recreate the fault. It is empty
-    if the CLI has no such command. `affected` is the number of requests that a request fault has hit on all nodes.
+    A cluster fault is a link, disk or ISR fault. `ids` maps each node ID to the fault's ID on that node. `command`
+    holds the CLI arguments that recreate the fault, and is empty if the CLI has no such command. `affected` is the
+    number of requests that a request fault has hit on all nodes.
     """
 
     ids: Mapping[int, str]

@@ -282,5 +282,5 @@ def _append_lines(value: Any, name: str, end: str, depth: int, folds: list[JsonL
 
 
 def _item_value(item: Any) -> Any:
-    """Return the value of an object's name-value pair, or an array element unchanged."""
+    """Return the value if `item` is a JSON object's (name, value) pair. Return an array element unchanged."""
     return item[1] if isinstance(item, tuple) else item

@@ -95,7 +95,7 @@ class Controls:
     async def run_steps(self, steps: Steps[int]) -> None:
         """Send the control requests that the generator `steps` yields, one at a time.
 
-        Each response is sent back into the generator, and each error is raised in it.
+        The generator receives each response through `send` and each error through `throw`.
         """
         try:
             node, endpoint, arguments = next(steps)

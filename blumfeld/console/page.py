@@ -35,7 +35,8 @@ class Page:
 
     Args:
         title: The label of the menu entry. An empty title adds no entry.
-        path: The link of the menu entry. It may contain parameters of the page that shows the menu.
+        path: The link of the menu entry. Placeholders such as `{topic}` are filled in from the path and query
+            parameters of the current request.
         order: The position in the menu, from left to right.
         menu: "" for the main menu, or "topic", "group" or "access" for the tabs of those pages.
         needs_control: Whether to show the menu entry only if the cluster has control ports.

@@ -55,9 +55,10 @@ def initial_values(serde: Serde, topic: str, record: Consumed | None) -> dict[st
 def encode(serde: Serde, topic: str, part: str, text: str, record: Consumed | None) -> tuple[bytes, Headers]:
     """Encode a key or value with its schema, and return the bytes and an optional schema header.
 
-    The header is returned only if it is needed to identify the schema. An unchanged copy keeps its bytes. An edited
-    copy keeps its schema if the text is valid for that schema. Otherwise the schema is the latest version of the
-    topic's subject. Raises ValueError.
+    The header is returned only if it is needed to identify the schema. `record` is the record that the user is copying,
+    if any. If the user did not edit the text, the record's original bytes are returned. Edited text is encoded with the
+    record's schema if it is valid for that schema. In all other cases, the latest version of the topic's subject is
+    used. Raises ValueError if the text cannot be encoded.
     """
     original = _original(serde, record, part)
     if record is not None and original is not None and text == original.text:

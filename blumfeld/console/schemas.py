@@ -56,7 +56,8 @@ Its boolean argument is True if the data had a schema registry prefix.
 class Schema(NamedTuple):
     """A schema for a topic's keys or values.
 
-    `id` restricts it to records written with that schema ID. `message` names a Protobuf message; empty means the first.
+    If `id` is set, the schema applies only to records written with that schema ID. `message` names a Protobuf message
+    type. If `message` is empty, the schema's first message type is used.
     """
 
     part: str
@@ -97,7 +98,8 @@ class Decoder:
     def decode(self, part: str, data: bytes | None, headers: Headers = ()) -> DecodeResult | None:
         """Decode a key or value with the first schema that fits. Return None if no schema applies.
 
-        A local schema for the record's schema ID comes first, then the registry's, then the other local schemas.
+        The schemas are tried in this order: a local schema with the record's schema ID, the registry's schema with that
+        ID, and the other local schemas.
         """
         if data is None or len(data) > MAX_JSON_BYTES:
             return None
@@ -110,9 +112,9 @@ class Decoder:
         return problem
 
     async def load_missing(self) -> bool:
-        """Fetch the schemas that earlier `decode` calls needed from the registry.
+        """Fetch the registry schemas that earlier `decode` calls needed but did not find in the cache.
 
-        Return whether the records of those calls must be decoded again.
+        Return whether the caller must decode those records again.
         """
         missing, self._missing = list(self._missing), {}
         return bool(missing) and await run_in_daemon_thread(partial(self._fetch, missing), "registry")

@@ -116,7 +116,7 @@ class Search:
 
     @property
     def is_backward(self) -> bool:
-        """Whether the scan runs from newest to oldest. The first page of a live tail does so too."""
+        """Whether the scan runs from newest to oldest, as in a "newest" search or on the first page of a live tail."""
         return self.start_mode == "newest" or (self.start_mode == "live" and not self.on)
 
     def url(self, **changes: object) -> str:

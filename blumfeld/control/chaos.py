@@ -6,8 +6,9 @@ records it.
 Invariants:
 - A client sees only outcomes that Apache Kafka can produce, and no acknowledged record is lost.
 - Requests from other nodes, `blumfeld.testing` and the console are never affected.
-- Writes with acks=0 are never affected, and neither are transactional writes. The client library hides their retries
-  from the application, and librdkafka 2.16 hangs in `abort_transaction` if a write fails during the abort.
+- Writes with acks=0 are never affected, and neither are transactional writes. The client library hides the retries of
+  transactional writes from the application, and librdkafka 2.16 hangs in `abort_transaction` if a write fails during
+  the abort.
 """
 
 from __future__ import annotations
@@ -184,8 +185,9 @@ async def _remove_member(broker: Broker, commit: Any) -> bool:
 def _safe_for_produce(effect: Effect, request: Any) -> Effect:
     """Return the fault to inject into a Produce request in place of the scheduled fault `effect`.
 
-    A write from an idempotent producer is never rejected, because its next batch would then be out of order. The write
-    is applied and reported as timed out instead. All other faults are returned unchanged.
+    A write from an idempotent producer is never rejected, because the producer's next batch would then be out of order.
+    Any fault except a lost response is therefore replaced: the write is applied and reported as timed out. For other
+    producers, `effect` is returned unchanged.
     """
     if effect is Effect.LOST_RESPONSE:
         return effect

@@ -1,13 +1,14 @@
 """Decide which client requests chaos mode affects, and how. This module does no I/O.
 
-Requests are counted in streams, one for each API and topic, group or transactional ID. A typical test sends few
-requests, so a stream's first requests are the most likely to be affected.
+A stream is the sequence of requests of one API for one resource: a topic, a group or a transactional ID. A typical test
+sends few requests, so a stream's first requests are the most likely to be affected.
 
 Invariants:
-- A decision depends only on the seed, the order in which the API's streams began, and the position in the stream. It
-  does not depend on time or on names, which tests often generate randomly.
-- Any five consecutive seeds give a stream's first request every effect in its API's row of `EFFECTS`.
-- The request that follows a client's affected request is never affected, so that a single retry succeeds.
+- The fault for a request depends only on the seed, the order in which the API's streams began, and the request's
+  position in its stream. It does not depend on time or on resource names, which tests often generate randomly.
+- Across runs with any five consecutive seeds, a stream's first request receives every outcome that `EFFECTS` lists for
+  its API.
+- After a fault, the same client's next request in that stream is never affected, so that a single retry succeeds.
 """
 
 from __future__ import annotations

@@ -1,11 +1,12 @@
 """Build the responses for injected errors, with the error code in the fields that each API uses.
 
-A failed request is not applied unless the fault says so. Partitions that the fault does not match are handled normally,
-unless the response has a single top-level error code. Read-only requests are handled in full and their responses
-edited, because fetch sessions and all-topics requests do not name their partitions.
+A failed request is not applied unless the fault sets `applied`. Partitions that the fault does not match are handled
+normally, unless the response has a single top-level error code. Fetch and Metadata requests are handled in full, and
+the error is then written into the response, because incremental fetches and requests for all topics do not name their
+partitions. OffsetFetch and DescribeTopicPartitions requests are treated the same way if the fault has a topic filter.
 
-Error responses are built by the authorization and controller code, which knows the layout of every version, and then
-given the injected code.
+The authorization and controller code can already build an error response for every API version. This module reuses
+those responses and puts the injected error code in them.
 """
 
 from __future__ import annotations
@@ -167,7 +168,7 @@ async def _edit_response(fault: Fault, authorized: AuthorizedRequest) -> AnyResp
 
 
 def _with_partition_errors(response: Any, failed_partitions: Mapping[tuple[str, bytes], set[int]], code: Any) -> Any:
-    """Replace the given partitions of a Fetch response with errors, adding those that the response omitted."""
+    """Set an error for each given partition in a Fetch response, adding the partitions that the response omitted."""
     part = FetchResponse.Topic.Partition
     topics: dict[tuple[str, bytes], Any] = {(topic.topic, topic.topic_id): topic for topic in response.responses}
     for topic, indexes in failed_partitions.items():
@@ -187,7 +188,8 @@ def _with_partition_errors(response: Any, failed_partitions: Mapping[tuple[str, 
 def _fetch_partitions(broker: Broker, request: Any) -> Iterable[tuple[str, tuple[str, bytes], int]]:
     """Yield the partitions that a Fetch request covers, including those in its fetch session.
 
-    Each item is (topic name, topic key in the request, partition index).
+    Each item is (topic name, topic key, partition index). The topic key is the pair of the `topic` and `topic_id`
+    fields as the client sent them.
     """
     named = {((t.topic, t.topic_id), item.partition): None for t in request.topics for item in t.partitions}
     for topic, index in named:

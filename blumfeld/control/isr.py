@@ -1,6 +1,6 @@
 """The `isr/hold` endpoint, which keeps a partition's ISR shrunk for a test.
 
-The excluded replicas stop fetching the partition, and its leader removes them from the ISR immediately. Call the
+The excluded replicas stop fetching the partition, and the leader removes them from the ISR immediately. Call the
 endpoint on every broker that has a replica, and on the leader last.
 """
 

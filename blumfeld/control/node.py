@@ -1,4 +1,4 @@
-"""The parts of a node that control endpoints can use, and the state that they keep between requests.
+"""The node components that control endpoints can use, and the state that the endpoints keep between requests.
 
 The `Node` is created on the first request to the control port.
 """

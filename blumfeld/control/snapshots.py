@@ -3,12 +3,14 @@
 To save, call `state/hold`, `snapshots/save` and `state/release`. To restore, call `state/hold`, `state/clear`,
 `snapshots/lay` on every broker, `snapshots/publish` on the active controller, and `state/release`.
 
-`lay` writes the partition logs where the topics that `publish` recreates will find them. The topics keep their IDs but
-get new leader epochs, so clients refresh their metadata. Consumer group members are not saved, because they may be gone
-by the time of the restore; live members rejoin.
+`snapshots/lay` writes the saved partition logs to the broker's log directories. `snapshots/publish` then recreates the
+topics in the metadata, and the brokers use those logs for them. The topics keep their IDs but get new leader epochs, so
+clients refresh their metadata. Consumer group members are not saved, because they may be gone by the time of the
+restore; live members rejoin.
 
 Invariants:
-- A snapshot is consistent at one instant even though a thread reads it later, because logs only grow.
+- A snapshot reflects a single instant. The segment sizes are captured at that instant, and a worker thread later reads
+  the logs up to those sizes. This is safe because logs are append-only.
 - Logs are read and written in chunks, and other work runs between the chunks.
 """
 
@@ -117,7 +119,7 @@ def forget(node: Node, *, name: str) -> None:
 
 
 async def lay(node: Node, *, name: str, offset: int) -> None:
-    """Write a snapshot's partition logs, after the metadata up to `offset` has removed the current logs."""
+    """Wait for the metadata `offset` that `state/clear` returned, then recreate a snapshot's partition logs."""
     saved = node.component(_Snapshots).named(name)
     await wait_for_offset(node, offset)
     topics, own_id = saved.image.topics.by_id, node.member.node_id
@@ -144,7 +146,7 @@ async def lay(node: Node, *, name: str, offset: int) -> None:
 
 
 def publish(node: Node, *, name: str) -> int | None:
-    """Restore a snapshot's metadata and return its new offset, or null if this node is not the active controller."""
+    """Restore a snapshot's metadata. Return the metadata log offset, or null if this is not the active controller."""
     saved = node.component(_Snapshots).named(name).image
 
     def decide(turn: ControllerState) -> Decision[Any]:

@@ -106,7 +106,8 @@ class AclIndex:
 
     Args:
         acls: The ACLs that apply to those clients.
-        all_acls: An index of every ACL in the cluster, if resources without ACLs are open to everyone.
+        all_acls: An index of every ACL in the cluster, used to recognize resources without ACLs. It is None unless
+            `allow.everyone.if.no.acl.found` is set.
     """
 
     __slots__ = ("_all", "_by_type", "_decisions")

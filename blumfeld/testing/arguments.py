@@ -153,7 +153,7 @@ SASL_MECHANISMS = ("SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN", BEARER)
 
 
 def bearer(argument: object) -> str:
-    """Return the user name for OAUTHBEARER tokens, which is "alice" by default."""
+    """Validate the `user` argument of an OAUTHBEARER cluster and return the user name. The default is "alice"."""
     if argument is None:
         return "alice"
     if not isinstance(argument, str) or not argument or ":" in argument:

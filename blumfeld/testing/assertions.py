@@ -48,7 +48,7 @@ class _Search:
         return len(self.found)
 
     def check_blocked(self) -> None:
-        """Raise AssertionError if an open transaction hides additional matching records.
+        """Raise AssertionError if matching committed records are blocked behind an earlier open transaction.
 
         The check applies only to assertions with `read_committed`.
         """

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 class Observer(Protocol):
-    """A receiver of broker events. An event can be repeated."""
+    """An object that is notified when a broker is ready or about to stop. It may get an event more than once."""
 
     def broker_ready(self, broker: BrokerHandle) -> None: ...
 

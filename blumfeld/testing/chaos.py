@@ -48,7 +48,7 @@ class ChaosRun:
         self._finished: list[tuple[int, Any]] = []
 
     def add(self, key: object, node_id: int, control: Control) -> None:
-        """Start chaos mode on a broker, unless it is already on. Raises ControlError."""
+        """Start chaos mode on a broker, unless this session has already started it there. Raises ControlError."""
         with self._lock:
             known = self._active.get(key)
             if known is not None and known[1].url == control.url:

@@ -401,7 +401,7 @@ class Cluster:
         return guard
 
     def _apply_seed(self, seed: Seed) -> None:
-        """Create the seed's topics and records that do not exist yet."""
+        """Create the schemas, topics and records of the `seed` argument, skipping existing subjects and topics."""
         with self._connect() as kafka:
             kafka.seed(seed)
 
@@ -701,7 +701,7 @@ class Cluster:
     def restore(self, name: str = "snapshot") -> None:
         """Restore a snapshot and discard all later changes. Clients stay connected, and group members rejoin.
 
-        The cluster's registry returns to its earlier schemas, but does not use the IDs of discarded schemas again.
+        The cluster's schema registry is restored too. It does not reuse the IDs of the discarded schemas.
 
         Args:
             name: The name that was passed to `snapshot`.

@@ -1,7 +1,7 @@
 """The endpoints of the cluster's control port. They block, and run on worker threads.
 
-Most endpoints have the name and the arguments of a node's endpoint, and are forwarded to the brokers' control ports.
-Their extra argument `broker` selects a single broker.
+Each broker also has its own control port. Most endpoints here forward the request to the endpoint of the same name on
+those ports. They take the same arguments, plus `broker` to select a single broker.
 
 Invariant: starts, stops, snapshots, resets and changes of chaos mode run one at a time.
 """
@@ -147,7 +147,7 @@ class ClusterEndpoints:
         return self.list_brokers()
 
     def start(self, *, broker: int | None = None) -> list[dict[str, Any]]:
-        """Start one stopped broker, or all of them, and wait until they are ready if a majority is running."""
+        """Start one stopped broker, or all of them. If a majority is then running, wait until those are ready."""
         with self._start_lock:
             if self._is_closed:
                 raise BadRequest("the cluster is shutting down")
@@ -163,7 +163,7 @@ class ClusterEndpoints:
         return self.list_brokers()
 
     def restart(self, *, broker: int | None = None) -> list[dict[str, Any]]:
-        """Start one broker, or all brokers, again. A running broker is shut down cleanly first."""
+        """Restart one broker, or all brokers. A running broker is shut down cleanly first."""
         self.stop(broker=broker)
         return self.start(broker=broker)
 

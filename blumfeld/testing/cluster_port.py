@@ -1,7 +1,8 @@
 """The cluster's control port: one HTTP address for all brokers, which stays the same when they restart.
 
 The process that owns the brokers serves the port from a thread: the supervisor of `up --brokers N`, `blumfeld run`, or
-a test with a `Cluster`. The access checks are those of a node's control port. `cluster_endpoints.py` has the endpoints.
+a test with a `Cluster`. The port applies the same access checks as a node's control port. `cluster_endpoints.py` has
+the endpoints.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Reset, save and restore a cluster's state, for `Cluster` and `blumfeld snapshot`.
 
-This module sends the steps from `client/admin/snapshots.py` to the control ports of all brokers.
+`client/admin/snapshots.py` generates the sequence of control requests for each operation. This module sends those
+requests to the brokers' control ports.
 """
 
 from __future__ import annotations

@@ -34,7 +34,7 @@ _REPLICA_COUNT_SUFFIXES = ("replication.factor", "min.insync.replicas", "min.isr
 
 
 def environment_of(plan: Plan) -> dict[str, str]:
-    """Build the environment for a plan's nodes from the current environment of this process."""
+    """Return the environment variables for a test cluster's brokers, based on this process's environment."""
     environment = without_node(os.environ)
     environment |= {name: os.environ[name] for name in (CREATE_TOPICS, CREATE_TOPICS_SEPARATOR) if name in os.environ}
     while (error := _first_config_error(plan, environment)) is not None:
@@ -48,7 +48,7 @@ def environment_of(plan: Plan) -> dict[str, str]:
 
 
 def _first_config_error(plan: Plan, environment: Mapping[str, str]) -> ConfigError | None:
-    """Return the error for the first property that is invalid for these nodes, or None."""
+    """Return the first configuration error that the cluster's brokers would have with `environment`, or None."""
     brokers = len(plan.nodes)
     try:
         config = load(

@@ -59,8 +59,8 @@ class _SharedCluster:
     def reset(self) -> None:
         """Restore the shared cluster to its initial state from a snapshot.
 
-        If that fails, for example because a restarted broker lost the snapshot, a temporary cluster is recreated. With
-        a user-supplied data directory, the test fails instead.
+        If that fails, for example because a restarted broker lost the snapshot, the cluster is stopped and started
+        again with new data. If the user supplied the data directory, the test fails instead.
         """
         from blumfeld.testing.cluster_state import restore
         from blumfeld.testing.control_client import ControlError

@@ -400,9 +400,9 @@ class Kafka:
         return (adjusted_time_ms(self._controlled) if self._controlled else None) or self._env.clock.time_ms()
 
     async def _track_creation(self, topic: str) -> None:
-        """Record a topic as created by this client's first produce request.
+        """Add a topic to `created_topics` if this client's first produce request to it will create it.
 
-        A topic that already exists before that request is not recorded.
+        Call this before the request is sent, because it checks whether the topic already exists.
         """
         if topic not in self._produced_to:
             if await self._is_unknown(topic):
@@ -581,8 +581,8 @@ class Kafka:
             topic: The topic's name.
             value: The expected bytes or text, a dict or list to compare as JSON, None for a tombstone, or a predicate
                 on the bytes. By default any value matches. If a record has a schema in the registry, the decoded value
-                is passed to the predicate or compared with the expected value. Expected bytes are always compared with
-                the raw value.
+                is passed to the predicate or compared with the expected value. If `value` is bytes, it is always
+                compared with the undecoded record value.
             key: The expected key, in the same forms as `value`.
             headers: The headers that a record must have, with values in the same forms. It may have others too.
             times: The exact number of matching records. The default is at least one.
@@ -748,7 +748,7 @@ class Kafka:
 
         Args:
             condition: A regular function without arguments.
-            what: A clause for the timeout message, such as "the order is stored".
+            what: A description of the condition for the timeout message, such as "the order is stored".
             timeout: How long to wait, in seconds or as a timedelta. The default is the client's `timeout_s`.
 
         Raises:

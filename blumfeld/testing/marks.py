@@ -16,7 +16,7 @@ RESET: Final = "reset"
 
 
 def cluster_arguments(item: pytest.Item) -> dict[str, Any] | None:
-    """Return the `Cluster` arguments of the test's closest mark that has any, or None."""
+    """Return the `Cluster` arguments from the test's closest `kafka` mark that sets some, or None if no mark does."""
     for mark in _marks(item):
         if mark.args:  # reported only when the cluster is needed, because the mark may belong to another plugin
             return {POSITIONAL: mark.args}

@@ -19,9 +19,10 @@ _PREFIX: Final = "listener.name.clients."
 
 
 def set_up_mutual_tls(security: ClusterSecurity, plan: Plan) -> None:
-    """Issue a client certificate if the client listener requires one, and make the listener trust it.
+    """Issue a client certificate and add its CA to the listener's trust store, if the listener requires mutual TLS.
 
-    The certificates of a PEM trust store in the settings stay trusted. Any other trust store is left as it is.
+    If the broker properties name a PEM trust store file, its certificates stay trusted too. Any other configured trust
+    store is used unchanged, without the CA.
     """
     given = {**environment_properties(os.environ), **parse_settings(plan.settings)}
     given |= {name.removeprefix(_PREFIX): value for name, value in given.items() if name.startswith(_PREFIX)}

@@ -277,7 +277,7 @@ def _kafka_made_so(request: pytest.FixtureRequest) -> Iterator[Callable[[dict[st
 
 @pytest.fixture
 def _kafka_of_mark(request: pytest.FixtureRequest) -> Cluster | None:
-    """Return the cluster that the test's mark configures, or None if there is no mark with arguments."""
+    """Return the cluster that the test's `kafka` mark configures, or None if no mark has `Cluster` arguments."""
     request.config.stash[ISOLATION].prepare(request.node)  # for a test that requests the fixtures dynamically
     arguments = marks.cluster_arguments(request.node)
     return None if arguments is None else request.getfixturevalue("_kafka_made_so")(arguments)

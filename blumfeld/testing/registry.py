@@ -245,10 +245,11 @@ class SchemaRegistry:
             return None
 
     def _as_stored(self, record: Consumed, part: str, expected: object) -> Decoded | None:
-        """Encode and decode an expected value with a record's schema, so that the two can be compared.
+        """Encode and decode an expected value with a record's schema, so that it can be compared with the record.
 
-        The round trip applies defaults, the precision of floats and timestamps, and Protobuf's omission of zero values.
-        Return None if the record has no known schema or the value does not match it.
+        The round trip changes the expected value as serialization changed the record's: it fills in defaults, rounds
+        floats and timestamps, and omits Protobuf zero values. Return None if the record has no known schema or the
+        value does not match it.
         """
         frame = read_frame(getattr(record, part), part, record.headers)
         loaded = None if frame is None else self._serde.load(frame.schema_id)

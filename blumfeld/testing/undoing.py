@@ -19,7 +19,7 @@ class UndoHandle:
     Args:
         what: A description of the change.
         undo: The function that reverts the change.
-        answer: An optional result of making the change.
+        answer: An optional value, such as a control port's response, to store in the `answer` attribute.
     """
 
     def __init__(self, what: str, undo: Callable[[], object], answer: Any = None) -> None:

@@ -1,8 +1,8 @@
 """Report the request faults that never fired, because a test with such a fault may pass without testing anything.
 
-The plugin warns if a test injects a fault into the session's broker although the test's mark selects another cluster.
-Other faults that never fired are listed only in the terminal summary, so that they do not fail a suite that runs with
-`-W error`.
+The plugin warns if such a fault was injected into the `kafka_broker` fixture's cluster while the test's `kafka` mark
+selects another cluster. Other faults that never fired are listed only in the terminal summary, so that they do not fail
+a suite that runs with `-W error`.
 """
 
 from __future__ import annotations

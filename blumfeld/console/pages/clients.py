@@ -178,7 +178,8 @@ async def recent_errors(
 ) -> list[tuple[str, ErrorSummary, float | None, list[str]]]:
     """Return the clients' most recent errors, newest first.
 
-    Each entry holds the client's name, the error, its age in seconds, and sentences about the current ISR state.
+    Each entry holds the client's name, the error, its age in seconds, and a list of notes. For a NOT_ENOUGH_REPLICAS
+    error, the notes describe the current ISR of the affected topics.
     """
     known = [
         (client, error) for client in found for error in client.errors.values() if not topic or topic in error.topics

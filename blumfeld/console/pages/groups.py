@@ -17,8 +17,8 @@ page = Page("Groups", "/groups", order=20)
 def group_type(group: Summary) -> str:
     """Return the group type that the console displays.
 
-    A classic group that is not a consumer group is labelled with its protocol type, or with "offsets only" if it has
-    none.
+    A classic group whose protocol type is not "consumer" is labelled with that protocol type, or with "offsets only" if
+    the protocol type is empty.
     """
     if group.kind != CLASSIC or group.protocol == "consumer":
         return group.kind

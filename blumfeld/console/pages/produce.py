@@ -107,7 +107,8 @@ async def _encode(
 ) -> tuple[bytes | None, tuple[tuple[str, bytes | None], ...]]:
     """Convert the form's key or value to bytes.
 
-    Return the bytes and the record's headers, in which the header that identifies the schema may have changed.
+    Return the bytes and the record's updated headers. Encoding with a schema can add, replace or remove the header that
+    identifies the schema.
     """
     text, encoding, serde = visit.form[part], visit.form[f"{part}_as"], visit.console.schemas.serde
     if encoding != "schema":

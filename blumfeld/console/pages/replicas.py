@@ -45,7 +45,10 @@ def column(broker: int, states: ReplicaStates, *, is_alive: bool) -> Column[Part
 
 @page.get("/topics/{topic}/replicas")
 async def replicas(visit: Visit) -> Response:
-    """Show a topic's replicas with one column per broker. Control ports add log end offsets and recent events."""
+    """Show a topic's replicas with one column per broker.
+
+    If the cluster has control ports, the page also shows log end offsets and recent cluster events.
+    """
     name = visit.path["topic"]
     known = visit.overview.topics.get(name)
     is_live = bool(visit.controls) and known is not None and known.partitions <= MAX_LIVE_PARTITIONS

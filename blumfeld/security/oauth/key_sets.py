@@ -1,7 +1,8 @@
 """Load a token issuer's JSON Web Key Set (RFC 7517) from a file or URL, and verify token signatures.
 
 As in Apache Kafka, the last good keys stay in use if a reload fails. A file is reloaded when it changes. A URL is
-fetched once at startup, and then only during an authentication: after `refresh.ms`, or if a token names an unknown key.
+fetched once at startup. It is fetched again only during an authentication, if
+`sasl.oauthbearer.jwks.endpoint.refresh.ms` has elapsed or the token names an unknown key.
 
 Invariants:
 - At most one request to the URL is in flight, and failures are retried with exponential backoff.

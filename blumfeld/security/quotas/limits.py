@@ -1,7 +1,7 @@
 """Find the quota that applies to a user and client ID.
 
-As in Apache Kafka, eight levels are searched from the most to the least specific. Clients that resolve to the same
-`QuotaKey` share one allowance.
+As in Apache Kafka, the eight combinations of user, client ID and their defaults are searched from the most to the least
+specific. Clients that resolve to the same `QuotaKey` share one allowance.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ QuotaKey = tuple[str, str]
 
 
 class Limit(NamedTuple):
-    """A quota's rate and the key of the clients that share it."""
+    """A quota's rate, and the (user, client ID) key that identifies the clients that share the quota."""
 
     quota_key: QuotaKey
     rate: float

@@ -1,7 +1,7 @@
 """Measure rates and compute throttle times with the same arithmetic as Apache Kafka.
 
-A rate is measured over fixed-length samples, the newest of which is still open. A token bucket may go negative. Times
-are integer milliseconds.
+A rate is measured over fixed-length time intervals called samples. New usage is added to the newest sample. A token
+bucket's balance may become negative. Times are integer milliseconds.
 """
 
 from __future__ import annotations

@@ -187,8 +187,9 @@ class OAuthBearerClient:
         return f"n,,\x01auth=Bearer {await self._get_token()}\x01\x01".encode()
 
     def step(self, token: bytes) -> bytes | None:
-        """Process the server's reply, and return None if it is empty, which means success.
+        """Process the server's reply. Return None if the reply is empty, because an empty reply means success.
 
-        Otherwise the reply is an error. Return its acknowledgement, after which the server fails the authentication.
+        Any other reply is an error message. In that case, return the byte 0x01 as an acknowledgement. The server then
+        fails the authentication.
         """
         return _END if token else None

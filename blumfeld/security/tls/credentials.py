@@ -29,8 +29,8 @@ class Credentials:
     Args:
         config: The broker's configuration.
         listener: The listener's name. Its prefixed properties take precedence.
-        is_sasl: Whether clients also authenticate with SASL. If so, client certificates are requested only if the
-            listener's own `ssl.client.auth` says so, and they do not determine the principal.
+        is_sasl: Whether clients also authenticate with SASL. A SASL listener requests client certificates only if the
+            listener-prefixed `ssl.client.auth` enables them. The certificates do not determine the principal.
     """
 
     def __init__(self, config: Config, listener: str, *, is_sasl: bool = False) -> None:
@@ -56,7 +56,7 @@ class Credentials:
         return any(listener_config[name] != self._config[name] for name in _DYNAMIC_PROPERTIES)
 
     def replacement_error(self, before: Credentials) -> str | None:
-        """Check that this certificate may replace the one in `before`.
+        """Check that this object's certificate may replace the listener's current certificate, which `before` holds.
 
         Return the reason for a rejection, or None if the replacement is allowed. By default, the new certificate must
         keep the subject and all subject alternative names, because clients verify them.

@@ -147,9 +147,9 @@ def as_pem(label: str, data: bytes) -> str:
 
 
 def _check_inline(config: Config, store: _Store, path: str | None, password: str | None) -> None:
-    """Check that an inline store has the type PEM.
+    """Validate the properties of a store whose certificates or key are given inline instead of in a file.
 
-    Raise ConfigError if it has another type, a location or a password.
+    Raise ConfigError if the store's type is not PEM, or if a store location or store password is set.
     """
     if config.str(store.type).upper() != PEM:
         raise config_error(config, store.type, "PEM when certificates or keys are given inline")

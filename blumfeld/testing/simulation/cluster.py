@@ -61,7 +61,7 @@ class SimulatedNode:
 
     @property
     def planned(self) -> NodePlan:
-        """The node's planned addresses and directory ID."""
+        """The host, ports and log directory ID that were assigned to the node when the cluster was created."""
         return self._plan.node(self.id)
 
     @property

@@ -62,7 +62,7 @@ class Link:
 
 
 class PortLink:
-    """A view of a link for the connections to one server port."""
+    """A link as seen by the connections to one server port. A port can be blocked without cutting the whole link."""
 
     __slots__ = ("_link", "_port", "latency_s", "when_open")
 

@@ -51,7 +51,7 @@ class World:
     async def watch(self, test: Coroutine[Any, Any, T]) -> T:
         """Run a test coroutine and return its result. `@simulated` calls this.
 
-        The exception of a service that fails without being restarted cancels the test and is re-raised.
+        If a service fails and is not restarted, the test is cancelled and the service's exception is raised.
 
         Raises:
             AssertionError: If a broker hit a fatal error during the test.
