@@ -25,7 +25,10 @@ Controls: TypeAlias = dict[int, Control]
 
 
 def control_command(function: Callable[..., None]) -> Callable[..., None]:
-    """Add the options that locate a cluster's control ports, and pass their clients as the first argument."""
+    """Decorate a command with the options that locate a cluster's control ports.
+
+    The command's first argument is then a mapping from each node ID to a client for that node's control port.
+    """
 
     @click.option("--control", metavar="HOST:PORT", help="Address of the control port of one node.")
     @click.option(

@@ -86,7 +86,10 @@ class Diagnosis:
         self._cluster_id: str | None = None
 
     async def run(self, servers: list[tuple[str, int]]) -> None:
-        """Check each bootstrap server, and the advertised brokers and replication of the first cluster found."""
+        """Check each bootstrap server.
+
+        The advertised listeners and replication are checked once, through the first server that returns metadata.
+        """
         for host, port in servers:
             address = _format_address(host, port)
             if not await self._check_reachable(host, port):

@@ -57,7 +57,7 @@ class ForwardingGroup(click.Group):
 def _find_command(word: str, context: click.Context | None) -> str | None:
     """Return the full path of the command named `word` in this group or a parent group, or None.
 
-    The result is suggested to users who write a command as an option, such as `--create`, as Kafka's tools do.
+    Kafka's tools spell commands as options, such as `--create`. The result is suggested to users who do the same here.
     """
     while context is not None:
         if isinstance(context.command, click.Group) and word in context.command.list_commands(context):

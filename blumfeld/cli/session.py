@@ -66,8 +66,8 @@ json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON i
 class _BootstrapOption(click.Option):
     """The `--bootstrap` option, which falls back to `bootstrap.servers` in the `--command-config` file.
 
-    The precedence is: `--bootstrap`, a file given on the command line, an address in the environment, and a file named
-    in the environment.
+    From highest to lowest precedence, the address comes from `--bootstrap`, the file given with `--command-config`, an
+    environment variable that holds the address, or the client properties file that an environment variable names.
     """
 
     def consume_value(self, ctx: click.Context, opts: Mapping[str, Any]) -> tuple[Any, ParameterSource]:
@@ -134,7 +134,7 @@ def read_bootstrap_servers(path: str | None, context: click.Context | None = Non
 
 
 def read_client_security(path: str | None) -> ClientSecurity:
-    """Return the TLS and SASL settings of a `--command-config` file or a token. Raises ValueError."""
+    """Return the TLS and SASL settings from a `--command-config` file and the environment. Raises ValueError."""
     return build_client_security({} if path is None else client_properties(path), path)
 
 

@@ -62,9 +62,12 @@ def derive_addresses(config: Config, port: int | None = None) -> Config:
 def _from_advertised(config: Config, proposed: list[_Address], advertised: list[_Address], port: int | None) -> Layer:
     """Derive `listeners` from the advertised addresses.
 
-    The listeners bind to all interfaces, unless they come from the cluster plan and all advertised hosts are loopback.
-    The broker also listens on the `--port` value or the image's default port for that listener name, because a
-    container whose port is published under another number advertises the outer port.
+    The listeners bind to all interfaces. They bind to the advertised hosts instead if all of those are loopback and the
+    current `listeners` is the default that `blumfeld up` generated.
+
+    A container that publishes a port under another number advertises the host's port, but receives connections on its
+    own. The broker therefore also listens on the `--port` value, or else on the image's default port for that listener
+    name.
     """
     controllers = {name.upper() for name in config.list("controller.listener.names")}
     bound = [address for address in advertised if address.name not in controllers]

@@ -63,8 +63,8 @@ def _uses_only_acls(authorizer: str, config: Config) -> bool:
 def check_authorization(config: Config, *, alone: bool) -> None:
     """Validate the authorizer settings.
 
-    Raise ConfigError if they are invalid or would prevent the controllers from forming a quorum. `alone` is true if
-    this is the only node in the cluster plan.
+    Raise ConfigError if they are invalid or would prevent the controllers from forming a quorum. `alone` is true unless
+    this node is part of a local multi-broker cluster (`--brokers`).
     """
     found = authorization(config)
     if found is None or found.allow_everyone or _ANONYMOUS in found.super_users:

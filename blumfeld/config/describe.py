@@ -146,8 +146,8 @@ def _starting_at(name: str, synonyms: list[Synonym]) -> Iterator[Synonym]:
 def _topic_synonyms(config: Config, option: Option) -> list[Synonym]:
     """Return the broker properties that supply the default of a topic option.
 
-    As in Apache Kafka, defaults in other units (such as hours) are listed only if the property in the topic's own unit
-    has a value.
+    The first broker property has the same unit as the topic option, and the others can have other units, such as hours.
+    As in Apache Kafka, the defaults of the others are listed only if the first property has a value.
     """
     names = [name for name, _ in option.synonyms]
     found = _settings(config, names)

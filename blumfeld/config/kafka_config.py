@@ -1,7 +1,8 @@
 """Combines the sources of configuration into one `Config`, and tracks the source of each value.
 
 From lowest to highest precedence, the sources are: defaults, the profile, the cluster plan, the image's defaults, the
-properties file, the environment, the command line and dynamic configs.
+properties file, the environment, the command line and dynamic configs. The cluster plan holds the IDs, addresses and
+directories that `blumfeld up` assigns to its nodes.
 
 Invariants:
 - Every option that is given as text has been parsed and validated. A value that is given as a list is used unchanged.
@@ -49,7 +50,7 @@ _PROFILE = "profile "
 def is_implicit_origin(origin: str) -> bool:
     """Return whether a config value with this origin is a generated default rather than a user's setting.
 
-    Generated defaults come from the cluster plan, the container image or the profile.
+    Generated defaults come from `blumfeld up` (IDs, addresses and directories), the container image or the profile.
     """
     return origin in (PLAN, IMAGE) or origin.startswith(_PROFILE)
 
@@ -226,8 +227,8 @@ class Config(Mapping[str, Value]):
     def with_dynamic(self, cluster: Mapping[_Str, _Str], broker: Mapping[_Str, _Str]) -> Config:
         """Return this configuration with the cluster-wide and per-broker dynamic configs, replacing any earlier ones.
 
-        Invalid values are skipped with a warning, because they were validated when they were set, possibly by a newer
-        node.
+        An invalid value is skipped with a warning instead of raising an error. It passed validation when it was set, so
+        it may come from a node with a newer version.
         """
         static = [layer for layer in self._layers if layer.source is Source.STATIC_BROKER]
         warnings: list[_Str] = []
@@ -335,7 +336,7 @@ def load(
     Args:
         profile: `test`, `dev`, `durable`, or `none` for Apache Kafka's defaults.
         brokers: the planned number of brokers, which determines the profile's replication factors.
-        planned: the defaults that the cluster plan assigns to this node (addresses, ids and directories).
+        planned: the defaults that `blumfeld up` assigns to this node (addresses, ids and directories).
         defaults: the defaults of the container image.
         file: the name and contents of a server.properties file.
         environment: the process environment, of which the `KAFKA_*` variables are used.

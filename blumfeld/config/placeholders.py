@@ -2,7 +2,8 @@
 
 `launch/providers.py` resolves them. This module decides which unresolved ones are errors, and does no I/O.
 
-Invariant: a placeholder that is a whole password, or that names a usual provider, is never accepted as literal text.
+Invariant: a placeholder is never accepted as literal text if it makes up a whole password, or if its provider has a
+conventional name (`USUAL_NAMES`).
 """
 
 from __future__ import annotations

@@ -51,8 +51,9 @@ def topic_default(config: Config, option: Option) -> Value:
 def topic_config(config: Config, overrides: Mapping[str, str] | None = None) -> dict[str, Value]:
     """Return the effective value of every option for a topic with `overrides`.
 
-    Unknown and invalid overrides are skipped, because they were validated when they were set, possibly by a newer node.
-    If `internal.segment.bytes` is set, it takes precedence over `segment.bytes`.
+    Unknown and invalid overrides are skipped instead of raising an error. They passed validation when they were set, so
+    they may come from a node with a newer version. If `internal.segment.bytes` is set, it takes precedence over
+    `segment.bytes`.
     """
     values = {name: topic_default(config, option) for name, option in TOPIC_OPTIONS.items()}
     for name, text in (overrides or {}).items():

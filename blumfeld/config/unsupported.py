@@ -33,7 +33,7 @@ _MULTI_BROKER_HINTS = (
 def check_supported(config: Config, *, alone: bool = True) -> None:
     """Raise ConfigError if the configuration requires an unsupported feature.
 
-    `alone` is whether the cluster plan has no other nodes.
+    `alone` is true unless this node is part of a local multi-broker cluster (`--brokers`).
     """
     if config.str("authorizer.class.name"):
         from blumfeld.config.authorization import check_authorization
@@ -114,5 +114,5 @@ def _multi_broker_hint(config: Config) -> str | None:
 
 
 def _user_setting(config: Config, name: str) -> Setting | None:
-    """Return the value that the user set for an option, ignoring defaults from the plan, the image and the profile."""
+    """Return the value that the user set for an option, ignoring defaults from `up`, the image and the profile."""
     return next((setting for setting in config.settings(name) if not is_implicit_origin(setting.origin)), None)

@@ -42,7 +42,7 @@ def check_data_directory(data: str) -> None:
 
 
 def check_new_plan(plan: Plan, data: str) -> None:
-    """Raise PlanError if the directories of a new plan already contain logs of another cluster."""
+    """Raise PlanError if the node directories of a new cluster already contain logs of another cluster."""
     for node in plan.nodes:
         found = None if node.directory is None else stored_cluster_id(node.directory)
         if found not in (None, plan.cluster_id):

@@ -181,7 +181,7 @@ class ForkServer:
         return self._owner == os.getpid() and self._master not in (None, os.getppid())
 
     def supports(self, environment: Mapping[str, str]) -> bool:
-        """Return whether the startup-only variables in `environment` match those of the fork server."""
+        """Return whether `environment` matches the fork server's in the variables that are read only at startup."""
         return _startup_variables(environment) == self._startup_variables
 
     def fork(self, arguments: Sequence[str], environment: Mapping[str, str], log: int, temp_dir: str) -> ForkedProcess:
@@ -237,7 +237,10 @@ _fork_server: ForkServer | None = None
 
 
 def get_fork_server(environment: Mapping[str, str]) -> ForkServer | None:
-    """Return this process's fork server, starting it if needed, or None if it cannot fork with `environment`."""
+    """Return this process's fork server, starting it if needed.
+
+    Return None if `environment` differs from the server's in a variable that is read only at process startup.
+    """
     global _fork_server
     if _fork_server is not None and _fork_server.is_orphaned:
         raise RuntimeError(
@@ -258,9 +261,11 @@ def _startup_variables(environment: Mapping[str, str]) -> dict[str, str]:
 def serve_forks(master: int | None = None, worker: int | None = None) -> list[str] | None:
     """Run the fork server's loop, which forks a child process for each request.
 
-    The loop ends when the client disconnects or the process `master` exits. `master` and `worker` are the PIDs of the
-    main pytest process and of its xdist worker, if the client is one. In each child, return the command's arguments. In
-    the server, return None.
+    The loop ends when the client disconnects or the process `master` exits. If the client is a pytest-xdist worker,
+    `worker` is its PID and `master` is the PID of the main pytest process.
+
+    Like `os.fork`, this function returns in each child too. There it returns the arguments of the `blumfeld` command to
+    run. In the server, it returns None.
     """
     control = socket.socket(fileno=os.dup(0))
     control.setblocking(True)  # gevent creates socket pairs in non-blocking mode

@@ -38,7 +38,7 @@ class Inputs(NamedTuple):
     Attributes:
         environment: The variables, with image-specific ones replaced by the `KAFKA_*` variables they stand for.
         file: The name and content of the properties file.
-        layers: Properties derived from JAAS files and user variables. Explicit properties override them.
+        layers: Properties derived from JAAS files and Bitnami's SASL user variables. Explicit properties override them.
         original: The unchanged variables, for the env config provider.
     """
 

@@ -8,7 +8,8 @@ A start that omits them must not fall back to defaults, because the default rete
 | overrides given with `--node 2` | `DIR/2.settings.json` |
 | a node configured by properties | `blumfeld-settings.json` in each of its log directories |
 
-Invariant: an open control port is never inherited, whether a setting, the profile or the file opened it.
+Invariant: saved settings never enable the control port (the HTTP API for tests) at a later start. This holds for
+`--set`, the profile and the properties file alike.
 """
 
 from __future__ import annotations
@@ -186,8 +187,8 @@ def files_of_log_directories(
 ) -> list[tuple[str, Settings]]:
     """Return the (path, settings) pairs to save for a node with these log directories.
 
-    A node of a cluster plan saves only its overrides, updated with `changes`, in a file next to the plan. Any other
-    node saves `settings` in each log directory.
+    A node that is listed in a `cluster.json` saves only its overrides, updated with `changes`, next to that file. Any
+    other node saves `settings` in each log directory.
     """
     planned = _planned_node(directories[0])
     if planned is not None:
@@ -196,7 +197,7 @@ def files_of_log_directories(
 
 
 def _planned_node(directory: str) -> tuple[Plan, NodePlan] | None:
-    """Return the cluster plan and the node that a log directory belongs to, or None if it is in no plan."""
+    """Return the parsed `cluster.json` that lists a log directory and the node that owns it, or None if unlisted."""
     path = os.path.abspath(directory)
     if not is_cluster_directory(os.path.dirname(path)):
         return None
@@ -212,10 +213,11 @@ def remaining_overrides(plan: Plan, newer: Settings) -> list[tuple[str, Settings
 
 @contextmanager
 def restored_on_failure(plan: Plan, home: str | None, *failures: type[Exception]) -> Iterator[None]:
-    """Restore the previous plan file in `home` if the `with` block raises one of `failures`.
+    """Restore the previous `cluster.json` in `home` if the `with` block raises one of `failures`.
 
-    The block saves `plan` there. Without the restore, a setting that made one start fail would make every later start
-    fail. A plan that added nodes or enabled security is not reverted, because the metadata may already depend on it.
+    The block overwrites that file with `plan`. Without the restore, a setting that made one start fail would make every
+    later start fail. The file is not restored if `plan` adds nodes or enables security, because the metadata may
+    already depend on that change.
     """
     before = Plan.load(os.path.join(home, PLAN_FILE)) if home is not None and is_cluster_directory(home) else None
     try:

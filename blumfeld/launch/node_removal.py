@@ -1,4 +1,4 @@
-"""Remove a decommissioned node from the plan of an `up --data DIR` cluster. No data is deleted."""
+"""Remove a decommissioned node from the `cluster.json` of an `up --data DIR` cluster. No data is deleted."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ from blumfeld.storage.directories.checkpoint import LOCK
 
 
 def check_node(data: str, node_id: int, cluster_id: str | None) -> None:
-    """Raise PlanError if the node cannot be removed from the cluster plan in `data`.
+    """Raise PlanError if the node cannot be removed from the `cluster.json` in `data`.
 
-    The plan must belong to the cluster `cluster_id`, and must contain this node and at least one other.
+    The file must belong to the cluster `cluster_id`, and must list this node and at least one other.
     """
     if not is_cluster_directory(data):
         raise PlanError(f"{data} has no {PLAN_FILE}. Specify the directory that was given to `blumfeld up --data`")
@@ -30,7 +30,7 @@ def check_node(data: str, node_id: int, cluster_id: str | None) -> None:
 
 
 def remove_node(data: str, node_id: int) -> str | None:
-    """Remove a stopped node from the plan and rename its directory, so that a new node can reuse the ID.
+    """Remove a stopped node from `cluster.json` and rename its directory, so that a new node can reuse the ID.
 
     Returns:
         The new path of the directory, or None if the node had none.

@@ -108,7 +108,8 @@ def _undeclared(placeholder: Placeholder) -> str:
 def _check_resolved(name: str, text: str, resolved: str, origin: str) -> None:
     """Raise ConfigError if a property's value is invalid after its placeholders are resolved.
 
-    The error shows only the unresolved text. A later validation error could reveal the secret.
+    The error shows only the unresolved text. Without this check, a later validation error could print the resolved
+    value, which may be a secret.
     """
     option = find_option(name)
     if option is None:

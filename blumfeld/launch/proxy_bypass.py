@@ -11,7 +11,10 @@ _LOOPBACK = "127.0.0.1"
 
 
 def loopback_bypass(environment: Mapping[str, str]) -> dict[str, str]:
-    """Return the variables to set so that no proxy is used for the loopback address. Existing exceptions are kept."""
+    """Return the variables to set so that no proxy is used for the loopback address.
+
+    The hosts that `no_proxy` already lists are kept.
+    """
     if not any(value and name.lower() in ("http_proxy", "all_proxy") for name, value in environment.items()):
         return {}
     exceptions = environment.get("no_proxy") or environment.get("NO_PROXY") or ""

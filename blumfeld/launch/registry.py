@@ -1,6 +1,7 @@
 """The schema registry child process of `blumfeld up` and of the test kit.
 
-Invariant: a registry that authenticates to its cluster requires a password, unless the user has opted out.
+Invariant: if the registry authenticates to its cluster, its REST API requires a password, unless
+`BLUMFELD_REGISTRY_NO_PASSWORD` is enabled.
 """
 
 from __future__ import annotations

@@ -1,5 +1,8 @@
 """Resolution of command-line options and configuration sources into a cluster plan and each node's configuration.
 
+A plan (`node/plan.py`) lists the nodes of a local cluster with their IDs, ports and directories. A cluster's data
+directory stores its plan in `cluster.json`.
+
 `up` starts the result of `resolve`, `config` prints it, and `format` and `health` use it too. In order of decreasing
 precedence, the sources are the command line, the settings saved in the data directory, the environment, the properties
 file, and the defaults of the container image or the plan.
@@ -85,7 +88,7 @@ class StartOptions(NamedTuple):
 
 
 class Resolved(NamedTuple):
-    """The resolved cluster plan, and the configuration of one of its nodes."""
+    """The nodes to start, with their IDs, ports and directories (`plan`), and the configuration of one of them."""
 
     plan: Plan
     node_id: int
@@ -185,7 +188,7 @@ def _inherited(kept: Settings, request: StartOptions, directory: str) -> Setting
 def resolve(
     request: StartOptions, environment: Mapping[str, str], *, node_id: int | None = None, dry: bool = False
 ) -> Resolved:
-    """Return the plan that `up` would start for a request, and the configuration of one of its nodes.
+    """Return the nodes that `up` would start with the given options, and the configuration of one of them.
 
     Args:
         request: The command-line options.
@@ -227,9 +230,10 @@ def _resolve_cluster(
     *,
     dry: bool,
 ) -> Resolved:
-    """Resolve the plan of a multi-broker cluster or a `--data` directory, and one node's configuration.
+    """Determine the IDs, ports and directories of a cluster's nodes, and the configuration of one node.
 
-    `existing` is the plan that is already saved in `home`, if there is one.
+    This is used if there are several brokers, or if `home` names a directory for `cluster.json`. `existing` is the
+    content of that file, if it already exists.
     """
     request = sources.request
     before = NO_SETTINGS if existing is None else kept_settings.of_cluster(existing)
@@ -290,7 +294,7 @@ def _override_warnings(given: Config) -> list[str]:
 
 
 def _without_inherited_control(config: Config, request: StartOptions, settings: Settings) -> Config:
-    """Disable the control port if only an earlier start's saved profile or properties file enables it.
+    """Disable the control port if it is enabled only by a profile or properties file that an earlier start saved.
 
     `settings` is the saved settings combined with the options in `request`.
     """
@@ -306,7 +310,7 @@ def _without_inherited_control(config: Config, request: StartOptions, settings: 
 def resolve_planned(
     plan: Plan, node_id: int, request: StartOptions, environment: Mapping[str, str], *, is_new_start: bool = False
 ) -> Resolved:
-    """Resolve the configuration of one node of an existing cluster plan.
+    """Resolve the configuration of one node of a cluster whose node IDs, ports and directories are fixed in `plan`.
 
     The node's saved settings and the options in `request` are applied. `is_new_start` is true if the user started the
     node with `--node`, and false for a child process of the command that saved the plan. Raises the same errors as
@@ -338,7 +342,7 @@ def resolve_planned(
 
 
 def _cluster_directory(request: StartOptions, given: Config) -> str | None:
-    """Return the directory for the cluster plan and the nodes' logs, or None if there is none.
+    """Return the directory for `cluster.json` and the nodes' logs, or None if there is none.
 
     The directory may not exist yet.
     """
@@ -375,7 +379,7 @@ def _is_described(given: Config) -> bool:
 
 
 def _resolve_single(sources: _Sources, given: Config, directories: list[str] | None = None, *, dry: bool) -> Resolved:
-    """Resolve a standalone node's plan and configuration. `directories`, if given, overrides `log.dirs`."""
+    """Resolve the configuration of a node that has no `cluster.json`. `directories`, if given, overrides `log.dirs`."""
     request = sources.request
     described = _is_described(given)
     is_bare = described and (request.brokers, request.port, request.data) == (None, None, None)
@@ -419,7 +423,7 @@ def _default_properties(node_id: int | None, profile: str) -> dict[str, str | li
 
 
 def _plan(sources: _Sources, given: Config, home: str | None, count: int, *, dry: bool) -> Plan:
-    """Return the plan of a multi-broker cluster, or of a single broker with a cluster directory."""
+    """Assign IDs, ports and directories to `count` brokers, reusing those saved in the `cluster.json` in `home`."""
     request = sources.request
     kept = home is not None and is_cluster_directory(home)
     first = 1 if count > 1 or given.node_id is None else given.node_id
@@ -465,7 +469,7 @@ def _plan(sources: _Sources, given: Config, home: str | None, count: int, *, dry
 
 
 def _planned_config(sources: _Sources, plan: Plan, node_id: int) -> Config:
-    """Return the configuration of a node whose ID, directory and quorum come from the plan."""
+    """Return the configuration of a node whose ID, directory and quorum come from `plan`."""
     node, is_multi_broker = plan.node(node_id), len(plan.nodes) > 1
     given = sources.config()
     port = sources.request.port
@@ -518,7 +522,7 @@ def _legacy_log_dirs(plan: Plan, given: Config) -> list[str]:
     """Return the log directories in which version 0.1.0 stored a single broker's data, or an empty list.
 
     In that version, `log.dirs` took precedence over `--data`, and a comma in the path split it into two directories.
-    The list is empty if the planned directory is the one to use.
+    The list is empty if the broker should use the directory in `plan`.
     """
     own = plan.nodes[0].directory
     if own is None or len(plan.nodes) > 1 or is_log_directory(own) or not is_cluster_directory(os.path.dirname(own)):
@@ -528,7 +532,7 @@ def _legacy_log_dirs(plan: Plan, given: Config) -> list[str]:
 
 
 def _with_port(plan: Plan, config: Config) -> Plan:
-    """Return a single-broker plan updated with the configured port, so that the next start reuses it."""
+    """Return `plan` with its only broker's port set to the configured port, so that the next start reuses that port."""
     listeners = parse_listeners(config).broker
     port = listeners[0].port if listeners else 0
     return replace(plan, nodes=(replace(plan.nodes[0], port=port or plan.nodes[0].port),))

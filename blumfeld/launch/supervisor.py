@@ -35,7 +35,7 @@ class Supervisor:
     """The manager of the broker processes of one `up --brokers N`.
 
     Args:
-        plan: The cluster plan, which must already be saved in `plan_file`.
+        plan: The nodes' IDs, ports and directories, which must already be saved in `plan_file`.
         plan_file: The path of the plan file.
         temp_dir: The directory for ready files and logs.
         restart: Whether to restart a broker that exits unexpectedly.
@@ -178,8 +178,8 @@ class Supervisor:
     def stop(self) -> int:
         """Stop all broker processes and return the first nonzero exit code, or 0.
 
-        The exit code of a broker that was stopped through the control port is ignored. That of a broker that had exited
-        earlier counts only if no other broker was still running.
+        The exit code of a broker that was stopped through the control port is ignored. The exit code of a broker that
+        exited unexpectedly before this call counts only if no other broker was still running.
         """
         with self._lock:
             self._stopping.set()

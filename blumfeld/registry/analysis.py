@@ -1,7 +1,8 @@
 """Background jobs that parse, match and compare schemas, which is too slow for the event loop.
 
-Queries and decisions are synchronous, so each sees one consistent state. When one needs a job whose result is not known
-yet, `Results.get` raises `Pending`. The caller runs the job in a thread and calls the function again.
+The registry's read and write operations (`queries.py`, `decisions.py`) are synchronous, so each sees one consistent
+state. When an operation needs a job whose result is not known yet, `Results.get` raises `Pending`. The caller runs the
+job in a thread and calls the operation again.
 
 Invariant: a job holds all of its input and never reads the state, so its result stays valid when the state changes.
 """

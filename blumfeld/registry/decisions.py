@@ -3,8 +3,9 @@
 They do no I/O, and raise RegistryError, InvalidSchemaError or `analysis.Pending`.
 
 Invariants:
-- A new ID exceeds every ID that its context has used. A decision that removes a schema also stores the highest ID.
-- A version that a live version references is not deleted.
+- A new ID exceeds every ID that its context has used. A permanent delete therefore also appends a record of the
+  context's highest ID.
+- A version cannot be deleted until every version that references it has been deleted.
 """
 
 from __future__ import annotations
@@ -42,10 +43,10 @@ def register(
     schema_id: int | None = None,
     number: int | None = None,
 ) -> Decision[Version]:
-    """Return the decision that registers a schema under a subject.
+    """Return the records that register a schema under a subject, and the resulting version.
 
-    If the schema is already registered, the decision has no records and its result is the existing version. `schema_id`
-    and `number` are the schema ID and version that the request asks for, if any.
+    If the schema is already registered, return no records and the existing version. `schema_id` and `number` are the
+    schema ID and version that the request asks for, if any.
     """
     subject, context = candidate.subject, context_of(candidate.subject)
     check_name(subject)
@@ -123,7 +124,7 @@ def _registration_records(state: State, new: Version, matches: Sequence[Version]
 
 
 def delete_version(state: State, subject: str, number: int, *, permanent: bool) -> Decision[int]:
-    """Return the decision that deletes one version of a subject. Its result is the version number.
+    """Return the records that delete one version of a subject, and the number of that version.
 
     The version is soft-deleted unless `permanent` is set. A permanent delete requires an earlier soft delete.
     """
@@ -140,7 +141,7 @@ def delete_version(state: State, subject: str, number: int, *, permanent: bool) 
 
 
 def delete_subject(state: State, subject: str, *, permanent: bool) -> Decision[list[int]]:
-    """Return the decision that deletes a subject. Its result lists the deleted version numbers.
+    """Return the records that delete a subject, and the numbers of the deleted versions.
 
     The subject is soft-deleted unless `permanent` is set. A permanent delete requires an earlier soft delete, and also
     removes the subject's config and mode.
@@ -182,7 +183,7 @@ def _require_unreferenced(state: State, versions: Sequence[Version]) -> None:
 
 
 def update_config(state: State, scope: str, changes: Mapping[str, Any]) -> Decision[None]:
-    """Return the decision that updates the config of a subject, a context or the whole registry."""
+    """Return the records that update the config of a subject, a context or the whole registry."""
     check_name(scope, allow_scope=True)
     _require_writable(state, scope)
     config = {**state.configs.get(scope, {}), **changes}
@@ -190,9 +191,9 @@ def update_config(state: State, scope: str, changes: Mapping[str, Any]) -> Decis
 
 
 def delete_config(state: State, scope: str) -> Decision[dict[str, Any]]:
-    """Return the decision that deletes the config of a subject, a context or the whole registry.
+    """Return the records that delete the config of a subject, a context or the whole registry.
 
-    Its result is the deleted config.
+    The deleted config is returned with the records.
     """
     config = queries.own_config(state, scope)
     _require_writable(state, scope)
@@ -200,7 +201,7 @@ def delete_config(state: State, scope: str) -> Decision[dict[str, Any]]:
 
 
 def set_mode(state: State, scope: str, mode: str, *, force: bool) -> Decision[None]:
-    """Return the decision that sets the mode of a subject, a context or the whole registry."""
+    """Return the records that set the mode of a subject, a context or the whole registry."""
     check_name(scope, allow_scope=True)
     is_starting_import = mode == "IMPORT" and state.mode(scope) != "IMPORT"
     if is_starting_import and not force and any(map(state.versions, state.subjects_in(scope))):
@@ -209,9 +210,9 @@ def set_mode(state: State, scope: str, mode: str, *, force: bool) -> Decision[No
 
 
 def delete_mode(state: State, scope: str) -> Decision[str]:
-    """Return the decision that removes the mode of a subject, a context or the whole registry.
+    """Return the records that remove the mode of a subject, a context or the whole registry.
 
-    Its result is the removed mode.
+    The removed mode is returned with the records.
     """
     return Decision(state.tombstones(Key(records.MODE, scope)), queries.own_mode(state, scope))
 

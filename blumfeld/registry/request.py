@@ -63,7 +63,8 @@ class ApiRequest:
     def subject(self) -> str:
         """The subject in the URL path, qualified with its context.
 
-        If the path has no subject, this is the name that stands for the context or for the whole registry.
+        If the path has no subject, this is the name of the context, such as `:.staging:`, or an empty string for the
+        whole registry.
         """
         return qualify(self.path.get("subject", ""), self.context or DEFAULT_CONTEXT)
 

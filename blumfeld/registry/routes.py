@@ -1,6 +1,7 @@
 """The routes of the REST API. Each handler is a pure function of the request, the state and the job results.
 
-A handler returns the JSON value of the response. The handler of a change returns it in a `Decision`.
+A handler returns the JSON value of the response. A handler that changes the registry returns a `Decision`, which holds
+that value and the records to append.
 """
 
 from __future__ import annotations
@@ -191,8 +192,8 @@ class Route(NamedTuple):
     """A REST API route, which maps an HTTP method and a path to a handler.
 
     `kind` determines how the handler runs. A `constant` handler does not use the state, a `cached` handler accepts a
-    state that is up to one second old, and a `read` handler needs the current state. A `write` handler returns a
-    `Decision`.
+    state that is up to one second old, and a `read` handler needs the current state. A `write` handler also returns
+    records to append to the schemas topic, in a `Decision`.
     """
 
     method: str

@@ -1,10 +1,10 @@
 """Store the registry's state in the `_schemas` topic, with conditional appends that detect concurrent writers.
 
 Kafka has no conditional append, but its idempotence check provides one. Each batch uses sequence number 0 and a
-producer ID that is derived from the expected offset. Instances that decided on the same state therefore use the same
-producer ID. The leader appends the first of their batches, and drops or rejects the others. Each instance then reads
-the topic to learn whether its own batch was appended. There is no leader election and no transaction, so the topic has
-no aborted records, and a killed instance blocks no other.
+producer ID that is derived from the expected offset. Registry instances that have read the topic up to the same offset
+therefore use the same producer ID. The leader appends the first of their batches, and drops or rejects the others. Each
+instance then reads the topic to learn whether its own batch was appended. There is no leader election and no
+transaction, so the topic has no aborted records, and a killed instance blocks no other.
 
 Invariants:
 - The state contains only committed records that were read from the topic, including this instance's own.

@@ -116,7 +116,10 @@ class Serde:
         self._lock = threading.Lock()
 
     def latest(self, topic: str, part: str = "value", message: str = "") -> Encoder | None:
-        """Return an encoder for the latest version of the subject `TOPIC-PART`, or None if there is no such subject."""
+        """Return an encoder for the latest version of the subject `<topic>-<part>`, or None if it does not exist.
+
+        `part` is "key" or "value".
+        """
         try:
             schema = self.client.version(f"{topic}-{part}")
         except RegistryError as error:

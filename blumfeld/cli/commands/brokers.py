@@ -153,7 +153,7 @@ async def alter(
 
 
 async def _resolve_resource(cluster: ClusterClient, broker: int | None, all_brokers: bool) -> tuple[str, int]:
-    """Return the name of the config resource and the ID of a running broker that it applies to."""
+    """Return the config resource name for a broker ID or `--all`, and the ID of a running broker that uses it."""
     if all_brokers == (broker is not None):
         raise click.UsageError("Give either a broker ID or --all")
     brokers = await describe_brokers(cluster)

@@ -211,7 +211,7 @@ def _find_cluster(
 
 
 def _connect(servers: str, command_config: str | None, variables: Variables) -> tuple[ClusterClient, bool]:
-    """Create a cluster client. Return it and whether it has SASL credentials or a client key."""
+    """Return a new cluster client, and whether that client authenticates with SASL or a TLS client certificate."""
     properties: Mapping[str, str] = variables.client_properties()
     origin = f"${PREFIX}KAFKASTORE_*" if properties else None
     if command_config is not None:

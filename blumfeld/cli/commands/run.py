@@ -191,7 +191,7 @@ class _UpProcess:
 
 
 def _open_control_port(broker: _UpProcess, ready: Ready, cleanup: ExitStack) -> str:
-    """Start the cluster control server for a single broker, and return its URL.
+    """Start the HTTP server behind `$BLUMFELD_CLUSTER_CONTROL` for a single broker, and return its URL.
 
     Return an empty string if the broker has no control port of its own.
     """

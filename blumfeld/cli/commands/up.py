@@ -365,7 +365,7 @@ def _password(name: str) -> str:
 
 
 def _save_security(security: ClusterSecurity, resolved: Resolved) -> None:
-    """Save the security files, and register their directory so that it can be found by broker port."""
+    """Save the security files, and record their directory under each broker's port for `blumfeld token`."""
     from blumfeld.config.listeners import parse_listeners
     from blumfeld.node.cluster_security import PortRegistration
 

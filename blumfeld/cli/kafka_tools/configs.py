@@ -82,7 +82,7 @@ def main(arguments: Sequence[str]) -> int:
 def _entity_name(text: str) -> str:
     """Return the entity name, or raise ValueError if it is empty.
 
-    Otherwise an unset shell variable would select the cluster-wide default.
+    An empty name, for example from an unset shell variable, would select the cluster-wide default.
     """
     if not text:
         raise ValueError(text)

@@ -94,7 +94,7 @@ def _expand(option: str, value: str, defined: Mapping[str, str], path: str) -> s
 
 
 def jaas_layer(environment: Mapping[str, str], *, uses_sasl: bool = True) -> Layer | None:
-    """Convert the JAAS file to broker properties. Return None if no JAAS file is named or mounted.
+    """Convert the JAAS file to broker properties. Return None if no such file is configured or mounted.
 
     An unreadable file causes an error only for the SASL listeners that need it. That error names the file and the
     cause.

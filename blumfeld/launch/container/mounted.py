@@ -81,7 +81,8 @@ def _may_exist(path: str) -> bool:
 def mounted_data(environment: Mapping[str, str]) -> str | None:
     """Return the data directory to use, or None if the image lists no candidates.
 
-    The first candidate that already has data is preferred, then the first on a mounted volume, then the last one.
+    The candidates are the paths in `BLUMFELD_MOUNTED_DATA`. The first one that already has data is preferred, then the
+    first one on a mounted volume, then the last one.
     """
     directories = [directory for directory in environment.get(MOUNTED_DATA, "").split(os.pathsep) if directory]
     if not directories:

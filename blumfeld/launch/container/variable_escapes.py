@@ -1,8 +1,8 @@
 r"""Apply continued lines and backslash escapes in `KAFKA_*` values.
 
 Other images write these values into a properties file, so compose files use that format: a trailing `\` continues a
-line, `\n` breaks a PEM line, and `\\w` is the regular expression `\w`. Values written without that step in mind keep
-their meaning:
+line, `\n` breaks a PEM line, and `\\w` is the regular expression `\w`. Values that were not written for that format
+keep their meaning:
 
 - Passwords are never changed, and neither is a JAAS configuration that is valid as it is.
 - Paths keep their backslashes.

@@ -51,10 +51,10 @@ def plan_copy(
 ) -> Repair:
     """Plan a repair that gives a copied data directory its own cluster ID and quorum.
 
-    If the copy has a cluster plan, it also gets new ports. Raises StartError.
+    If the copy has a `cluster.json`, its nodes also get new ports. Raises StartError.
 
     Args:
-        home: The directory of `plan`, or None for a node whose ports are set by its properties.
+        home: The directory that contains `cluster.json`, or None for a node whose ports are set by its properties.
         port: The first broker's new port; 0 picks free ports.
     """
     repair = Repair()
@@ -105,7 +105,11 @@ def require_inside(home: str, nodes: Sequence[StoppedNode]) -> None:
 
 
 def _with_new_ports(plan: Plan, config: Config, port: int) -> Plan:
-    """Return the plan with new ports. Configured listeners, read from the first node's `config`, are shifted too."""
+    """Return a copy of `plan` in which every node has new ports.
+
+    `config` is the first node's configuration. The ports of the broker listeners that it sets move by the same amount
+    as the first broker's port.
+    """
     taken = {used_port for node in plan.nodes for used_port in (node.port, node.controller_port)}
     configured = [name for name in _LISTENERS if config.is_given(name) and config.origin(name) != PLAN]
 

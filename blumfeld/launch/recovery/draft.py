@@ -114,9 +114,9 @@ class Draft:
             partition_logs.move_back(node.env.disk, move.stray.path, move.restored)
 
     def clear_foreign_producers(self, logs: LogManager) -> None:
-        """Clear the producer state of the logs that were written with a different metadata log.
+        """Clear the producer state of the logs whose producer IDs were allocated under different cluster metadata.
 
-        Their producer IDs may be allocated again, and the new producers' batches must not be dropped as duplicates.
+        Those IDs may be allocated again, and the new producers' batches must not be dropped as duplicates.
         """
         for log in filter(None, (logs.get(*key) for key in sorted(self.foreign))):
             if log.log_end_offset and log.last_stable_offset == log.high_watermark == log.log_end_offset:

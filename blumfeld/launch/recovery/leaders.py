@@ -1,8 +1,10 @@
 """Selection of the replicas that may lead each partition after a repair.
 
-Every partition starts without a leader, and the controller elects one from the ISR when its broker is unfenced. The ISR
-is reduced to the best logs on the repaired nodes if one of them was in sync and all other in-sync replicas are lost.
-Otherwise the partition is left to the controller, and may need an unclean election.
+Every partition starts without a leader, and the controller elects one from the ISR when its broker is unfenced. The
+repair chooses a new ISR if two conditions hold: an in-sync replica is on one of the nodes being repaired, and no
+in-sync replica on another node is expected to return. The new ISR consists of the replicas on the repaired nodes whose
+logs have the highest (leader epoch, end offset). Otherwise the partition is left to the controller, and may need an
+unclean election. Eligible leader replicas (ELR) count as in sync here.
 
 Invariant: an out-of-sync replica is chosen only if its log is ahead of the surviving in-sync replicas.
 """
@@ -86,7 +88,7 @@ def _without_unclean_replicas(
 ) -> PartitionRegistration:
     """Remove the brokers that did not shut down cleanly from a partition's ISR and ELR.
 
-    The controller cannot do this itself, because after the repair their restart will look clean.
+    The controller cannot do this itself, because the repair records a clean shutdown for every broker that it repairs.
     """
     brokers = draft.base.cluster.brokers
     unclean = [

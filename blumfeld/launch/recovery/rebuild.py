@@ -37,7 +37,7 @@ class Survey(NamedTuple):
 def survey(
     repair: Repair, all_nodes: Sequence[StoppedNode], survivor_id: int | None = None, source: str | None = None
 ) -> Survey:
-    """Read the stopped nodes' metadata, choose the copy to repair from, and add findings to `repair`.
+    """Read each stopped node's copy of the metadata, choose one to repair from, and add findings to `repair`.
 
     The newest copy is chosen, unless `survivor_id` names a node or `source` names a directory. Raises StartError.
     """
@@ -156,7 +156,8 @@ def compensate_for_lost_metadata(repair: Repair, draft: Draft, nodes: Sequence[S
 def plan_rejoin(nodes: Sequence[StoppedNode], cluster_id: str | None = None) -> Repair:
     """Plan to clear the nodes' metadata, so that they fetch it from the quorum. Raises StartError.
 
-    If `cluster_id` is given, the nodes are moved to that cluster, which must be a copy of their current one.
+    If `cluster_id` is given, the nodes are moved to that cluster, which must have been copied from their current
+    cluster with `recover copy`.
     """
     repair = Repair()
     for node in nodes:

@@ -123,7 +123,7 @@ def _committed(records: Iterable[Record]) -> Iterator[Record]:
 
 
 def next_position(copies: Sequence[StoredMetadata]) -> OffsetAndEpoch:
-    """Return the offset and epoch for a new metadata snapshot that is ahead of all the given copies."""
+    """Return the offset and epoch for a new metadata snapshot that is ahead of all the given metadata logs."""
     ends = [copy.found.end for copy in copies]
     return OffsetAndEpoch(
         max(end.offset for end in ends) + OFFSET_MARGIN, rebuild_epoch(max(end.epoch for end in ends))

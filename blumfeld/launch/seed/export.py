@@ -45,7 +45,9 @@ async def export_seed(cluster: ClusterClient, topics: Collection[str], records: 
     """Export a cluster's topics as a seed.
 
     If no topics are given, all topics are exported. The seed has up to `records` of the latest records per partition.
-    The second result is the error message if the ACLs could not be read. Raises ClientError and LinkError.
+
+    Return the seed and an error message, which is None unless reading the ACLs failed. Raises ClientError and
+    LinkError.
     """
     metadata = await cluster.metadata(topics or None)
     for topic in metadata.topics:

@@ -16,7 +16,10 @@ Without these limits, nested YAML aliases could make a small file expand exponen
 
 
 class UnquotedScalar(str):
-    """An unquoted YAML scalar that is a JSON number or boolean. It is a string except inside a JSON value."""
+    """An unquoted YAML scalar that looks like a JSON number or boolean.
+
+    It is kept as a string. Only `to_json` converts it to a number or boolean.
+    """
 
     __slots__ = ()
 

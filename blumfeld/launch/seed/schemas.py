@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 def register_schemas(client: RegistryClient, schemas: Sequence[SeedSchema]) -> None:
-    """Register the schemas of the missing subjects in order. Raises ValueError."""
+    """Register the schemas in order, skipping those whose subject the registry already has. Raises ValueError."""
     existing = set(client.subjects())
     created: list[str] = []
     for schema in schemas:

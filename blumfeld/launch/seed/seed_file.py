@@ -44,7 +44,10 @@ class SeedError(StartError):
 
 @dataclass(slots=True)
 class SeedTopic:
-    """A topic to create, with its initial records. A count of -1 selects the cluster's default."""
+    """A topic to create, with its initial records.
+
+    A partition count or replication factor of -1 selects the cluster's default.
+    """
 
     name: str
     partitions: int = -1
@@ -417,10 +420,10 @@ async def apply_seed_at(
 async def apply_seed(
     cluster: ClusterClient, seed: Seed, now_ms: int | None = None, registry: RegistryClient | None = None
 ) -> list[str]:
-    """Create the seed's missing topics with their records, and return their names. Raises ClientError and LinkError.
+    """Create the seed's topics that do not exist yet, produce their records, and return the names of those topics.
 
     `now_ms` is the brokers' time, if it differs from the local time. `registry` must already have the seed's schemas,
-    and a record that does not match its schema raises ValueError.
+    and a record that does not match its schema raises ValueError. Also raises ClientError and LinkError.
     """
     from blumfeld.client.producing import IdempotentProducer
 

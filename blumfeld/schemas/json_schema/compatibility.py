@@ -120,8 +120,8 @@ class _Comparison:
     def _alternatives(self, branches: list[Node], written: Written) -> list[_Problem]:
         """Compare the writer's schema with the alternative branches of the reader's schema.
 
-        Return an empty list if one branch accepts all written values. Otherwise return the problems of the closest
-        branch.
+        Return an empty list if one branch accepts all written values. Otherwise return the problems of the branch that
+        has the fewest, ignoring branches that reject the value's type.
         """
         if any(self._is_unchanged(branch, written) for branch in branches):
             return []

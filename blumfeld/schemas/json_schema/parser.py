@@ -189,7 +189,8 @@ def _in_place_children(node: Node) -> list[Node]:
 def _replace_unevaluated(node: Node) -> None:
     """Replace `unevaluatedProperties` with `additionalProperties`, and `unevaluatedItems` with `items`.
 
-    They are equivalent only in a schema without keywords such as `allOf`, which the caller must check.
+    The replacement keeps the meaning only if the schema has no keywords such as `allOf`. The caller must check that it
+    has none.
     """
     if "unevaluatedProperties" in node.single:
         node.single.setdefault("additionalProperties", node.single.pop("unevaluatedProperties"))

@@ -1,7 +1,8 @@
 """The constraints that a writer's JSON schema guarantees for one value.
 
-Invariant: every answer holds for all values that the writer's schema accepts. A keyword that this module ignores only
-makes the set of values look larger, which can reject a compatible change but never accept an incompatible one.
+Invariant: every constraint that this module reports holds for all values that the writer's schema accepts. A keyword
+that this module ignores only makes the set of values look larger, which can reject a compatible change but never accept
+an incompatible one.
 """
 
 from __future__ import annotations
@@ -59,8 +60,8 @@ class Written:
     def alternatives(self) -> list[Node]:
         """Return the branches of the first unresolved `anyOf` or `oneOf`.
 
-        A keyword is resolved once it has been narrowed to one branch. Return an empty list if all such keywords are
-        resolved.
+        A keyword is resolved if one of its branches is already among the subschemas that the value must satisfy. Return
+        an empty list if all such keywords are resolved.
         """
         unions = (node.lists.get(keyword) for node in self.nodes for keyword in ("anyOf", "oneOf"))
         return next((branches for branches in unions if branches and self._members.isdisjoint(branches)), [])
@@ -92,7 +93,8 @@ class Written:
     def undeclared_properties(self, except_patterns: Iterable[str] = ()) -> list[list[Node]]:
         """Return the constraints on an object property that the writer's schema does not name in `properties`.
 
-        Each inner list is one alternative. The `patternProperties` in `except_patterns` are left out.
+        The property's value satisfies all subschemas of at least one inner list. The `patternProperties` in
+        `except_patterns` are left out.
         """
         self._budget.spend(self.size)
         limiting = [node for node in self.nodes if "additionalProperties" in node.single]

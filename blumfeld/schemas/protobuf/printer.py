@@ -1,7 +1,8 @@
 """Conversion of a compiled Protobuf file to canonical text.
 
-Invariant: compiling the text gives every declared message its original index, because records identify their message
-by index. The entry of a map field also occupies an index, so a nested message stays before or after the map fields.
+Invariant: compiling the text gives every declared message its original index, because records identify their message by
+index. The implicit entry message of a map field also occupies an index, so the text keeps the relative order of nested
+messages and map fields.
 """
 
 from __future__ import annotations

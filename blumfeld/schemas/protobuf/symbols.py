@@ -58,7 +58,8 @@ class Symbols:
     def resolve(self, name: str, scope: str, kinds: tuple[str, ...], user: str) -> str:
         """Resolve a Protobuf name to its fully qualified name.
 
-        `name` is looked up from a scope of the most recently linked file.
+        The lookup starts in `scope` and continues outwards. `scope` must belong to the file most recently passed to
+        `link`.
         """
         full_name = name[1:]
         if not name.startswith("."):
