@@ -3,7 +3,8 @@
 Python's parser reads the pattern. Matching runs a position automaton (Glushkov's construction): every character or
 class in the pattern is one bit of an integer, and each character of the text takes one step.
 
-Invariant: matching takes time proportional to the length of the text times the number of positions, which is limited.
+Invariant: matching takes time proportional to the length of the text times the number of positions. The number of
+positions has a fixed limit.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Plan and apply offset resets, delete committed offsets, and delete groups.
 
-A broker accepts commits only from members while a group is active. `GroupNotEmpty` reports that case.
+While a group has members, the broker accepts offset commits only from those members. An operation that needs an empty
+group then raises `GroupNotEmpty`.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ _GROUP_NOT_EMPTY_ERRORS: Final = {ErrorCode.NON_EMPTY_GROUP, ErrorCode.UNKNOWN_M
 
 @dataclass(frozen=True, slots=True)
 class AtTime:
-    """The target of an offset reset to the first record at or after a timestamp.
+    """An offset reset strategy that selects the first record at or after a timestamp.
 
     The timestamp may also be EARLIEST or LATEST. A partition without such a record is reset to its end offset.
     """
@@ -44,21 +45,21 @@ class AtTime:
 
 @dataclass(frozen=True, slots=True)
 class AtOffset:
-    """The target of an offset reset that sets every partition to the same offset."""
+    """An offset reset strategy that sets every partition to the same offset."""
 
     offset: int
 
 
 @dataclass(frozen=True, slots=True)
 class ShiftedBy:
-    """The target of an offset reset that adds a positive or negative number to the committed offset."""
+    """An offset reset strategy that adds a positive or negative number to the committed offset."""
 
     records: int
 
 
 @dataclass(frozen=True, slots=True)
 class AsCommitted:
-    """The target of an offset reset that keeps the committed offset.
+    """An offset reset strategy that keeps the committed offset.
 
     A partition without a committed offset is reset to its end offset.
     """

@@ -67,8 +67,8 @@ def drain(
 ) -> Assignment:
     """Plan moving all replicas off `broker`, and return the replica lists that change.
 
-    The arguments are those of `rebalance`, with all partitions of the cluster. Partitions of `broker` that have more
-    than `max_replication_factor` replicas are reduced to that number.
+    `racks` and `destinations` have the same meaning as in `rebalance`. `partitions` must hold all partitions of the
+    cluster. A partition with a replica on `broker` keeps at most `max_replication_factor` replicas.
 
     Raises:
         NotEnoughBrokers: There are too few brokers for a partition's replication factor.

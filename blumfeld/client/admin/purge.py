@@ -22,7 +22,8 @@ _CAUSES = {
 async def purge_topic(cluster: ClusterClient, name: str) -> None:
     """Advance the log start offset of each partition to its current high watermark.
 
-    The offsets are listed first, so nothing is deleted if a partition is offline, and a retry spares newer records.
+    The high watermarks are read once, before any deletion. As a result, nothing is deleted if a partition is offline,
+    and a retried request does not delete records that were produced in the meantime.
 
     Raises:
         ClientError: A partition has no leader, or the cluster rejects the request.

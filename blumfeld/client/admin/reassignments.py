@@ -96,7 +96,8 @@ async def alter_reassignments(
 async def set_throttle(cluster: ClusterClient, moves: Mapping[TopicPartition, Move], bytes_per_s: int) -> None:
     """Limit the rate at which each broker sends and receives the new replicas of `moves`.
 
-    This replaces the throttled replicas of the topics, so `moves` must include their reassignments in progress.
+    This overwrites the lists of throttled replicas in each affected topic's config. `moves` must therefore also include
+    the reassignments that are already in progress for those topics.
     """
     configs = Configs(cluster)
     copying = {partition: move for partition, move in moves.items() if move.adding}

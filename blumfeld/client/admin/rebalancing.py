@@ -183,7 +183,8 @@ async def wait_for_metadata(
 ) -> None:
     """Wait until each running broker reports one of the expected replica lists for each partition.
 
-    The next command would otherwise plan from old metadata. Raises ReassignmentIncomplete.
+    Without this wait, a following command could plan a reassignment from stale metadata. Raise ReassignmentIncomplete
+    if a broker still reports other replicas when the client's timeout expires.
     """
     topics = [MetadataRequest.Topic(name=name) for name in by_topic(expected)]
     request = MetadataRequest(topics=topics, allow_auto_topic_creation=False)

@@ -1,8 +1,9 @@
 """Generators for the control port requests that reset a cluster, or save or restore a snapshot of it.
 
 Each generator yields steps, which are (node, endpoint, arguments) tuples. The generators do no I/O: the caller sends
-each request and passes the result back in. Client requests are paused during the operation. The caller must therefore
-throw errors into the generator, so that it always resumes them.
+each request and passes the result back in. The brokers pause client requests during the operation. If a step fails, the
+caller must pass the error to the generator's `throw` method, so that the generator can still yield the steps that
+resume client requests.
 """
 
 from __future__ import annotations
@@ -69,7 +70,7 @@ def restore(nodes: Sequence[N], name: str) -> Steps[N]:
 def _with_requests_paused(nodes: Sequence[N], work: Generator[Step[N], Any, int]) -> Steps[N]:
     """Pause client requests, run `work`, and then resume the requests.
 
-    `work` returns a metadata offset, which each broker is given when it resumes.
+    `work` returns a metadata offset, or -1. Each broker applies the metadata up to that offset before it resumes.
     """
     metadata_offset = -1
     try:

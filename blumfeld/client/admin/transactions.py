@@ -282,7 +282,7 @@ class Transactions:
         return producers
 
     async def _unknown_to_coordinators(self, open_producers: list[ActiveProducer]) -> set[ActiveProducer]:
-        """Return the open transactions that no coordinator lists for their partition."""
+        """Return the producers whose open transaction in a partition is unknown to every transaction coordinator."""
         if not open_producers:
             return set()
         known = {
@@ -301,8 +301,8 @@ class Transactions:
     ) -> tuple[str, ...]:
         """Return the consumer groups that a producer's open transaction blocks in its partition.
 
-        These groups have committed the last stable offset. In `__consumer_offsets`, they are the groups that have
-        pending transactional offset commits.
+        A group counts as blocked if its committed offset equals the partition's last stable offset. For a partition of
+        `__consumer_offsets`, a group counts as blocked if it has pending transactional offset commits.
         """
         topic_partition = producer.topic, producer.partition
         if producer.topic == OFFSETS_TOPIC:

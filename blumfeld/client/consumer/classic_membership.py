@@ -218,7 +218,8 @@ class ClassicMembership:
     async def _heartbeat_loop(self) -> None:
         """Send heartbeats until the member must rejoin the group.
 
-        The group leader returns when the partition counts have changed. Other causes raise RequestFailed.
+        On the group leader, the loop ends normally when the partition counts of the group's topics change. Any other
+        reason to rejoin raises RequestFailed.
         """
         clock = self._cluster.env.clock
         last_refresh = clock.monotonic()

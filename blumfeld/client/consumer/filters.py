@@ -181,8 +181,8 @@ class Filter:
     def may_match(self, payload: bytes) -> bool:
         """Return whether a batch may contain a record that matches the filter.
 
-        The check uses the batch's raw bytes. Only a result of False is certain. The result is not valid for records
-        that a subclass of `Content` decodes.
+        The check uses the batch's raw bytes. Only a result of False is certain. Do not use the check if a subclass of
+        `Content` decodes the records, because the decoded text may not appear in the raw bytes.
         """
         return self._root.may_match(payload.lower())
 

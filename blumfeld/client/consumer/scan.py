@@ -8,9 +8,11 @@ below its position, reads that range forwards, and reverses the result.
 
 Invariants:
 - For each partition, a page has all matching records between its start and end positions, so no record is repeated or
-  skipped. Records are in timestamp order, within and across pages, if each partition is. A page exceeds its time limit
-  rather than return a record before every partition has been read.
-- Every page advances unless the scan is complete. A backward step shrinks until it succeeds, as one offset always does.
+  skipped.
+- If the records of each partition are in timestamp order, so are the results, within and across pages. To keep this
+  order, a page reads from every partition at least once, even if that exceeds the time limit.
+- Every page advances the scan, unless the scan is complete. If a backward step holds too many bytes, it is retried with
+  a shorter range. A range of one offset is always accepted.
 - Each round of fetches reads all partitions that can contribute to the page, with concurrent requests to their leaders.
   The number of round trips therefore depends on the amount of data, not on the number of partitions or batches.
 - Decoding yields to the event loop every few milliseconds. Memory is bounded by twice `limit` results per partition
@@ -92,8 +94,8 @@ class Topic(NamedTuple):
 async def describe_topic(cluster: ClusterClient, name: str) -> Topic:
     """Return a topic with the current offset range of each partition.
 
-    A newly elected leader cannot report its end offset yet; its partition gets no extent instead of appearing empty.
-    Raise ClientError or LinkError if the topic does not exist or no leader responds.
+    A newly elected leader cannot report its end offset yet; its partition is left out of `extents`, so that it does not
+    appear to be empty. Raise ClientError or LinkError if the topic does not exist or no leader responds.
     """
     metadata = await cluster.topic(name, leading=())
     by_leader: dict[int, list[int]] = {}
@@ -230,7 +232,7 @@ class Scan(Generic[T]):
         is_wanted: Returns whether a record matches.
         may_match: Returns False if a batch payload cannot contain a match, so that decoding can be skipped.
         only: Return only records with this transaction outcome.
-        fetch_slots: A semaphore shared between scans to limit the number of rounds in memory.
+        fetch_slots: A semaphore shared between scans to limit how many rounds of fetch responses are in memory at once.
     """
 
     def __init__(

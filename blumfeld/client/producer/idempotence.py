@@ -6,7 +6,8 @@ already have been written. Such a batch completes with the status UNKNOWN instea
 A batch moves from `waiting` to `in_flight`, is sent one or more times, and ends with a `DeliveryStatus`.
 
 Invariants:
-- Sequence numbers increase in batch order, with no gaps except those that `_gap` records.
+- Sequence numbers increase in batch order, and only a dropped batch can leave a gap. `_gap` tracks the latest such
+  batch.
 - A batch keeps its sequence number until it is known that the broker has not written the batch.
 - A batch that must be retried is sent alone, and the later batches follow it.
 - A broker accepts any first sequence number from an unknown producer, so only one batch is in flight until the first
@@ -200,9 +201,10 @@ class PartitionQueue(Generic[B]):
     def bump_epoch_if_needed(self) -> list[tuple[B, DeliveryStatus]]:
         """Bump the producer epoch if the partition's sequence numbers must restart.
 
-        Return the batches that are dropped as a result, each with its final status. These are the batches that may
-        already have been written or, if the epoch may not be bumped, all batches. When the epochs are exhausted,
-        `identity` becomes None.
+        Return the batches that are dropped as a result, each with its final status. Normally only the batches that the
+        broker may already have written are dropped. If `may_bump_epoch` is false, the epoch stays the same and all
+        batches are dropped. If the epoch is already at its maximum, `identity` becomes None, so a new producer ID is
+        needed.
         """
         if not self._needs_new_epoch:
             return []

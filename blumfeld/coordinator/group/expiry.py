@@ -1,8 +1,9 @@
 """Expire committed offsets after offsets.retention.minutes, and delete empty groups that have no offsets left.
 
-The retention period (KIP-211) starts when a classic group becomes empty. In all other cases it starts at the commit.
-Offsets of topics that an active group subscribes to never expire. A sweep runs in slices that each write a bounded
-number of tombstones. The offsets of deleted topics are removed immediately.
+For an empty classic group, the retention period (KIP-211) starts when the group became empty. In all other cases it
+starts when the offset was committed. Offsets of topics that an active group subscribes to never expire. The periodic
+check is split into steps, and each step writes a bounded number of tombstones. The offsets of deleted topics are
+removed immediately.
 """
 
 from __future__ import annotations

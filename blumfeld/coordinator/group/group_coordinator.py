@@ -1,6 +1,6 @@
 """The group coordinator service of a broker, which connects API handlers to the group state machines.
 
-The service owns the runtime and the creation of `__consumer_offsets`, and validates requests before they reach a group.
+The service owns a `CoordinatorRuntime`, creates `__consumer_offsets`, and validates requests before they reach a group.
 Methods return a response or a future of one; errors are error codes in the response. Connections and version-specific
 response layouts are left to the handlers.
 """
@@ -183,7 +183,7 @@ class GroupCoordinator:
     def clock_moved(self) -> None:
         """Recheck the group timers after a test has advanced the clock.
 
-        Live members first get enough real time to send their next heartbeat.
+        A session does not expire until its member has had enough real time to send the next heartbeat.
         """
         self.runtime.clock_moved(lambda machine, key: machine.grace_period_ms(key, self._heartbeats))
 
@@ -314,7 +314,10 @@ class GroupCoordinator:
         )
 
     def list_groups(self, states: Collection[str], types: Collection[str]) -> ListGroupsResponse:
-        """Handle ListGroups. Return COORDINATOR_LOAD_IN_PROGRESS while any shard is loading."""
+        """Handle ListGroups.
+
+        Return COORDINATOR_LOAD_IN_PROGRESS while this broker is loading any `__consumer_offsets` partition.
+        """
         if self.runtime.is_loading:
             return ListGroupsResponse(error_code=ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, groups=[])
         groups = [group for machine, _ in self.runtime.machines() for group in machine.list(states, types)]

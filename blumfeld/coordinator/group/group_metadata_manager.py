@@ -96,7 +96,7 @@ class GroupMachine:
     """The groups and committed offsets of one `__consumer_offsets` partition.
 
     Args:
-        timers: The timers of this shard.
+        timers: The timers of this state machine.
         config: The group coordinator's settings.
         entropy: The source of randomness for member IDs.
         max_record_bytes: Returns the current maximum batch size of the log.

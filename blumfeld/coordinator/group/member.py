@@ -117,9 +117,10 @@ class Member:
 
     @property
     def is_awaiting_response(self) -> bool:
-        """Whether the member is waiting for a JoinGroup or SyncGroup response, so its session cannot expire.
+        """Whether the member is waiting for a JoinGroup or SyncGroup response.
 
-        This is always False for a new member, whose first join has its own timeout.
+        The session of a waiting member does not expire. The value is always False for a new member, because its first
+        JoinGroup request has a separate timeout.
         """
         is_waiting = self.join_ticket is not None or self.sync_ticket is not None or self.has_queued_response
         return is_waiting and not self.is_new

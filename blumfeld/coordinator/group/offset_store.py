@@ -2,8 +2,9 @@
 
 Invariants:
 - Empty inner mappings are removed.
-- An offset of an open transaction is in `_pending`, and its producer is in `_open_producers` for exactly the partitions
-  in which it has a pending offset.
+- `_pending` holds the offsets of open transactions.
+- `_open_producers` lists a producer for a partition if and only if `_pending` has an offset from that producer for that
+  partition.
 """
 
 from __future__ import annotations

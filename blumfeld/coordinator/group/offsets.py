@@ -1,7 +1,7 @@
 """The handlers of OffsetCommit, TxnOffsetCommit, OffsetFetch and OffsetDelete.
 
-Members of the current generation may commit offsets, and so may any client while the group is empty. Requests arrive
-here with topic names: the API handlers have already resolved topic IDs and rejected unknown partitions.
+Members of the current generation may commit offsets. While a group is empty, any client may commit offsets for it.
+Requests arrive here with topic names: the API handlers have already resolved topic IDs and rejected unknown partitions.
 """
 
 from __future__ import annotations

@@ -6,7 +6,8 @@ The module uses these timers:
 - join (group): the join phase completes with the members that have rejoined.
 - sync (group): members that have not sent SyncGroup are removed.
 
-Each step appends to the responses that it is given and returns the final decision.
+A method that takes a `responses` list appends its responses to that list. A returned `Decision` holds the records to
+write and the responses to send.
 
 Invariant: a group in PreparingRebalance has a join timer, and a group in CompletingRebalance has a sync timer.
 """

@@ -1,8 +1,8 @@
 """The share group service, which keeps group membership and share partition state consistent.
 
-Each state change has three steps: the group writes its intent, the share coordinator performs the change, and the group
-writes the result. After a failover, the new group coordinator continues from these records. Partitions are assigned
-only after their state is initialized.
+Each change of share state has three steps: the group coordinator records the intended change, the share coordinator
+performs it, and the group coordinator records the result. After a failover, the new group coordinator continues from
+these records. Partitions are assigned only after their state is initialized.
 
 Unlike in Apache Kafka, a joining member briefly waits for the initialization, so that it receives partitions with its
 first heartbeat instead of its second.

@@ -1,14 +1,16 @@
 """The coordinator runtime, which manages the shards of an internal topic, their loading and their timers.
 
-The runtime is independent of the state machine: the group, transaction and share coordinators each have an instance.
-Loading replays the whole log in slices of a few milliseconds, so that the event loop stays responsive. A shard that has
-received a request is loaded first. There are no snapshots, because these logs are kept short.
+A shard is the state machine, log and pending responses of one partition. The runtime works with any state machine, and
+the group, transaction and share coordinators each have their own runtime. Loading replays the whole log in slices of a
+few milliseconds, so that the event loop stays responsive. A shard that has received a request is loaded first. There
+are no snapshots, because these logs are kept short.
 
 Invariants:
-- A partition has a shard exactly while this broker leads it.
+- A partition has a shard if and only if this broker leads the partition.
 - One event loop timer serves all deadlines, so an idle runtime uses no CPU.
 - After a stall of the event loop or the process, pending requests are read before any session expires.
-- While a test holds the clock, only deadlines within `_SHORT_DELAY_MS` expire, so that groups can still form.
+- While a test has paused the clock, only timers that are due within `_SHORT_DELAY_MS` expire. These timers still expire
+  so that groups can complete a rebalance.
 """
 
 from __future__ import annotations
@@ -326,7 +328,8 @@ class CoordinatorRuntime(Generic[M]):
     def clock_moved(self, grace_period_ms: Callable[[M, tuple[str, ...]], int] | None = None) -> None:
         """Recheck the deadlines after a test has advanced, paused or resumed the clock.
 
-        `grace_period_ms` returns the real time that must pass before a deadline may expire.
+        `grace_period_ms` is called with a state machine and a timer key. It returns the real time in ms that must pass
+        before that timer may expire.
         """
         now, loop = self._now(), asyncio.get_running_loop()
         for entry in self._deadlines.overdue(now + _MAX_GRACE_PERIOD_MS) if grace_period_ms is not None else ():

@@ -1,10 +1,10 @@
-"""A priority queue of deadlines by key, shared by all shards of a runtime.
+"""A priority queue of deadlines by key, which holds the timers of all partitions that one coordinator leads.
 
 Times are milliseconds of a monotonic clock and are passed in by the caller.
 
-Postponing a deadline, as every heartbeat does, only updates its due time. The heap keeps the earlier entry and
-re-inserts it when it reaches the top. `next_due` re-inserts such entries in bulk, which avoids one wake-up per member.
-A caller that holds a `Deadline` can postpone it without a lookup.
+Postponing a deadline, as every heartbeat does, only updates its due time. The old heap entry stays in place. When that
+entry reaches the top of the heap, it is re-inserted with the new due time. `next_due` re-inserts such entries in bulk,
+which avoids one wake-up per member. A caller that holds a `Deadline` can postpone it without a lookup.
 
 Invariant: for each key, the heap has an entry no later than the key's deadline. The heap has at most about twice as
 many entries as there are keys.
@@ -24,8 +24,8 @@ _HEAP_SLACK = 64
 class Deadline:
     """The time at which one coordinator timer expires.
 
-    `due_ms` may be set to any time at or after `queued_ms`. If `queued_ms` is NEVER, the deadline has expired or was
-    cancelled.
+    A caller may set `due_ms` to any time at or after `queued_ms`, the time of the deadline's heap entry. If `queued_ms`
+    is NEVER, the deadline has expired or was cancelled.
     """
 
     __slots__ = ("due_ms", "key", "queued_ms")

@@ -1,7 +1,7 @@
 """The interface between coordinator state machines and the runtime.
 
-A state machine holds the state of one partition of an internal topic and does no I/O. It receives a request, a ticket
-and the wall-clock time, and returns a `Decision` (like Kafka's CoordinatorResult).
+A state machine holds the state of one partition of an internal topic and does no I/O. It receives a request, a `Ticket`
+(the handle used to respond) and the wall-clock time, and returns a `Decision` (like Kafka's CoordinatorResult).
 
 The runtime executes a decision in these steps, and stops if the append fails:
 

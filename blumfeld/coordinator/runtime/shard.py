@@ -1,12 +1,14 @@
 """A shard: the state machine, log and pending responses of one internal topic partition that this broker leads.
 
-The shard executes decisions in the order that `decision` describes. A shard starts in LOADING and becomes ACTIVE once
-its log is replayed, or FAILED if the log cannot be read. It is closed when leadership is lost.
+The state machine returns a `Decision`: the records to write and the responses to send. The shard executes it in the
+steps that the `decision` module lists. A shard starts in LOADING and becomes ACTIVE once its log is replayed, or FAILED
+if the log cannot be read. It is closed when leadership is lost.
 
 Invariants:
 - Records and transaction markers reach the state machine only after a successful append or during loading.
-- Waiting responses are sent in order, except that other responses may overtake those for a whole group.
-- Each ticket gets exactly one response, either from the state machine or as an error.
+- Responses that wait for a commit are sent in order. The exception is a set of responses to all members of a group: it
+  is sent in time slices, so later responses may overtake it.
+- Each request gets exactly one response, either from the state machine or as an error.
 - After `close`, nothing is appended and all pending requests have failed.
 """
 

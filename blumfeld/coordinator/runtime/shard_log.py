@@ -1,4 +1,4 @@
-"""The interface through which a shard uses its partition's log.
+"""The interface through which a coordinator uses the log of one internal topic partition.
 
 `ReplicaLog` is the real implementation. Tests use an in-memory one.
 """
@@ -56,7 +56,8 @@ class ShardLog(Protocol):
     ) -> AppendResult:
         """Append one batch as the leader, with acks=all. The caller must then call `notify_waiters`.
 
-        `verification` is passed with the first write of a transaction, and `transaction_version` with a marker.
+        Pass `verification`, the KIP-890 verification guard, with the first write of a transaction. Pass
+        `transaction_version` with a transaction marker.
         """
         ...
 

@@ -1,11 +1,12 @@
 """The state machine of one `__share_group_state` partition, which handles share state requests, timers and replay.
 
-Partition leaders write share state and are fenced by leader epoch. The group coordinator initializes and resets it and
-is fenced by state epoch. The machine does no I/O; see `coordinator.runtime.decision`.
+Partition leaders write share state and are fenced by leader epoch. The group coordinator initializes and resets share
+state and is fenced by state epoch. The machine does no I/O; see `coordinator.runtime.decision`.
 
-Initialization writes a snapshot. Writes append updates, with a new snapshot at intervals. Deletion writes a tombstone.
-The topic is not compacted, so records before the oldest current snapshot are pruned periodically. Idle share partitions
-get new snapshots so that they do not block pruning.
+Initializing a share partition writes a snapshot record. Each later change appends an update record, or a new snapshot
+once enough updates have accumulated. Deletion writes a tombstone. The topic is not compacted, so the machine
+periodically prunes the log. It keeps each share partition's latest snapshot and deletes all records before the oldest
+of those. Idle share partitions get new snapshots so that they do not block pruning.
 
 Invariant: replaying the log reproduces `states`.
 
@@ -71,7 +72,7 @@ class ShardContext(Protocol):
         ...
 
     def delete_before(self, offset: int) -> None:
-        """Delete the records below `offset` in this shard's log."""
+        """Delete the records below `offset` in this `__share_group_state` partition."""
         ...
 
 
@@ -79,7 +80,7 @@ class ShareMachine:
     """The share states stored in one `__share_group_state` partition.
 
     Args:
-        timers: The timers of this shard.
+        timers: The timers of this state machine.
         config: The share coordinator's settings.
         context: Access to topic metadata and log pruning.
     """
@@ -232,7 +233,10 @@ class ShareMachine:
         return NOTHING
 
     def _prune(self) -> Decision:
-        """Delete the records before the oldest current snapshot, once all snapshots are committed."""
+        """Delete the records before the oldest snapshot that a share partition still needs.
+
+        The deletion waits until all snapshots are committed.
+        """
         oldest = min(self._snapshot_offsets.values())
         if oldest <= self._pruned:
             return NOTHING

@@ -1,6 +1,6 @@
 """The share coordinator service of a broker, which persists the delivery state of share partitions.
 
-The service owns the runtime and the creation of `__share_group_state`. It is created, and its modules are imported,
+The service owns a `CoordinatorRuntime` and creates `__share_group_state`. The broker imports and creates the service
 only when a share group is first used or the broker hosts a partition of that topic. Membership is handled by the group
 coordinator, and record acquisition by the partition leaders.
 """

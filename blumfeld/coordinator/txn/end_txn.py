@@ -1,10 +1,11 @@
 """Validate an EndTxn request and recognize retries.
 
-For clients that keep their epoch, the transaction state identifies a retry. For clients whose epoch is bumped at the
-end of each transaction (KIP-890), a retry carries the previous epoch.
+An older client keeps its producer epoch across transactions, so its request is a retry if the transaction is already
+complete. A KIP-890 client gets a new epoch at the end of each transaction, so its retry carries the previous epoch.
 
-If an older client ended the last transaction without a bump, a request with the previous epoch is not treated as a
-retry. Apache Kafka accepts such a request, and so gives a fenced producer the epoch of its successor.
+If an older client ended the last transaction, the epoch was not bumped. A request with the previous epoch then comes
+from a fenced producer and is not treated as a retry. Apache Kafka accepts such a request, and so gives the fenced
+producer the epoch of the producer that replaced it.
 """
 
 from __future__ import annotations

@@ -4,14 +4,15 @@ Markers for local partitions are written directly. The others are batched into W
 request in flight per broker. A failed marker is retried at the current leader after a backoff of up to one second, or
 as soon as the metadata changes.
 
-If a partition rejects a marker because its producer epoch is old, the partition already has a later marker and counts
-as done. In Apache Kafka, the transaction would stay prepared until its coordinator moves.
+If a partition rejects a marker because the marker's producer epoch is old, the partition already has a later marker and
+counts as done. In Apache Kafka, the transaction would stay prepared until its coordinator moves.
 
 Invariants:
-- `done` is called at most once, in a later loop iteration than `send`. It is not called after `cancel_partition`, if a
-  later `send` has replaced the markers, or if a partition reports that a newer coordinator has taken over.
-- A partition is done when its leader reports that all in-sync replicas have the marker, when its leader returns another
-  of the `FINAL_RESULTS`, or when it is deleted.
+- The `done` callback of `send` is called at most once, in a later event loop iteration. It is not called in these
+  cases: `cancel_partition` has cancelled the markers, a later `send` has replaced them, or a partition leader reports
+  that a newer coordinator has taken over.
+- A partition is done when its leader reports that all in-sync replicas have the marker, when its leader returns an
+  error that is in `FINAL_RESULTS`, or when the partition is deleted.
 - Memory is bounded by the coordinator's prepared transactions.
 """
 

@@ -1,8 +1,8 @@
 """Verify with the transaction coordinator that a partition is in a transaction before writing to it (KIP-890).
 
 A local coordinator is called directly. Checks for a remote coordinator are batched into AddPartitionsToTxn requests,
-with one request in flight per broker. For newer clients the request adds the partitions; for older clients it only
-verifies them.
+with one request in flight per broker. For producers that use transaction version 2, the request adds the partitions to
+the transaction. For older producers, it only verifies them.
 
 Invariants:
 - The caller gets a result for every partition, even if the coordinator is unavailable.

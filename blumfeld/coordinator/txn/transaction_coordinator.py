@@ -1,7 +1,7 @@
 """The transaction coordinator service of a broker, which connects API handlers to the transaction state machines.
 
-The service owns the runtime and the creation of `__transaction_state`, the marker sender and writer, and the
-transaction verifier. It is created, and its modules are imported, only when a transactional ID is first used or the
+The service creates `__transaction_state`. It owns a `CoordinatorRuntime`, the marker sender, the marker writer and the
+transaction verifier. The broker imports and creates the service only when a transactional ID is first used or the
 broker hosts a partition of that topic.
 """
 
@@ -247,7 +247,10 @@ class TransactionCoordinator:
         )
 
     def list(self, request: ListTransactionsRequest) -> ListTransactionsResponse:
-        """Handle ListTransactions. Return COORDINATOR_LOAD_IN_PROGRESS while any shard is loading."""
+        """Handle ListTransactions.
+
+        Return COORDINATOR_LOAD_IN_PROGRESS while this broker is loading any `__transaction_state` partition.
+        """
         response = ListTransactionsResponse(error_code=ErrorCode.NONE, unknown_state_filters=[], transaction_states=[])
         if self.runtime.is_loading:
             response.error_code = ErrorCode.COORDINATOR_LOAD_IN_PROGRESS

@@ -7,7 +7,7 @@ Invariants:
 - Replaying the log reproduces `transactions`. Pending markers are not persisted and are sent again after loading.
   `_previous_epochs`, which identifies InitProducerId retries (KIP-360), is not persisted either.
 - Markers are sent only after the outcome is committed, because until then a new coordinator could decide differently.
-- A transaction completes only when the most recently sent set of its markers is written.
+- If a transaction's markers are sent more than once, only the success of the latest attempt completes the transaction.
 """
 
 from __future__ import annotations
@@ -73,7 +73,7 @@ class TransactionMachine:
     """The transactional IDs stored in one `__transaction_state` partition.
 
     Args:
-        timers: The timers of this shard.
+        timers: The timers of this state machine.
         config: The transaction coordinator's settings.
         context: Access to feature levels, producer IDs and the marker sender.
     """
@@ -416,8 +416,8 @@ def _is_idle(transaction: Transaction) -> bool:
 def _is_same_producer(current: Transaction, producer_id: int, producer_epoch: int) -> bool:
     """Return whether the request comes from the current producer of the transactional ID.
 
-    The previous producer ID also matches if its epochs are exhausted, because the producer may not have received its
-    new ID.
+    A producer gets a new ID when it has used all epochs of the old one. The old ID with its last epoch also matches,
+    because the producer may not have received the new ID.
     """
     has_new_id = producer_id == current.previous_producer_id and producer_epoch >= MAX_ISSUED_EPOCH
     return producer_id == current.producer_id or has_new_id

@@ -76,7 +76,8 @@ def upgrade(shard: GroupShardState, classic: ClassicGroup) -> Upgraded:
 def _assigned_hash(shard: GroupShardState, members: list[ConsumerMember]) -> int:
     """Return the metadata hash of the topics that the members subscribe to.
 
-    If some partitions are unassigned, return 0 instead, which forces a rebalance.
+    If some partitions of those topics are not assigned to any member, return 0 instead. The hash then appears out of
+    date, which forces a rebalance.
     """
     names = {name for member in members for name in member.subscribed_topics}
     topics = [topic for name in names if (topic := shard.metadata.topic(name)) is not None]

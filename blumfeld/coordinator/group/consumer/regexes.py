@@ -58,7 +58,10 @@ class Regexes:
         self._topic_filters: dict[str, Callable[[str], bool]] = {}
 
     def set_topic_filter(self, group_id: str, is_visible: Callable[[str], bool]) -> None:
-        """Restrict the pending regular expression match to the topics that the member may describe."""
+        """Limit a group's next regular expression matching to the topics that a member is authorized to describe.
+
+        This has no effect unless the matching is scheduled and has not started yet.
+        """
         if group_id in self._in_progress and self._in_progress[group_id] is None:
             self._topic_filters[group_id] = is_visible
 
@@ -99,7 +102,7 @@ class Regexes:
     def _needs_refresh(self, group: ConsumerGroup, now_ms: int) -> bool:
         """Return whether the group's regular expressions must be matched against the topic names again.
 
-        This happens at most once every two heartbeat intervals (10 s by default).
+        The minimum time between refreshes is twice the heartbeat interval, so 10 s by default.
         """
         if group.group_id in self._in_progress:
             return False

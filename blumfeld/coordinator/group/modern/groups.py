@@ -1,6 +1,7 @@
-"""The base class that manages the groups of one type in a shard: lookup, creation and deletion by replay.
+"""The base class that manages the groups of one type in a `__consumer_offsets` partition.
 
-The subclass for each group type adds its request handlers and timers.
+The base class looks up groups, and creates and deletes them when their records are replayed. The subclass for each
+group type adds its request handlers and timers.
 """
 
 from __future__ import annotations

@@ -60,7 +60,10 @@ class GroupShardState(NamedTuple):
         self.drop_classic(group.group_id)
 
     def drop(self, group_id: str) -> None:
-        """Remove a consumer, share or streams group. If it still has offsets, it becomes a simple classic group."""
+        """Remove a consumer, share or streams group.
+
+        If the group still has committed offsets, an empty classic group with the same ID is created to hold them.
+        """
         if self.modern.pop(group_id, None) is not None and self.offsets.of_group(group_id):
             self.ensure(group_id)
 

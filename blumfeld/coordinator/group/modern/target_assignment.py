@@ -1,8 +1,9 @@
 """Compute and persist the target assignments of groups.
 
-A small group is assigned while the request is handled. A large group is assigned in the background, in slices of less
-than a millisecond of computation or a limited number of records. Its members' targets are written first and the
-assignment epoch last. Until then the members keep their assignments, and after a crash the computation starts again.
+A small group is assigned while the request is handled. A large group is assigned in the background, in slices. Each
+slice computes for less than a millisecond or writes a limited number of records. The members' target assignments are
+written first, and the assignment epoch is written last. Until the epoch is written, the members keep their current
+assignments, and a crash restarts the computation.
 """
 
 from __future__ import annotations
@@ -60,7 +61,7 @@ class TargetAssignmentBuilder(Generic[G]):
     """The builder of target assignments for the groups of one type.
 
     Args:
-        kind: The group type, which starts the timer keys, as in ("consumer", "assign", group).
+        kind: The group type. It is the first element of each timer key, as in ("consumer", "assign", group).
         assignments: The operations that are specific to the group type.
     """
 

@@ -1,8 +1,8 @@
 """The share groups of one `__consumer_offsets` partition: heartbeats, timers and replay.
 
 Only partitions whose share state is initialized are assigned. The share coordinator stores that state, and
-`share_group_service` reports the results of its requests here. Members share partitions, so there is no revocation
-step. The module uses these timers:
+`share_group_service` passes the share coordinator's responses to this module. Members share partitions, so there is no
+revocation step. The module uses these timers:
 
 - session (group, member): the member must send a heartbeat.
 - assign (group): compute the next slice of a target assignment.
@@ -279,7 +279,10 @@ class ShareGroups(ModernGroups[ShareGroup]):
     # --- State partition metadata ---
 
     def change_states(self, group_id: str, changed: StatePartitionMetadata, *responses: Completion) -> Decision:
-        """Write a group's new state partition metadata. The record creates the group if it does not exist."""
+        """Write the ShareGroupStatePartitionMetadata record of a group, unless its content is unchanged.
+
+        The record lists the partitions that have share state. Replaying it creates the group if the group is missing.
+        """
         group = self.group(group_id)
         if group is not None and group.states == changed:
             return Decision(responses=responses, await_commit=True)
@@ -291,7 +294,7 @@ class ShareGroups(ModernGroups[ShareGroup]):
         return NOTHING if group is None else self.change_states(group_id, states.mark_initialized(group.states, topics))
 
     def remove_missing_topics(self) -> Decision:
-        """Remove topics that no longer exist from the state partition metadata of all share groups.
+        """Remove topics that no longer exist from each share group's list of partitions that have share state.
 
         This covers topics that were deleted before this broker became the coordinator.
         """
@@ -299,7 +302,7 @@ class ShareGroups(ModernGroups[ShareGroup]):
         return self.on_topics_deleted({i for i in topic_ids if self._shard.metadata.topic_by_id(i) is None})
 
     def on_topics_deleted(self, topic_ids: Collection[bytes]) -> Decision:
-        """Remove deleted topics from the state partition metadata of all share groups.
+        """Remove deleted topics from each share group's list of partitions that have share state.
 
         The share coordinators delete the share state of these topics independently.
         """

@@ -96,7 +96,7 @@ def current_tombstone(group_id: str, member_id: str) -> LogRecord:
 
 
 def states(group_id: str, states: StatePartitionMetadata) -> LogRecord:
-    """Return the record that lists a group's initializing, initialized and deleting topics."""
+    """Return the record that lists the topics whose share state is initializing, initialized or being deleted."""
     value = ShareGroupStatePartitionMetadataValue(
         initializing_topics=_topics(states.initializing),
         initialized_topics=_topics(states.initialized),

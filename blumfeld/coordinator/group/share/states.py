@@ -1,7 +1,7 @@
-"""Pure functions that move a share group's partitions between initializing, initialized and deleting.
+"""Pure functions that track whether each partition's share state is initializing, initialized or being deleted.
 
-The share coordinator stores the share state itself. The group writes its intent before it calls the share coordinator,
-so that the next group coordinator can finish the operation after a failover.
+The share coordinator stores the share state itself. The group coordinator records the intended change before it calls
+the share coordinator, so that the next group coordinator can finish the operation after a failover.
 """
 
 from __future__ import annotations

@@ -120,7 +120,7 @@ def _assignment(target: Target) -> _Member.Assignment:
 def endpoints(group: StreamsGroup, topology: Topology, changed: StreamsMember, metadata: Metadata) -> list[_Endpoints]:
     """Return each member's interactive query endpoint with the partitions that the member serves.
 
-    `changed` is used in place of the group's stored state of that member.
+    `changed` is the updated state of one member. The result uses it instead of that member's stored state.
     """
     results = []
     for member in group.members.values():

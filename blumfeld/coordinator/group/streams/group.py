@@ -1,7 +1,8 @@
 """The state of a streams group: its topology, its members and their tasks.
 
-The persisted state is built by replaying records with key types 17 and 19 to 23. The configured topology, the shutdown
-request and the endpoint epoch are not persisted.
+The persisted state is built by replaying records with key types 17 and 19 to 23. The following are not persisted: the
+result of matching the topology against the cluster's topics, a member's request to shut down the application, and the
+epoch of the interactive query endpoints.
 
 A group is Empty without members, NotReady until its topics are valid, Assigning while its target assignment is out of
 date, Reconciling until every member has reached its target, and then Stable.
@@ -96,7 +97,10 @@ class StreamsGroup(ModernGroup[StreamsMember]):
         return ErrorCode.ILLEGAL_GENERATION if in_transaction else ErrorCode.STALE_MEMBER_EPOCH
 
     def _owned_all_since(self, member: StreamsMember, request: OffsetCommitRequest, epoch: int) -> bool:
-        """Return whether the member has owned the tasks of all committed partitions since `epoch` (KIP-1251)."""
+        """Return whether the member owns the active task of every partition in an offset commit (KIP-1251).
+
+        Each task must have been assigned to the member in `epoch` or earlier.
+        """
         readers = {} if self.topology is None else self.topology.readers
         for topic in request.topics:
             name = readers.get(topic.name, "")

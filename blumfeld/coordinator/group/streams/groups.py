@@ -244,7 +244,7 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
     def _new_epoch(
         self, group: StreamsGroup, topology: Topology, to_write: list[LogRecord], *, has_member_changed: bool
     ) -> tuple[ConfiguredTopology, int]:
-        """Return the configured topology and the new group epoch.
+        """Return the topology, matched against the cluster's topics, and the new group epoch.
 
         The epoch is bumped if a member, a topic or an assignment config has changed.
         """

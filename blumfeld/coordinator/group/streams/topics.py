@@ -110,9 +110,10 @@ class _PartitionCounts:
     def _count_repartition_topics(self) -> None:
         """Compute the partition count of each repartition topic for which the topology sets none.
 
-        The count is that of the largest source topic of the subtopology that writes to the topic. Apache Kafka loops
-        over the subtopologies until all counts are known, using the source counts known at each visit. This method
-        visits each subtopology once, in an order that gives the same result.
+        A repartition topic takes its count from the subtopology that writes to it: the highest partition count among
+        that subtopology's source topics. Apache Kafka loops over the subtopologies until all counts are known, using
+        the source counts known at each visit. This method visits each subtopology once, in an order that gives the same
+        result.
         """
         counts = self._decided
         readers: dict[str, list[int]] = {}
