@@ -138,7 +138,10 @@ class PendingResponse:
         return self._future is None or self._future.done()
 
     def when_done(self, callback: Callable[[], None]) -> None:
-        """Call `callback` once the response is ready or cancelled. The callback must only record that fact."""
+        """Call `callback` once the response is ready or cancelled.
+
+        The callback may run inside the code that completes the response, so it must only record the completion.
+        """
         future = self._future
         assert future is not None
         if isinstance(future, NotifyingFuture) and future.on_done is None and not future.done():
@@ -206,9 +209,10 @@ class Dispatcher:
         self._decoding = ThreadPool(threads or RealThreads(), "decoder")
 
     def set_middleware(self, layer: Layer, middleware: Middleware | None) -> None:
-        """Install the middleware of one layer, or remove it with None. Requests in progress are not affected.
+        """Install middleware at position `layer` of the chain, or remove it with None. Running requests are unaffected.
 
-        Set the same middleware again when it needs to wrap different APIs than before.
+        The wrapped handlers are cached. If a middleware changes which APIs it wraps, install it again to clear that
+        cache.
         """
         if middleware is None:
             self._middleware.pop(layer, None)

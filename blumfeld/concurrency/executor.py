@@ -4,7 +4,8 @@ Use `run_in_thread` for work that waits for the disk and needs no ordering. Use 
 order, or whose threads must be limited. Only one Python thread runs at a time, and each computing thread delays the
 event loop by 0.1 ms, so each kind of CPU-heavy work gets a pool with a single thread.
 
-The threads come from the environment or from its event loop, so a simulation can schedule the work deterministically.
+All threads come from the injected I/O environment (`Env`) or from that environment's event loop, so a simulation can
+schedule the work deterministically.
 """
 
 from __future__ import annotations

@@ -14,7 +14,7 @@ T = TypeVar("T")
 
 
 class NotifyingFuture(asyncio.Future[T]):
-    """A future that calls `on_done` as soon as it completes, and `on_cancel` before that if it is cancelled.
+    """A future that calls `on_done` as soon as it completes. If it is cancelled, it calls `on_cancel` first.
 
     The callbacks run inside the code that completes the future, so they must neither raise nor do any real work.
     """

@@ -11,6 +11,9 @@ pass. A small request therefore never waits behind many expensive fetches, and a
 of heartbeats. `Connection.queue_class` chooses the queue; the response to a fetch that had to wait is sent from the
 queue of other requests.
 
+A worker is a connection or any other object that the scheduler runs. A turn is one run of a worker: `take_turn` handles
+its requests, and `end_turn` then writes its responses.
+
 Invariants:
 - A queued worker is called exactly once, and must queue itself again if it has more work.
 - Every turn is ended in the same pass, before the workers of the next queue run.
@@ -58,7 +61,10 @@ class Worker(Protocol):
         ...
 
     def end_turn(self) -> None:
-        """Send the results of the last turn, after this queue's other turns in the pass. This must not raise."""
+        """Send the results of the last `take_turn` call. This must not raise.
+
+        The scheduler calls this after it has run all the workers that it takes from the same queue in this pass.
+        """
         ...
 
 
@@ -104,9 +110,9 @@ class Scheduler:
             self.stalls.watch(began)
 
     def _run_queue(self, queue: deque[Worker], time_s: float) -> None:
-        """Run the workers of one queue until `time_s` has elapsed, then end their turns. At least one worker runs.
+        """Call `take_turn` on the workers of one queue until `time_s` has elapsed, then call `end_turn` on each.
 
-        A worker that queues itself again does not run a second time in this call.
+        At least one worker runs. A worker that queues itself again does not run a second time in this call.
         """
         monotonic = self._monotonic
         deadline = monotonic() + time_s

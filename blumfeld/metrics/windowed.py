@@ -44,8 +44,9 @@ class CounterWindow:
 def quantiles_ms(timed: Sequence[LatencySample], now: float) -> list[list[float]]:
     """Return the request latency quantiles in milliseconds.
 
-    The result has each of `QUANTILES` for each of `PHASES` and for their total. Only requests from the last `WINDOW_S`
-    seconds count. If there are none, all stored requests are used.
+    The result has one row for each phase in `PHASES` and a last row for the total time. Each row has one value for each
+    quantile in `QUANTILES`. Only requests from the last `WINDOW_S` seconds count. If there are none, all stored
+    requests are used.
     """
     recent = [times[1:] for times in timed if now - times[0] <= WINDOW_S] or [times[1:] for times in timed]
     if not recent:

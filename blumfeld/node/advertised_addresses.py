@@ -1,8 +1,8 @@
 """Selection and validation of the addresses at which other nodes reach this node.
 
 As in Apache Kafka, a listener bound to all interfaces is registered under the host's canonical name. If that name does
-not resolve, or resolves only to loopback, the local address that routes to the quorum is used instead. If the quorum
-has only loopback addresses, or no other node can join, loopback is used without any DNS lookup.
+not resolve, or resolves only to loopback, the local address from which this host reaches the metadata quorum is used
+instead. If the quorum has only loopback addresses, or no other node can join, loopback is used without any DNS lookup.
 
 Clients are handled separately: without `advertised.listeners`, they receive the address that they connected to.
 """
@@ -110,9 +110,9 @@ async def check_controller_reachable(config: Config, listeners: Listeners, node_
 async def check_broker_reachable(cluster: ClusterImage, own_id: int, own: RegisteredEndpoint, names: Resolver) -> None:
     """Check that brokers on other hosts can reach this broker's registered address.
 
-    Raise StartError if the address is a loopback address and another broker is on a different host. A broker is on a
-    different host if its inter-broker or controller listener is, or if it registered the same loopback address and port
-    as this broker.
+    Raise StartError if the address is a loopback address and another broker is on a different host. Another broker
+    counts as being on a different host if its inter-broker or controller listener has a remote address, or if it
+    registered the same loopback address and port as this broker.
     """
     if not is_loopback(own.host):
         return

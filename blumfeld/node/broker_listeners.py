@@ -1,4 +1,4 @@
-"""The open listeners of a broker, which follow the dynamic config `listeners`.
+"""The open listeners of a broker, which are opened and closed to match the dynamic config `listeners`.
 
 Dynamic configs are in the metadata, so a broker first binds its static listeners and applies the dynamic ones when it
 has caught up. It handles no request before that, so a removed listener never serves again after a restart.
@@ -31,7 +31,7 @@ class BrokerListeners:
     Args:
         static: The broker's configuration without dynamic configs.
         configured: The listeners of that configuration.
-        open_listener: Binds a listener that holds its requests. Raises StartError and ConfigError.
+        open_listener: Binds a listener that queues requests until serving starts. Raises StartError and ConfigError.
         on_changed: Called after a dynamic change has opened or closed listeners.
     """
 

@@ -71,7 +71,7 @@ class BrokerRole:
     """The components of a node that has the broker role.
 
     Args:
-        member: The node's shared context.
+        member: The components that the node's broker and controller roles share.
         listeners: The configured listeners.
         host: The host name to register for listeners that are bound to all interfaces.
         logs: The node's opened log manager.
@@ -289,7 +289,7 @@ class BrokerRole:
             self._throttling = None
 
     def set_middleware(self, layer: Layer, middleware: Middleware | None) -> None:
-        """Install the middleware of one layer on all current and future listeners.
+        """Install middleware at position `layer` of the middleware chain, on all current and future listeners.
 
         Passing None removes that layer's middleware.
         """
@@ -312,7 +312,7 @@ class BrokerRole:
     def _is_other_broker_stopping(self, changed: Iterable[int], image: MetadataImage) -> bool:
         """Return whether any broker in `changed`, other than this one, is in controlled shutdown.
 
-        Such a broker waits until all brokers have applied its leadership changes.
+        Such a broker does not stop until all brokers have applied the metadata that moves its leaderships away.
         """
         brokers, own_id = image.cluster.brokers, self.broker.node_id
         return any(i in brokers and brokers[i].in_controlled_shutdown for i in changed if i != own_id)

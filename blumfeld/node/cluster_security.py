@@ -2,7 +2,7 @@
 
 The files are in a directory that only its owner can read: `guard/` in the data directory, or a temporary directory. The
 users, TLS, OAuth and ACL modules each add their settings to a `ClusterSecurity` before the node properties are
-resolved. It is then saved, and every process that starts a node of the plan reads it.
+resolved. The settings are then saved, and every process that starts one of the cluster's nodes reads them.
 
 The client listener of a secured cluster is named CLIENTS. If there are several nodes, they connect to each other on the
 loopback listeners INTERNAL and CONTROLLER. These use SASL/PLAIN with a shared secret, and never TLS.
@@ -164,7 +164,11 @@ def read_node_properties(directory: str) -> dict[str, str]:
 
 
 def secured_listeners(host: str, port: int, controller: str, *, alone: bool) -> dict[str, str]:
-    """Return the listener properties of a secured node. `controller` is `,NAME://host:port` or empty."""
+    """Return the listener properties of a secured node.
+
+    `controller` is the controller listener with a leading comma (`,NAME://host:port`), or empty if there is none.
+    `alone` is true for a single-node cluster, which needs no INTERNAL listener.
+    """
     internal = "" if alone else f",INTERNAL://{_LOOPBACK}:0"
     return {
         "listeners": f"CLIENTS://{host}:{port}{internal}{controller}",

@@ -3,10 +3,10 @@
 This module writes `meta.properties` in each log directory, and the bootstrap snapshot (offset 0, epoch 0) of the
 metadata log, which holds the initial voters (KIP-853). Existing files are left unchanged.
 
-`blumfeld.initial.controllers` and `format --initial-controllers` set the initial voters explicitly. Otherwise they are
-the nodes of the plan. A controller configured by properties is the only initial voter if its
-`controller.quorum.bootstrap.servers` lists no other controller. Broker-only nodes and static quorums
-(`controller.quorum.voters`, kraft.version 0) need no bootstrap snapshot.
+`blumfeld.initial.controllers` and `format --initial-controllers` set the initial voters explicitly. Otherwise the
+voters come from the `Plan`, which lists the nodes of a local cluster. A controller that is instead configured through
+broker properties is the only initial voter if its `controller.quorum.bootstrap.servers` lists no other controller.
+Broker-only nodes and static quorums (`controller.quorum.voters`, kraft.version 0) need no bootstrap snapshot.
 """
 
 from __future__ import annotations
@@ -81,11 +81,12 @@ def bootstrap_records(config: Config, env: Env) -> tuple[Record, ...]:
 
 
 def format_directory(plan: Plan, node_id: int, config: Config, env: Env) -> None:
-    """Write `meta.properties` with the planned IDs to the first log directory, unless it is already formatted.
+    """Write `meta.properties` with the cluster, node and directory IDs to the first log directory, if it has none.
 
     A directory that replaces a lost one gets a new directory ID, so that the quorum treats it as a new replica. In a
-    two-node cluster, however, the surviving node needs this node's vote to become the leader. This node then votes with
-    its former directory ID. That is safe because the surviving node has every committed metadata record.
+    two-node cluster, however, the surviving node needs this node's vote to become the leader. In that case, this node
+    keeps voting with the ID of the lost directory. That is safe because the surviving node has every committed metadata
+    record.
     """
     disk, directory, own_id = env.disk, config.log_dirs[0], plan.node(node_id).directory_id
     home = parent(directory)
@@ -105,7 +106,8 @@ def format_directory(plan: Plan, node_id: int, config: Config, env: Env) -> None
 def initial_controllers(plan: Plan, config: Config) -> VoterSet:
     """Parse the initial voters in `blumfeld.initial.controllers`. Raises StartError.
 
-    The result is empty unless the node is a controller that has no static voters and is the only node of its plan.
+    The result is empty if the node is not a controller, if `controller.quorum.voters` is set, or if `plan` describes a
+    local cluster of several nodes.
     """
     text = config.optional_str("blumfeld.initial.controllers")
     if not text or len(plan.nodes) > 1 or "controller" not in config.list("process.roles") or parse_voters(config):
@@ -145,7 +147,7 @@ def format_node(
     """Format a node's directories before its first start, and return those that were newly formatted.
 
     Args:
-        voters: The initial voters, or None to derive them from the plan and the configuration.
+        voters: The initial voters, or None to derive them from the nodes in `plan` and from `config`.
         standalone: Make this node the only initial voter, even if other controllers are configured.
         ignore_formatted: Skip formatted directories. Otherwise they cause a StartError and nothing is changed.
         users: The initial SCRAM credential records.
@@ -194,10 +196,10 @@ def require_unformatted(disk: Disk, directories: Sequence[str]) -> None:
 
 
 def initial_voters(plan: Plan, node_id: int, config: Config, directory_id: bytes, *, is_alone: bool = True) -> VoterSet:
-    """Return the quorum's initial voters from the plan and the configuration.
+    """Return the quorum's initial voters: those in `blumfeld.initial.controllers`, or else the nodes in `plan`.
 
-    The result is empty unless this node is an initial voter. `is_alone` is true if the configuration of a single node
-    lists no other controller.
+    The result is empty unless this node is an initial voter. `is_alone` matters only if `plan` has a single node. It is
+    true if that node's configuration lists no other controller.
     """
     initial = initial_controllers(plan, config)
     if len(initial):

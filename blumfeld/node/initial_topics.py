@@ -44,7 +44,7 @@ async def create_initial_topics(broker: Broker, *, nodes: int = 1) -> None:
 
     Args:
         broker: The local broker, which must be serving.
-        nodes: The number of nodes in the cluster's plan.
+        nodes: The number of nodes that the local cluster is configured to have.
     """
     clock = broker.env.clock
     deadline = clock.monotonic() + TIMEOUT_S

@@ -1,4 +1,4 @@
-"""The plan of a local cluster: its nodes with their ports, IDs and directories.
+"""The layout of a local cluster, called its plan: the nodes with their ports, IDs and directories.
 
 The plan is saved in `DIR/cluster.json`, so that the same directory always starts with the same cluster ID, directory
 IDs and ports. With first port P, broker i (1 to N) listens on port P+i-1, or on a free port if P is 0, and stores its
@@ -53,7 +53,7 @@ class PlanError(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class NodePlan:
-    """The ID, addresses and directory of one planned node."""
+    """The ID, addresses and directory of one node of a local cluster."""
 
     id: int
     host: str
@@ -70,7 +70,7 @@ class NodePlan:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """The nodes and shared settings of a cluster."""
+    """The layout of a local cluster: its nodes and the settings that they share."""
 
     cluster_id: str
     profile: str
@@ -108,7 +108,7 @@ class Plan:
         grow: bool = False,
         pick: Callable[[str, set[int]], int] = free_port,
     ) -> Plan:
-        """Create a plan, or load the one saved in `data` and apply the given profile and settings.
+        """Create a cluster layout or load the one saved in `data`. Apply `profile` and `settings` in either case.
 
         `node_id` is the ID of the first node. `grow` adds nodes to a saved plan until it has `brokers` nodes. `pick`
         returns a free port.
@@ -152,7 +152,7 @@ class Plan:
 
     @classmethod
     def load(cls, path: str) -> Plan:
-        """Read a plan file. Raises PlanError if it is invalid, and OSError if it cannot be read."""
+        """Read a saved `cluster.json`. Raises PlanError if it is invalid, and OSError if it cannot be read."""
         try:
             with open(path, encoding="utf-8") as file:
                 return cls._read(json.load(file), os.path.dirname(os.path.abspath(path)))
@@ -194,7 +194,7 @@ class Plan:
 
     @classmethod
     def configured(cls, config: Config, cluster_id: str | None, profile: str, new_id: str | None = None) -> Plan:
-        """Create the plan of a single node whose ID, listeners, directories and quorum come from its properties.
+        """Create a single-node `Plan` whose node ID, listeners, directories and quorum come from broker properties.
 
         `new_id` is the cluster ID to use if neither `cluster_id` nor the log directory provides one. Raises ConfigError
         if the listeners are inconsistent or the cluster ID is invalid.
@@ -218,7 +218,7 @@ class Plan:
         return cls(cluster_id or stored_id or new_id or uuid_to_text(entropy.uuid()), profile, (), (node,))
 
     def save(self, path: str) -> None:
-        """Write the plan file atomically. It is durable on return, unless the plan is temporary."""
+        """Write the plan as JSON, atomically. The file is durable on return, unless the cluster's data is temporary."""
         text = {
             "cluster_id": self.cluster_id,
             "profile": self.profile,
@@ -255,7 +255,7 @@ class Plan:
 
     @property
     def disk(self) -> RealDisk:
-        """The disk for the cluster's files. It skips fsync if the plan is temporary."""
+        """The disk for the cluster's files. It skips fsync if the cluster's data is temporary."""
         if not self.is_temporary:
             return RealDisk()
         from blumfeld.env.no_sync_disk import NoSyncDisk
@@ -263,7 +263,7 @@ class Plan:
         return NoSyncDisk()
 
     def _relative_security_path(self, path: str) -> str:
-        """Return the security directory's path as it is stored in the plan file.
+        """Return the security directory's path as it is stored in `cluster.json`.
 
         A path inside the data directory is made relative, so that the data directory can be moved.
         """
@@ -298,7 +298,7 @@ class Plan:
         raise PlanError(f"Broker {node_id} does not exist: this cluster has brokers {known}")
 
     def properties(self, node_id: int) -> dict[str, str | list[str]]:
-        """Return the default broker properties that the plan provides for one node."""
+        """Return the default broker properties of one node, as derived from the cluster's layout."""
         node = self.node(node_id)
         factor = str(min(3, len(self.nodes)))
         host = f"[{node.host}]" if ":" in node.host else node.host
@@ -324,7 +324,7 @@ class Plan:
 
 
 def _added_node(nodes: tuple[NodePlan, ...], data: str, pick: Callable[[str, set[int]], int]) -> NodePlan:
-    """Return the plan for a node that joins an existing cluster.
+    """Return the ID, ports and directory for a node that joins an existing cluster.
 
     The node gets the next port number if that port is free.
     """
@@ -346,7 +346,7 @@ def stored_cluster_id(directory: str) -> str | None:
 
 
 def is_cluster_directory(data: str) -> bool:
-    """Return whether `data` is a cluster directory, which has a plan file and a subdirectory for each node."""
+    """Return whether `data` is a cluster directory, which has `cluster.json` and a subdirectory for each node."""
     return os.path.exists(os.path.join(data, PLAN_FILE))
 
 

@@ -2,8 +2,8 @@
 
 Ports are chosen below the ephemeral range, so that no outgoing connection can take a broker's port while it restarts.
 A process also reserves its most recent ports by binding the UDP port with the same number, which the operating system
-releases when the process exits. That keeps concurrent Blumfeld processes, such as parallel tests, from choosing a port
-that is not yet bound or whose broker is down.
+releases when the process exits. That keeps concurrent Blumfeld processes, such as parallel tests, from choosing the
+port of a broker that has not bound it yet or is temporarily down.
 """
 
 from __future__ import annotations

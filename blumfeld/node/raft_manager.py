@@ -1,4 +1,4 @@
-"""Construction of a node's Raft replica from the plan and the configuration."""
+"""Construction of a node's Raft replica from the cluster's layout (`Plan`) and the node's configuration."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
 """Assembly, startup and shutdown of one node: log directories, Raft replica, and controller and broker roles.
 
-A single broker is a cluster of one and takes the same path: its own quorum elects it and its own controller registers
-it. A controller-only node has no `BrokerRole`, and a broker-only node observes the quorum.
+A single broker is a one-node cluster and starts like any other node: it becomes the leader of its own metadata quorum
+and registers with its own controller. A controller-only node has no `BrokerRole`, and a broker-only node observes the
+quorum.
 
 The startup order is: lock the directories, open the metadata log (a quorum of one leads immediately), bind the
 listeners, register, catch up, and get unfenced. Shutdown is the reverse: move leaderships away, drain the listeners,
@@ -72,8 +73,8 @@ class Node:
     """A broker, a controller or both, running in this process.
 
     Args:
-        plan: The cluster that the node belongs to.
-        node_id: The node's ID in the plan.
+        plan: The layout of the node's cluster: all nodes with their IDs, ports and directories.
+        node_id: The ID of this node, which must be one of the nodes in `plan`.
         config: The node's configuration.
         on_fault: Called with a description of a fatal error.
         env: The I/O environment. Defaults to the real one, with an in-memory disk if no log directory is configured.
@@ -264,7 +265,7 @@ class Node:
         await broker.wait_until_loaded()
 
     async def _open_control_port(self, port_number: int) -> None:
-        """Bind the control port. Its modules are imported on the first connection."""
+        """Bind the control port, the HTTP API that tests use. Its modules are imported on the first connection."""
         port: Port | None = None
         ends = (*self._listeners.broker, *self._listeners.controller)
         is_open = self._authorizer is None and all(end.security_protocol == "PLAINTEXT" for end in ends)

@@ -1,8 +1,8 @@
 """AddPartitionsToTxn, versions 0–5: add partitions to a transaction (KIP-98).
 
-Up to version 3, a producer sends this request before it writes to a partition. From version 4, brokers send it for
-batches of transactions, either to add partitions on a producer's behalf or only to verify that they were added
-(KIP-890).
+Up to version 3, a producer sends this request before it writes to a partition. From version 4, only brokers send it,
+and one request can cover several transactions. A broker either adds partitions on a producer's behalf or only verifies
+that the producer added them (KIP-890).
 
 If a partition does not exist, the transaction's other partitions fail with OPERATION_NOT_ATTEMPTED. Unlike Apache
 Kafka, the broker first waits briefly for the metadata of a newly created topic, which saves librdkafka a 500 ms retry.

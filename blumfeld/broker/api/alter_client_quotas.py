@@ -39,7 +39,7 @@ def _changed(
 ) -> list[tuple[QuotaEntity, str]]:
     """Return the (entity, quota key) pairs whose values the AlterClientQuotas request changes.
 
-    Only entities in `accepted` are considered.
+    Only the entities in `accepted`, whose changes the controller accepted, are considered.
     """
     return [
         (entity, op.key)

@@ -43,7 +43,7 @@ def api_versions(broker: Broker, context: Context, request: ApiVersionsRequest) 
 def build_api_versions_response(
     served: Iterable[Api], context: Context, request: ApiVersionsRequest
 ) -> ApiVersionsResponse:
-    """Return an ApiVersions response with the version ranges of `served`.
+    """Return an ApiVersions response with the version range of each API in `served`.
 
     An invalid request gets an error response.
     """

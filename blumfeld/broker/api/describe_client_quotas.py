@@ -28,7 +28,7 @@ def describe_client_quotas(
 ) -> DescribeClientQuotasResponse:
     """Return the quota entities that match every component of the request's filter.
 
-    A strict filter also excludes entities that have an entity type that the filter does not name.
+    With a strict filter, an entity matches only if the filter names all of its entity types (user, client ID or IP).
     """
     del context
     entity_filter = _filter(request)

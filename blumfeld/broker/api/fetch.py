@@ -10,9 +10,9 @@ that takes longer than one time slice to read, continues in a task that yields t
 
 Differences from Apache Kafka:
 - In a session, only the partitions that changed are read (see `broker/fetch/fetch_session_cache.py`).
-- A fetch superseded by the next one of its session fails immediately, with the same error as in Kafka.
-- A large response is not filled to its last bytes.
-- A follower whose fetch advances the high watermark learns of it in the same response instead of the next one.
+- A waiting fetch fails as soon as its session receives a newer fetch. The error is the same as in Kafka.
+- A response of 1 MiB or more counts as full once the space left is below 1/64 of its size.
+- If a follower's fetch advances the high watermark, that fetch's response carries the new value, not the next response.
 - With follower fetching enabled, followers learn of a new high watermark immediately instead of with the next records
   or after `replica.fetch.wait.max.ms`.
 """
@@ -331,8 +331,8 @@ class FetchOperation:
     def _is_enough(self) -> bool:
         """Return whether the partitions have enough data to satisfy the fetch's `min_bytes`.
 
-        As in Apache Kafka, available data counts up to each partition's limit, even though only whole batches are sent.
-        A client that reads from an older segment has a backlog and never waits.
+        As in Apache Kafka, a partition with more data than fits counts as its full byte limit, even though only whole
+        batches are sent. A client that reads from an older segment has a backlog and never waits.
         """
         available = 0
         for entry, reading in self.readings.items():
@@ -466,8 +466,8 @@ class FetchOperation:
     def has_changed(self) -> bool:
         """True if the partitions may have changed since they were read.
 
-        Other requests may have run in between, and a high watermark advanced by this follower may have triggered
-        appends.
+        Other requests may have run since the read. A follower's own fetch can also cause appends, by advancing the high
+        watermark.
         """
         if self.has_error:
             return False  # a second read could lose the error, and the client would not retry
@@ -639,7 +639,8 @@ class FetchOperation:
 def _expected_bytes(log: Log, offset: int) -> int:
     """Estimate the bytes from `offset` to the log end, assuming records of equal size.
 
-    This lets a restarted follower that lacks one record in each of thousands of partitions get them in one response.
+    For a follower's read from disk, the response reserves this estimate instead of the partition's whole byte limit. A
+    restarted follower that lacks one record in each of thousands of partitions then gets them all in one response.
     """
     return log.size * (log.log_end_offset - offset) // max(log.log_end_offset - log.log_start_offset, 1) + 1
 

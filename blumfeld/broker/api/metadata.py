@@ -6,7 +6,8 @@ cluster only up to version 10), and versions 10 and 12 add topic IDs (KIP-516).
 Differences from Apache Kafka:
 - The response waits briefly for an automatically created topic, instead of returning UNKNOWN_TOPIC_OR_PARTITION
   immediately.
-- The reported controller is this broker, if it is alive, instead of a random broker. It forwards admin requests.
+- The reported controller is this broker, if it is alive, instead of a random broker. This broker then forwards the
+  client's admin requests to the active controller.
 """
 
 from __future__ import annotations
@@ -102,8 +103,8 @@ async def _respond_after_failover(broker: Broker, context: Context, request: Met
 async def _wait_for_new_leaders(broker: Broker, request: MetadataRequest, unreachable: frozenset[int]) -> None:
     """Wait a limited time for the unreachable leaders of the requested partitions to be replaced.
 
-    Moving thousands of leaderships takes several steps, so the wait is extended while topics or the controller epoch
-    keep changing.
+    Moving thousands of leaderships takes several steps, so the wait is extended as long as the topic metadata or the
+    controller epoch keeps changing.
     """
     waiting = list(request.topics or ())
 

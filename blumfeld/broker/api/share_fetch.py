@@ -311,8 +311,8 @@ class ShareFetchOperation:
     def _read(self, share_partition: SharePartition, max_bytes: int) -> PartitionReadResult:
         """Read records from the log, starting at the share-partition's next offset to deliver.
 
-        The result is empty while the state or the records are loading, or if the limit on in-flight records has been
-        reached.
+        The result is empty while the share-partition's state is loading, while a thread is reading the records from
+        disk, or if the limit on in-flight records has been reached.
         """
         deliveries, partition = share_partition.deliveries, share_partition.partition
         if deliveries is None or share_partition.is_reading:

@@ -1,9 +1,9 @@
 """TxnOffsetCommit, versions 0–5: store offsets that take effect when a transaction commits (KIP-98).
 
 Version 2 adds leader epochs (KIP-320) and version 3 adds group membership for zombie fencing (KIP-447). From version 5,
-the commit itself adds the group to the transaction (KIP-890). Before a transaction's first commit, the transaction
-coordinator verifies that it includes the group's `__consumer_offsets` partition. Unknown partitions fail individually
-while the others are committed.
+the offset commit itself adds the group to the transaction (KIP-890). Before a transaction's first offset commit, the
+transaction coordinator verifies that the transaction includes the group's `__consumer_offsets` partition. Unknown
+partitions fail individually while the others are committed.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Validate dynamic changes to a listener's TLS key store and trust store.
 
-As in Apache Kafka, the new stores must load and the new certificate must keep the names of the old one. Validation
-reads files and is CPU-intensive, so it runs in a worker thread.
+As in Apache Kafka, the new stores must load. By default, the new certificate must keep the distinguished name and
+subject alternative names of the old one. Validation reads files and is CPU-intensive, so it runs in a worker thread.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 def changes_certificates(context: Context, resource: ConfigResource, names: Iterable[str]) -> bool:
-    """Return whether a request changes a broker's listener TLS configs and its client is authorized.
+    """Return whether an authorized client is changing the TLS configs of a broker's listeners.
 
     No file is read for an unauthorized client, so that error messages cannot reveal anything about files. The
     controller rejects that client's change.

@@ -6,17 +6,17 @@ bandwidth.
 
 Invariants:
 - A session's epoch is the one that its next request must carry. A request with epoch 0 or -1 closes the session. A
-  request with any other epoch is rejected and leaves the session unchanged.
+  request with any other unexpected epoch is rejected and leaves the session unchanged.
 - An entry is ready if it is new or updated, if its partition changed, or if it had records or an error last time. All
-  entries become ready when the ACLs change. They also do after a follower has not fetched for longer than the replica
-  lag limit, because it may need to rejoin the ISRs.
-- A session's entries watch their partitions. A dropped session's entries stop watching incrementally: each fetch
-  releases `budgets.FETCH_SESSION_CLEANUP_PARTITIONS` entries plus one per partition that it names, so the backlog
-  cannot grow without bound. Notifications to such entries have no effect.
-- A follower fetches each partition in only one session. Adding a partition closes the follower's other sessions that
-  contain it. If the request was a delayed duplicate, the follower sees that its session is gone and resends its
-  offsets. (Apache Kafka reapplies every offset on each fetch instead.) An older incarnation of a follower never closes
-  its successor's sessions.
+  entries become ready when the ACLs change. All entries of a follower's session also become ready if the follower has
+  not fetched for longer than the replica lag limit, because it may need to rejoin the ISRs.
+- Each entry of a session subscribes to changes of its partition. The entries of a dropped session are unsubscribed
+  gradually: every later fetch unsubscribes `budgets.FETCH_SESSION_CLEANUP_PARTITIONS` entries, plus one for each
+  partition in that fetch, so the backlog cannot grow without bound. Until then, notifications to them have no effect.
+- A follower fetches each partition in only one session. Adding a partition to a session closes the follower's other
+  sessions that contain the partition. If a delayed duplicate request closes the current session this way, the follower
+  sees that the session is gone and resends its offsets. (Apache Kafka reapplies every offset on each fetch instead.) A
+  request never closes a session that has a newer broker epoch.
 - There are at most `slots` sessions. A full cache evicts the least recently used session if it has been idle for two
   minutes, or else a consumer's session if a follower needs the slot. Otherwise the fetch gets no session. (Apache Kafka
   also considers session sizes.)
@@ -198,8 +198,8 @@ class FetchSession:
     def notify_changed(self) -> None:
         """Mark the fetch session as changed.
 
-        If the mark is new, the session's waiting fetch is woken after the current scheduler pass, so that one response
-        covers all appends of that pass.
+        If the session was not marked already, its waiting fetch is woken after the scheduler has finished its current
+        pass over the connections. One response then covers all appends of that pass.
         """
         if not self.has_changed:
             self.has_changed = True
@@ -259,7 +259,8 @@ class FetchSession:
 class FetchPlan(NamedTuple):
     """The session and partitions to use for one fetch.
 
-    `session` is None for a sessionless fetch. `epoch` is the session's epoch until a newer fetch supersedes this one.
+    `session` is None for a sessionless fetch. `epoch` is the session's epoch after this request was accepted. If the
+    session's epoch changes again, a newer fetch has superseded this one.
     """
 
     session: FetchSession | None

@@ -65,7 +65,8 @@ async def wait_for_changes(
 ) -> None:
     """Wait up to one second for a set of changes to appear in this broker's metadata.
 
-    `parts` extracts values from a metadata image. The wait ends when each of them differs from its value in `before`.
+    `parts` extracts values from a metadata image. The wait ends when every value differs from the one extracted from
+    the earlier image `before`.
     """
     known = parts(before)
 

@@ -74,10 +74,10 @@ class ResponseCache:
     def encode_if_deferred(
         self, response: Response | asyncio.Future[R], version: int
     ) -> Reply[Response | EncodedResponse]:
-        """Encode a pending response in a worker thread.
+        """If `response` is a future, wait for its result and encode that in a worker thread.
 
-        A pending response is being built in time slices, which means that it is large. A finished response is returned
-        unchanged.
+        A future means that the response is being built in time slices and is therefore large. Any other response is
+        returned unchanged.
         """
         return self._encode_later(response, version) if isinstance(response, asyncio.Future) else response
 
@@ -117,8 +117,8 @@ class _PendingBuild:
     def retarget(self, basis: Basis, build: Callable[[], Response]) -> bool:
         """Try to reuse this response build for the metadata in `basis`, and return whether that is possible.
 
-        A build that has not started yet is switched to that metadata. A running build is reused only if it has the same
-        metadata.
+        A build that has not started yet is switched to that metadata. A running build is reused only if it already uses
+        that metadata.
         """
         if self.future.cancelled():
             return False

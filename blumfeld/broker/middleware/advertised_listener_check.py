@@ -4,8 +4,9 @@ The broker cannot see which address a client uses, because ports may be forwarde
 client's behavior. A working client opens a second connection or sends a request that only the right broker can serve. A
 failing client requests metadata once and disappears, or keeps bootstrapping again.
 
-In a cluster, a client may have moved to another broker. It is then tracked only if this broker is its coordinator, or
-if it repeatedly requests topics that only this broker leads. Only listeners in `advertised.listeners` are checked.
+In a multi-broker cluster, a client that disappears may simply be using another broker. A client is therefore tracked
+there only if this broker is its coordinator, or if it repeatedly requests topics that only this broker leads. Only
+listeners in `advertised.listeners` are checked.
 
 Invariants:
 - At most one warning is logged per listener.
@@ -88,9 +89,9 @@ class AdvertisedListenerCheck(Middleware):
         return self._track_coordinator(handler) if key is ApiKey.FIND_COORDINATOR else handler
 
     def _update_watching(self) -> None:
-        """Turn the inspection of all APIs on or off.
+        """Start or stop inspecting the requests of all APIs, in addition to Metadata and FindCoordinator.
 
-        It is on while some client is expected to connect to the advertised address.
+        All APIs are inspected only while some client is expected to connect to the advertised address.
         """
         if self._is_watching != bool(self._tracked):
             self._is_watching = not self._is_watching

@@ -3,7 +3,8 @@
 A dispatcher composes its middleware once per API, at the first request and again after each change. Middleware that
 has nothing to do for an API returns the function that it was given, so it adds no cost to that API's requests.
 
-A request passes the `wrap_start` functions of all layers, is decoded, and then passes their `wrap_handler` functions.
+Each middleware occupies one position in the chain, called a layer. A request first passes through the `wrap_start`
+wrappers of all layers. It is then decoded and passes through their `wrap_handler` wrappers.
 """
 
 from __future__ import annotations

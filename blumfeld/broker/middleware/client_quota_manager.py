@@ -3,15 +3,16 @@
 It is installed only while quotas exist. A client over its quota gets a throttle time in the response, and its
 connection is muted for that long. Quota lookup and rate arithmetic are in `security/quotas/`.
 
-The quotas count the bytes of Produce requests, the bytes of fetch responses, and event loop time (100% is one loop).
-Followers and transaction markers are exempt, and acks=0 requests are exempt from the request time quota.
+The quotas count the bytes of Produce requests, the bytes of fetch responses, and the time that requests take on the
+event loop (a `request_percentage` of 100 is all of one event loop's time). Followers and transaction markers are
+exempt, and acks=0 requests are exempt from the request time quota.
 
 Invariants:
 - Clients without a quota are unaffected.
 - A client with a quota has one request in progress per connection, even for Produce.
 - A Fetch over the quota gets a response without records, and the withheld bytes are not counted. If the client has no
-  other usage in the window, the response is sent anyway and throttled afterwards, because it could otherwise never be
-  delivered. A ShareFetch always gets its records and is throttled afterwards.
+  other usage in the quota window, the records are sent anyway, because they could otherwise never be delivered, and the
+  client is throttled afterwards. A ShareFetch always gets its records and is throttled afterwards.
 """
 
 from __future__ import annotations

@@ -5,9 +5,10 @@ About `SAMPLES_PER_SECOND` requests per API version are timed, in phases with Ka
 - `requestqueue`: until the scheduler runs the connection.
 - `local`: until the handler returns or starts to wait.
 - `remote`: until the wait for replicas, records, members, the controller or a thread ends.
-- `responsequeue`: until the connection takes the response, after earlier responses and in one of its turns.
+- `responsequeue`: until the connection moves the response to its send buffer. That happens after all earlier responses,
+  the next time the scheduler runs the connection.
 - `responsesend`: until the operating system has accepted all but 1 MiB of the response (256 KiB with TLS). This
-  includes the wait for the end of the turn, while other connections of the same scheduler queue are handled.
+  includes the wait before the write, while the scheduler runs the other connections of the same queue.
 
 Invariant: sampling depends on the number and rate of requests, never on their duration.
 """

@@ -1,9 +1,11 @@
 """Per-topic counters of produced and fetched data, which `metrics/` exports.
 
-A broker has a meter only if metrics are enabled. The meter also holds the results of `request_metrics.py`.
+The counters are held by a `Meter`, which a broker has only if metrics are enabled. The `Meter` also holds the request
+counts and latencies from `request_metrics.py`.
 
 Invariants:
-- Counters never decrease. A deleted topic's counts move into the total, unless it is re-created first.
+- Counters never decrease. A deleted topic's counts remain in the total for all topics. If the topic is re-created
+  before its counters are removed, it keeps them.
 - Unknown topics are counted only in the total, so clients cannot create unlimited counters.
 """
 

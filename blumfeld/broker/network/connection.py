@@ -11,13 +11,13 @@ Invariants:
   with its declared length.
 - Reading pauses while the client does not consume its responses or too many requests are queued. Some queueing is
   allowed because a disconnect can only be detected by reading.
-- A frame that needs its own buffer is read only when `queued.max.request.bytes`, if set, has room for it.
-- Requests start only in the connection's turn (`concurrency/scheduler.py`). The responses that are ready are written
-  when the turn ends, or earlier if they reach `FLUSH_THRESHOLD_BYTES`. A response that completes later needs another
-  turn.
-- After a disconnect, no responses are sent, and reads and classic group membership requests (`DROPPABLE_APIS`) are
-  dropped. Other requests that were waiting only for the scheduler, or for an acks=0 Produce request that is being
-  validated, still run in order.
+- A frame that needs its own buffer is not read while the `queued.max.request.bytes` budget, if set, is used up.
+- Requests start only during a turn, which is one run of this connection by the scheduler (`concurrency/scheduler.py`).
+  The responses that are ready are written when the turn ends, or earlier if they reach `FLUSH_THRESHOLD_BYTES`. A
+  response that completes later needs another turn.
+- After a disconnect, no responses are sent. Queued read-only requests and classic group membership requests
+  (`DROPPABLE_APIS`) are dropped. Other requests that were waiting only for the scheduler, or for an acks=0 Produce
+  request that is being validated, still run in order.
 """
 
 from __future__ import annotations
@@ -177,7 +177,8 @@ class Connection(asyncio.BufferedProtocol):
     def _drop_metadata_behind_fetch(self) -> None:
         """Drop the queued requests of a closed client if a Metadata request is among them and a fetch is waiting.
 
-        Deleting the topic would complete the fetch, and the closed consumer would then create the topic again.
+        Otherwise, deleting the fetched topic would complete the fetch, and the queued Metadata request would then run
+        and automatically create the topic again.
         """
         is_fetching = self._pending_key == ApiKey.FETCH and any(not reply.is_done for reply in self._replies)
         if is_fetching and any(frame[1] == ApiKey.METADATA for frame in self._arrived):
@@ -290,7 +291,8 @@ class Connection(asyncio.BufferedProtocol):
     def is_idle_since(self, instant: float) -> bool:
         """Return whether the connection has had no activity since `instant` and may be closed as idle.
 
-        A connection that awaits a response is not idle, unless reading is paused and a disconnect would go unnoticed.
+        A connection that awaits a response is not idle. The exception is one whose reading is paused, because the
+        broker would not notice if its client disconnected.
         """
         return self.last_activity < instant and not (self.is_waiting and self._reading)
 
@@ -379,7 +381,7 @@ class Connection(asyncio.BufferedProtocol):
     def _release_request(self, size: int) -> None:
         """Return a request's memory to the `queued.max.request.bytes` budget once the request has started.
 
-        A large request that blocks the connection keeps its memory until it completes.
+        A large request that blocks later requests on the connection keeps its memory until it completes.
         """
         last = self._replies[-1] if size > LARGE_REQUEST_BYTES and self._replies else None
         if last is None or last.is_done or last.allows_pipelining:
@@ -414,7 +416,7 @@ class Connection(asyncio.BufferedProtocol):
         return RECORDS if key == _FETCH else OTHERS
 
     def _enqueue(self, now: float) -> None:
-        """Ask the scheduler for a turn, unless the connection is already waiting for one."""
+        """Queue this connection in the scheduler, unless it is already queued."""
         if not self._is_queued:
             self._is_queued = True
             self._queued_at = now
@@ -433,7 +435,7 @@ class Connection(asyncio.BufferedProtocol):
                 self._drop_metadata_behind_fetch()
 
     def end_turn(self) -> None:
-        """Write the responses of the last turn, and pause or resume reading."""
+        """Write the responses that `take_turn` buffered, and pause or resume reading."""
         send_buffer = self._send_buffer
         try:
             send_buffer.flush()

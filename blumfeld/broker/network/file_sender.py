@@ -1,12 +1,13 @@
 """Send responses that contain file slices, and any responses queued behind them.
 
-On plain TCP, slices are sent with `sendfile` while the transport's write buffer is empty. Otherwise they pass through
-the transport in chunks. Data that is not in the page cache is first read by a worker thread. A response of any size
-therefore uses little memory, even if the client reads slowly.
+A file slice is a byte range of a log segment. On plain TCP, slices are sent with `sendfile` while the transport's write
+buffer is empty. Otherwise they pass through the transport in chunks. Data that is not in the page cache is first read
+by a worker thread. A response of any size therefore uses little memory, even if the client reads slowly.
 
 Invariants:
 - Bytes are sent in the order in which they were queued.
-- A sender writes at most its share of `BYTES_PER_ITERATION` in one event loop iteration.
+- `BYTES_PER_ITERATION` is divided among the senders that have queued data. A sender writes at most its part in one
+  event loop iteration.
 - If queued records are truncated from the log, the connection is closed. Wrong bytes are never sent.
 """
 

@@ -1,11 +1,12 @@
 """Predict, per connection and API key, whether a request will take under 0.5 ms.
 
 The prediction comes from the connection's earlier requests. Without history it is based on the request's size, because
-a fetch of many partitions is a large request. The exception is Produce, which starts as fast.
+a fetch of many partitions is a large request. The exception is Produce, which is initially predicted to be fast at any
+size.
 
-A measurement covers a whole scheduler turn and counts for the API of the turn's last request. Timings use wall time and
-can be inflated by preemption, so one fast turn marks an API as fast, but only several consecutive slow ones change
-that.
+A measurement covers a whole turn (one run of the connection by the scheduler) and is attributed to the API of the
+turn's last request. Timings use wall time and can be inflated by preemption, so one fast turn marks an API as fast, but
+it takes several consecutive slow turns to mark that API as slow again.
 """
 
 from __future__ import annotations
@@ -44,8 +45,8 @@ class RequestCostPredictor:
     def record(self, key: int, time_s: float) -> None:
         """Update the fast or slow prediction for an API key from a measured processing time.
 
-        One fast measurement marks the API as fast. A slow one marks it as slow, unless it is currently marked as fast:
-        that takes `SLOW_REQUESTS_THRESHOLD` consecutive slow measurements on the connection.
+        One fast measurement marks the API as fast. An API that is marked as fast becomes slow only after
+        `SLOW_REQUESTS_THRESHOLD` consecutive slow measurements on the connection. Any other API becomes slow after one.
         """
         if time_s < QUICK_S:
             self._quick |= 1 << key

@@ -1,8 +1,8 @@
 """Buffer a connection's responses and write them to its socket.
 
-The responses of one scheduler turn are written together. For a pipelining client, one system call and wake-up per
-response would cost more than most requests do.
-Responses with file slices go through a `FileSender`, as do later responses until it is empty.
+The responses that a connection produces in one run by the scheduler are written together. For a pipelining client, one
+system call and wake-up per response would cost more than most requests do. Responses with file slices (byte ranges of
+log segments) go through a `FileSender`. So do later responses, until the `FileSender` is empty.
 
 Invariants:
 - Bytes are sent in the order in which they were added.

@@ -1,7 +1,8 @@
 """The TLS layer between a socket's transport and a `Connection`.
 
-It is a protocol to the event loop and a transport to the `Connection`, which is created when the handshake completes.
-The event loop's own TLS is not used because it runs handshakes, which take up to 9 ms, on the loop.
+The layer acts as an asyncio protocol towards the socket and as an asyncio transport towards the `Connection`. The
+`Connection` is created when the handshake completes. The event loop's own TLS is not used because it runs handshakes,
+which take up to 9 ms, on the loop.
 
 Invariants:
 - No application data is sent unencrypted.

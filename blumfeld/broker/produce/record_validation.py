@@ -1,8 +1,9 @@
 """Validate the records of a Produce request before they are appended.
 
-Validation that would block the event loop runs in a thread. A request gets one `Budget` on the event loop. Its
-remaining batches go to the broker's validation thread, a few at a time, so that requests take turns and only one batch
-is held decompressed. Later requests on the connection wait.
+Validation that would block the event loop runs in a thread. Each request may do one or two milliseconds of validation
+on the event loop (see `Budget`). Its remaining batches go to the broker's single validation thread, a few at a time, so
+that concurrent requests share the thread and only one batch is held decompressed. Later requests on the connection wait
+until that request completes.
 """
 
 from __future__ import annotations

@@ -96,8 +96,9 @@ def verify_and_append(
 ) -> ProduceResponse | Awaitable[ProduceResponse | None] | None:
     """Verify the request's partitions with the coordinator if necessary, then call `append`.
 
-    The call is synchronous if the transaction has already written to every partition or a local coordinator confirms
-    immediately. Otherwise later requests on the connection wait too, which preserves the producer's batch order.
+    `append` is called synchronously if the transaction has already written to every partition or a local coordinator
+    confirms immediately. Otherwise this request and all later requests on the connection wait for the coordinator,
+    which preserves the producer's batch order.
     """
     verified = VerificationResult()
     producers = _find_first_writes(broker, context, request, verified)

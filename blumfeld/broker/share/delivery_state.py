@@ -13,9 +13,10 @@ Invariants:
 - At most one write is in flight, so writes cannot be reordered. Changes made meanwhile go into the next write.
 - An acknowledgement below the start offset is confirmed only once that start offset is persisted, because the next
   leader could otherwise redeliver the record.
-- A lock expiry takes effect immediately. It is persisted only for the next leader, and that write may fail.
-- The in-flight records are contiguous from `start` to `end`. Offsets that the loaded state does not cover may have been
-  delivered before, and are available.
+- A lock expiry takes effect immediately. It is persisted only so that the next leader knows about it. If that write
+  fails, the expiry stays in effect and goes into the next write.
+- The in-flight records are contiguous from `start` to `end`. Offsets in that range that are missing from the loaded
+  state are treated as AVAILABLE, although they may have been delivered before.
 """
 
 from __future__ import annotations

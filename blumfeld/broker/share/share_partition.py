@@ -61,7 +61,7 @@ class SharePartition:
         partition: The local leader replica.
         states: The persister for share-partition state.
         limits: A function that returns the group's current settings.
-        wake: A callback that wakes the requests waiting on `signal`.
+        wake: A callback that wakes the requests waiting in the purgatory for this share-partition's `signal` key.
         on_closed: A callback for when the share-partition closes.
         on_lock: A callback that schedules a lock expiry check at a monotonic time in milliseconds.
         on_idle: A callback for when no read or write is pending.

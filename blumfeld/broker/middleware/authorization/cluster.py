@@ -67,7 +67,7 @@ def authorize_config_resources(
 
     Args:
         response_field: The name of the response field that lists the results.
-        result_type: The class of those results. Error results also get `fields`.
+        result_type: The class of those results. `fields` holds extra constructor arguments for error results.
         operation_on: A function that returns the operation required for a resource type, or None for no check.
     """
 

@@ -1,11 +1,12 @@
 """ACL authorization for controller requests.
 
 Requests from the controller listener, from broker envelopes and from the broker in the same process all pass through
-here. The principal is the client on whose behalf a broker forwards a request, or else the connection's peer. This
-node's own requests are not checked.
+here. A forwarded request is authorized as the original client, and any other request as the principal of its
+connection. This node's own requests are not checked.
 
-Requests that do not concern topics, groups, configs or delegation tokens require an operation on the cluster, which is
-CLUSTER_ACTION for inter-node and Raft requests.
+Requests that do not concern topics, groups, configs or delegation tokens are authorized against the cluster resource.
+`CLUSTER_OPERATION_BY_API` lists the ACL operation that each one requires. Inter-node and Raft requests require
+CLUSTER_ACTION.
 """
 
 from __future__ import annotations
@@ -213,8 +214,8 @@ def _create_partitions(call: AuthorizedRequest) -> Any:
 def _alter_configs(call: AuthorizedRequest) -> Any:
     """Authorize a config change.
 
-    The change requires ALTER_CONFIGS on each topic or group, or on the cluster. Log level changes require
-    CLUSTER_ACTION instead.
+    A topic or group config requires ALTER_CONFIGS on that topic or group. Other configs require ALTER_CONFIGS on the
+    cluster. Log level changes require CLUSTER_ACTION instead.
     """
 
     def operation_on(resource_type: int) -> Operation:

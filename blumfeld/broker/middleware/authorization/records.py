@@ -97,7 +97,8 @@ def _produce_error(topic: ProduceRequest.Topic, error: ErrorCode) -> ProduceResp
 def fetch(call: AuthorizedRequest) -> Any:
     """Authorize a Fetch request, which requires CLUSTER_ACTION if it comes from a follower.
 
-    For consumers, the handler checks READ on each topic, because a session has more topics than one request names.
+    For consumers, the handler checks READ on each topic, because a fetch session can contain topics that the request
+    does not list.
     """
     request, context = call.request, call.context
     has_state = context.api_version >= REPLICA_STATE_VERSION
