@@ -116,7 +116,8 @@ class Draft:
     def clear_foreign_producers(self, logs: LogManager) -> None:
         """Clear the producer state of the logs whose producer IDs were allocated under different cluster metadata.
 
-        Those IDs may be allocated again, and the new producers' batches must not be dropped as duplicates.
+        Those IDs may be allocated again, and the new producers' batches must not be dropped as duplicates. A log
+        with an open transaction keeps its state, because clearing it would expose the uncommitted records.
         """
         for log in filter(None, (logs.get(*key) for key in sorted(self.foreign))):
             if log.log_end_offset and log.last_stable_offset == log.high_watermark == log.log_end_offset:
