@@ -122,7 +122,7 @@ def config_file_of(path: str) -> str | None:
     """Return the path of the config file to read, or None.
 
     The result is None if `path` is a missing file that is listed in `GENERATED_CONFIGS`. Other Kafka images generate
-    these files at start-up, so scripts pass their paths even though this image has no such files.
+    these files at start-up, so scripts written for those images pass these paths. Blumfeld's image has no such files.
     """
     return None if os.path.abspath(path) in GENERATED_CONFIGS and not os.path.lexists(path) else path
 

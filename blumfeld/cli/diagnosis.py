@@ -172,7 +172,7 @@ class Diagnosis:
         return None if mechanisms else ClientSecurity(_unverified_tls_context()) if is_encrypted else PLAINTEXT_SECURITY
 
     async def _detect_protocol(self, host: str, port: int) -> tuple[bool, tuple[str, ...]] | Finding:
-        """Return whether the listener uses TLS and its SASL mechanisms, or a finding if detection fails."""
+        """Return the pair (whether the listener uses TLS, its SASL mechanisms), or a `Finding` if detection fails."""
         address = _format_address(host, port)
         failure: Exception | None = None
         for access in (PLAINTEXT_SECURITY, ClientSecurity(_unverified_tls_context())):
@@ -201,7 +201,7 @@ class Diagnosis:
         return Finding(address, "protocol", f"{symptom}, so it is not a Kafka broker", cure)
 
     async def _check_authentication(self, host: str, port: int, protocol: str) -> ClientSecurity | None:
-        """Test the client's security settings by connecting. Return them on success and None on failure."""
+        """Connect with the client's security settings. Return those settings on success and None on failure."""
         assert self._access is not None
         address = _format_address(host, port)
         link = self._create_client(host, port, self._access)

@@ -140,7 +140,7 @@ def change_options(command: F) -> F:
 
 
 def given_options(changes: dict[str, Any]) -> list[str]:
-    """Return the names of the change options that the user gave."""
+    """Return the names of the group-modifying options, such as `--reset` and `--delete`, that the user gave."""
     return [name for name, value in changes.items() if value is not None and value is not False and value != ()]
 
 

@@ -55,7 +55,7 @@ class LineSender:
     _last: int = 0
 
     def count_sent_after(self, number: int) -> int:
-        """Return how many lines after line `number` were already sent to other partitions."""
+        """Return how many input lines after the failed line `number` had already been sent to other partitions."""
         return sum(later not in self.unsent for later in range(number + 1, self._last + 1))
 
     async def send(self, lines: Sequence[NumberedMessage]) -> None:

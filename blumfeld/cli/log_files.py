@@ -71,7 +71,7 @@ class NotALogFileError(UnreadableFileError):
 
 
 def suffix_of(path: str) -> str:
-    """Return a file's type, which is a suffix such as `.log` or the whole file name.
+    """Return a file's type: a suffix such as `.log` if the file is named after an offset, or else the whole name.
 
     Temporary suffixes such as `.deleted` are ignored.
     """

@@ -1,7 +1,7 @@
 """Forwarding of options given before a subcommand, as in `blumfeld -b HOST topics delete NAME`.
 
-Forwarded options are inserted before the subcommand's own arguments, so the option nearer to the subcommand wins. An
-option that the subcommand does not accept is reported, never silently dropped.
+Forwarded options are inserted before the subcommand's own arguments, so if an option is given in both places, the value
+after the subcommand wins. An option that the subcommand does not accept is reported, never silently dropped.
 """
 
 from __future__ import annotations
@@ -15,8 +15,8 @@ from click.core import ParameterSource
 class ForwardingGroup(click.Group):
     """A command group that forwards its own options to its subcommands.
 
-    `unknown_command_hint` is the hint shown for an unknown subcommand, which the user may have meant as a resource
-    name.
+    `unknown_command_hint` is added to the error for an unknown subcommand. The user may have typed the name of a
+    resource, such as a topic, in place of the subcommand.
     """
 
     def __init__(self, *args: Any, unknown_command_hint: str = "", **attributes: Any) -> None:
@@ -57,7 +57,8 @@ class ForwardingGroup(click.Group):
 def _find_command(word: str, context: click.Context | None) -> str | None:
     """Return the full path of the command named `word` in this group or a parent group, or None.
 
-    Kafka's tools spell commands as options, such as `--create`. The result is suggested to users who do the same here.
+    Apache Kafka's tools spell commands as options, such as `--create`. If a user passes such an option to `blumfeld`,
+    the error message suggests the returned command.
     """
     while context is not None:
         if isinstance(context.command, click.Group) and word in context.command.list_commands(context):

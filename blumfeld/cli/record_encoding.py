@@ -139,9 +139,9 @@ class RecordEncoder:
 
 
 def _without_schemas(fields: dict[str, Any], encoded_parts: Container[str]) -> dict[str, Any]:
-    """Return a copy of a JSON record without its schema fields.
+    """Return a copy of a `consume --json` record without its `*_schema_id` and `*_message` fields.
 
-    Schema-encoded values are set to None. The original bytes in `key_base64` and `value_base64` are kept.
+    A key or value that has a schema is set to None. The original bytes in `key_base64` and `value_base64` are kept.
     """
     plain = dict(fields)
     for part in PARTS:

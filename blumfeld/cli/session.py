@@ -185,9 +185,9 @@ def client_command(function: Callable[..., Awaitable[None]]) -> Callable[..., No
 async def _until_sigterm(session: Awaitable[None]) -> None:
     """Run `session` and cancel it on SIGTERM.
 
-    As with Ctrl-C, the cancellation lets a consumer leave its group. A command that is blocked on unread output cannot
-    be cancelled, so SIGALRM ends it after `SHUTDOWN_TIMEOUT_S`. Further SIGTERMs are ignored, because `timeout` sends
-    the signal twice.
+    As with Ctrl-C, the cancellation lets a consumer leave its group. A command that is blocked writing to a full pipe
+    cannot be cancelled, so SIGALRM ends it after `SHUTDOWN_TIMEOUT_S`. Further SIGTERMs are ignored, because `timeout`
+    sends the signal twice.
     """
     alarm = getattr(signal, "alarm", None)
     if alarm is None or current_thread() is not main_thread():

@@ -1,7 +1,8 @@
 """Terminal job control that gives this process and its children their own foreground process group.
 
-A parent such as `make` shares the foreground process group, so Ctrl-C would interrupt it too and it would report a
-failure although the broker stopped cleanly. With a separate group, only the broker receives the signal.
+By default, a parent such as `make` shares the broker's foreground process group. Ctrl-C would then interrupt `make`
+too, and `make` would report a failure although the broker stopped cleanly. With a separate group, only the broker
+receives the signal.
 """
 
 from __future__ import annotations

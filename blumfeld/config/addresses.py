@@ -62,12 +62,12 @@ def derive_addresses(config: Config, port: int | None = None) -> Config:
 def _from_advertised(config: Config, proposed: list[_Address], advertised: list[_Address], port: int | None) -> Layer:
     """Derive `listeners` from the advertised addresses.
 
-    The listeners bind to all interfaces. They bind to the advertised hosts instead if all of those are loopback and the
-    current `listeners` is the default that `blumfeld up` generated.
+    The listeners bind to the advertised hosts if all of those hosts are loopback and the current `listeners` is the
+    default that `blumfeld up` generated. Otherwise they bind to all interfaces.
 
-    A container that publishes a port under another number advertises the host's port, but receives connections on its
-    own. The broker therefore also listens on the `--port` value, or else on the image's default port for that listener
-    name.
+    With a port mapping such as `-p 19092:9092`, the broker advertises the host port, but connections arrive at the
+    container port. The broker therefore also listens on the `--port` value or, without that option, on the image's
+    default port for the listener name.
     """
     controllers = {name.upper() for name in config.list("controller.listener.names")}
     bound = [address for address in advertised if address.name not in controllers]

@@ -147,7 +147,8 @@ def _topic_synonyms(config: Config, option: Option) -> list[Synonym]:
     """Return the broker properties that supply the default of a topic option.
 
     The first broker property has the same unit as the topic option, and the others can have other units, such as hours.
-    As in Apache Kafka, the defaults of the others are listed only if the first property has a value.
+    Configured values are always listed. As in Apache Kafka, default values are listed only if the first property is
+    configured or has a default.
     """
     names = [name for name, _ in option.synonyms]
     found = _settings(config, names)

@@ -1,7 +1,8 @@
 """Warnings about settings that the user gave and that have no effect.
 
-Each missing feature gets its own warning. The tuning settings for Java threads, buffers and timers share one. Settings
-that would restrict access stop the start instead: see `restrictions.py`. This module does no I/O.
+Each missing feature gets its own warning. The tuning settings for Java threads, buffers and timers are combined in one
+warning. An unsupported setting that restricts access is a startup error, not a warning: see `restrictions.py`. This
+module does no I/O.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 Matching can backtrack, so use this only for patterns that an operator writes, never for patterns that clients send.
 
-Invariant: syntax that cannot be translated is an error, and never matches something else.
+Invariant: syntax that cannot be translated is an error. It is never silently given a different meaning.
 """
 
 from __future__ import annotations

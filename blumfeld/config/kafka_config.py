@@ -98,7 +98,8 @@ class Layer(NamedTuple):
 class Config(Mapping[str, Value]):
     """The effective value and source of every broker option.
 
-    `unknown` holds the configured properties that are not options, and `warnings` describes those that were ignored.
+    `unknown` holds the configured properties that are not in the table of broker options. `warnings` describes the
+    properties that were ignored.
     """
 
     __slots__ = ("_ignored", "_layers", "_settings", "_values", "_warnings", "unknown")
@@ -227,8 +228,8 @@ class Config(Mapping[str, Value]):
     def with_dynamic(self, cluster: Mapping[_Str, _Str], broker: Mapping[_Str, _Str]) -> Config:
         """Return this configuration with the cluster-wide and per-broker dynamic configs, replacing any earlier ones.
 
-        An invalid value is skipped with a warning instead of raising an error. It passed validation when it was set, so
-        it may come from a node with a newer version.
+        An invalid value is skipped with a warning instead of raising an error. Dynamic configs are validated when they
+        are set, so such a value was probably accepted by a node that runs a newer version.
         """
         static = [layer for layer in self._layers if layer.source is Source.STATIC_BROKER]
         warnings: list[_Str] = []

@@ -3,7 +3,7 @@
 `launch/providers.py` resolves them. This module decides which unresolved ones are errors, and does no I/O.
 
 Invariant: a placeholder is never accepted as literal text if it makes up a whole password, or if its provider has a
-conventional name (`USUAL_NAMES`).
+conventional name such as `env` or `file` (`USUAL_NAMES`).
 """
 
 from __future__ import annotations
@@ -47,8 +47,8 @@ def find_placeholders(text: str) -> Iterator[Placeholder]:
 def is_intended(placeholder: Placeholder, text: str) -> bool:
     """Return whether a `${a:b}` in `text` is meant as a config provider placeholder.
 
-    This is assumed if it names a conventional provider or makes up an entire value. Otherwise it may be an accidental
-    part of a randomly generated password.
+    The result is true if the placeholder names a conventional provider, such as `env` or `file`, or makes up an entire
+    value. Any other `${a:b}` may be an accidental part of a randomly generated password.
     """
     before, after = text[placeholder.start - 1 : placeholder.start], text[placeholder.end : placeholder.end + 1]
     before, after = before.strip(), after.strip()

@@ -1,7 +1,8 @@
 """Configuration profiles: sets of defaults for tests, development and small deployments.
 
-Every other source overrides a profile. A profile's replication factors depend on the number of brokers that are started
-together. They are minimums, and rise as more brokers register (`default_replication.py`).
+Every other configuration source overrides a profile. A profile's replication factors depend on the number of brokers
+that are started together. These factors are only starting values: they rise, up to three, as more brokers register
+(`default_replication.py`).
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Reject settings that would restrict access and that this broker cannot enforce.
 
-Ignoring such a setting would admit clients or requests that the operator meant to keep out. Settings that only enable a
-missing feature are reported by `ineffective.py` instead. This module does no I/O.
+Ignoring such a setting would admit clients or requests that the operator meant to keep out. A setting that asks for an
+unimplemented feature but does not restrict access only causes a warning (`ineffective.py`). This module does no I/O.
 """
 
 from __future__ import annotations

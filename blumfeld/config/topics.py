@@ -29,7 +29,8 @@ INTERNAL_TOPIC_SEGMENT_PROPERTIES: Final = (
 def internal_segment_bytes(config: Config, name: str) -> str:
     """Return the segment size for an internal topic, which is at least `MIN_SEGMENT_BYTES`.
 
-    The size comes from the broker property `name`. As in Apache Kafka, that property itself accepts smaller values.
+    The size comes from the broker property `name`. As in Apache Kafka, that property accepts values below the minimum,
+    so this function raises them to the minimum.
     """
     return str(max(config.int(name), MIN_SEGMENT_BYTES))
 
@@ -37,7 +38,8 @@ def internal_segment_bytes(config: Config, name: str) -> str:
 def topic_default(config: Config, option: Option) -> Value:
     """Return the default value of a topic option.
 
-    The default comes from the option's broker properties. The first one that has a value is used.
+    The default comes from the broker properties that are the option's synonyms, such as `log.retention.ms` for
+    `retention.ms`. The first synonym that has a value is used.
     """
     for name, factor in option.synonyms:
         value = config[name]
@@ -51,9 +53,9 @@ def topic_default(config: Config, option: Option) -> Value:
 def topic_config(config: Config, overrides: Mapping[str, str] | None = None) -> dict[str, Value]:
     """Return the effective value of every option for a topic with `overrides`.
 
-    Unknown and invalid overrides are skipped instead of raising an error. They passed validation when they were set, so
-    they may come from a node with a newer version. If `internal.segment.bytes` is set, it takes precedence over
-    `segment.bytes`.
+    Unknown and invalid overrides are skipped instead of raising an error. Overrides are validated when they are set, so
+    such an override was probably accepted by a node that runs a newer version. If `internal.segment.bytes` is set, it
+    takes precedence over `segment.bytes`.
     """
     values = {name: topic_default(config, option) for name, option in TOPIC_OPTIONS.items()}
     for name, text in (overrides or {}).items():

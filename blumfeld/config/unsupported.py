@@ -75,9 +75,9 @@ def config_warnings(config: Config, *, has_drives: bool = False) -> Iterator[str
 def _check_zookeeper(config: Config, *, alone: bool) -> None:
     """Raise ConfigError if `zookeeper.connect` is set without `process.roles`.
 
-    Each such node would form its own cluster. The error lists the KRaft properties to use instead. ZooKeeper
-    environment variables are common in the Compose files of single brokers, so they are rejected only if other settings
-    suggest several brokers.
+    ZooKeeper is not supported, so each such node would form its own cluster. The error lists the KRaft properties to
+    use instead. As an exception, `zookeeper.connect` from an environment variable is accepted unless other settings
+    suggest several brokers, because that variable is common in single-broker Compose files.
     """
     layer = next((layer for layer in reversed(config.layers) if layer.properties.get(_ZOOKEEPER)), None)
     if layer is None or _user_setting(config, _ROLES):

@@ -213,7 +213,7 @@ def default_properties(environment: Mapping[str, str]) -> dict[str, str]:
 def without_node(environment: Mapping[str, str]) -> dict[str, str]:
     """Return the environment without the variables that are specific to one node, such as its id and addresses.
 
-    This is used for brokers that are started alongside the node that those variables configure.
+    The brokers of test clusters use the result, so that they do not inherit an ID or addresses meant for another node.
     """
     return {variable: value for variable, value in environment.items() if not _is_node_specific(variable)}
 
@@ -237,7 +237,8 @@ def _property(variable: str, prefix: str) -> str:
 def _topics(text: str, separator: str | None) -> str | list[str]:
     """Split `KAFKA_CREATE_TOPICS` into topics if a custom separator is given; otherwise return comma-separated text.
 
-    Newlines always separate topics. Each character of `separator` is a separator, and `\\n` and `\\t` may be escaped.
+    Newlines always separate topics, and so does each character of `separator`. In `separator`, the escapes `\\n` and
+    `\\t` stand for a newline and a tab.
     """
     if not separator:
         return text.strip().replace("\n", ",")

@@ -86,7 +86,8 @@ class ConsoleProcess(ServerProcess):
     def start(self, ready: Ready, ready_files: Sequence[str] = ()) -> None:
         """Start the console process for the running cluster that `ready` describes.
 
-        `ready_files` are the ready files of the individual nodes. If there are none, a temporary one is written.
+        `ready_files` are the paths of the nodes' ready files, the JSON files in which running nodes publish their
+        addresses. If there are no such paths, `ready` is written to a temporary file for the console.
         """
         files = list(ready_files)
         if not files:

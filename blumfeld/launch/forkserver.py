@@ -6,8 +6,9 @@ standard input, its output, and a status socket. The server writes the child's P
 exit code. Only the server holds that end of the socket.
 
 When the client exits for any reason, the children get a grace period to stop. Then they are killed and their temporary
-directories are removed. The same happens if the client is a pytest-xdist worker and the main pytest process exits. The
-worker would otherwise run on for several seconds, so it receives SIGINT and the same grace period.
+directories are removed. This cleanup also runs if the client is a pytest-xdist worker and the main pytest process
+exits. The server then sends SIGINT to the worker, which would otherwise keep running for several seconds, and kills it
+after the grace period.
 """
 
 from __future__ import annotations
@@ -373,8 +374,9 @@ def _reap(status_sockets: dict[int, socket.socket]) -> None:
 def _stop_children(status_sockets: dict[int, socket.socket], control: socket.socket, orphan: int | None) -> None:
     """Wait for the children to exit, and kill those that remain after the grace period.
 
-    Children stop when the client exits, because that closes their standard input. `orphan` is an xdist worker that is
-    still running; it is interrupted so that it stops its brokers, and is killed after the grace period too.
+    Children stop when the client exits, because that closes their standard input. `orphan` is the client's PID if the
+    client is a pytest-xdist worker whose main pytest process has exited. That worker receives SIGINT so that it stops
+    its brokers, and is also killed after the grace period.
     """
     deadline = time.monotonic() + GRACE_S
     _signal(orphan, signal.SIGINT)

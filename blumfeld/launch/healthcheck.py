@@ -1,7 +1,8 @@
 """A node health check that uses a plain socket, without an event loop or the configuration modules.
 
 This module must be cheap to import, because a container starts a new health check process every few seconds. For a TLS
-listener it only starts a handshake. The reply comes from the node's event loop and needs no client certificate.
+listener, the check only sends a ClientHello, so it needs no client certificate. A reply shows that the node's event
+loop is running.
 """
 
 from __future__ import annotations

@@ -56,7 +56,7 @@ class Inputs(NamedTuple):
         return [_with_copied_paths(layer, self.environment) for layer in resolved]
 
     def check(self, config: Config) -> None:
-        """Check that the configuration applies every access restriction in variables and Java options.
+        """Check that `config` enforces every access restriction that environment variables or Java options request.
 
         Raise ConfigError for a restriction that would be ignored.
         """

@@ -1,6 +1,7 @@
 """The profile, `--set` settings and `--config` path that are saved in a data directory for later starts.
 
-A start that omits them must not fall back to defaults, because the default retention would delete old records.
+If the user omits these options at a later start, the saved values apply. Falling back to the defaults would be unsafe,
+because the default retention could delete old records.
 
 | Scope | File |
 |---|---|
@@ -123,7 +124,8 @@ class SavedSettings(NamedTuple):
     def save(self) -> None:
         """Write the settings files and sync them to disk.
 
-        Raises OSError if a write fails. If the files are copies of each other, one successful write is enough.
+        If the files are copies of each other, raise OSError only if every write fails. Otherwise raise OSError if any
+        write fails.
         """
         errors = []
         for path, settings in self.files:
@@ -152,7 +154,10 @@ def of_cluster(plan: Plan) -> Settings:
 
 
 def of_data(data: str | None) -> Settings:
-    """Return the settings saved in `--data`, which is a cluster or a log directory. Raises PlanError and OSError."""
+    """Return the settings saved in the `--data` directory. Raises PlanError and OSError.
+
+    `data` is either a cluster's data directory or a single log directory.
+    """
     if data is None:
         return NO_SETTINGS
     return (
@@ -187,8 +192,9 @@ def files_of_log_directories(
 ) -> list[tuple[str, Settings]]:
     """Return the (path, settings) pairs to save for a node with these log directories.
 
-    A node that is listed in a `cluster.json` saves only its overrides, updated with `changes`, next to that file. Any
-    other node saves `settings` in each log directory.
+    If a `cluster.json` lists the node, the result is one file next to that `cluster.json`. It holds the node's saved
+    overrides of the cluster's settings, updated with `changes`. Otherwise the result is one file with `settings` in
+    each log directory.
     """
     planned = _planned_node(directories[0])
     if planned is not None:
@@ -197,7 +203,10 @@ def files_of_log_directories(
 
 
 def _planned_node(directory: str) -> tuple[Plan, NodePlan] | None:
-    """Return the parsed `cluster.json` that lists a log directory and the node that owns it, or None if unlisted."""
+    """Return a pair: the parsed `cluster.json` that lists the log directory, and the node that owns the directory.
+
+    Return None if no `cluster.json` lists the directory.
+    """
     path = os.path.abspath(directory)
     if not is_cluster_directory(os.path.dirname(path)):
         return None
@@ -206,7 +215,10 @@ def _planned_node(directory: str) -> tuple[Plan, NodePlan] | None:
 
 
 def remaining_overrides(plan: Plan, newer: Settings) -> list[tuple[str, Settings]]:
-    """Return the per-node overrides that remain after the whole cluster is started with the settings `newer`."""
+    """Return each node's saved overrides, without those that the new cluster-wide settings `newer` replace or remove.
+
+    The result is a list of (path, settings) pairs to save.
+    """
     nodes = [(node.directory, of_node(node)) for node in plan.nodes]
     return [(path + NODE_SUFFIX, own.without(newer)) for path, own in nodes if path is not None and own != NO_SETTINGS]
 
@@ -215,9 +227,9 @@ def remaining_overrides(plan: Plan, newer: Settings) -> list[tuple[str, Settings
 def restored_on_failure(plan: Plan, home: str | None, *failures: type[Exception]) -> Iterator[None]:
     """Restore the previous `cluster.json` in `home` if the `with` block raises one of `failures`.
 
-    The block overwrites that file with `plan`. Without the restore, a setting that made one start fail would make every
-    later start fail. The file is not restored if `plan` adds nodes or enables security, because the metadata may
-    already depend on that change.
+    The block is expected to overwrite that file with `plan`, the new list of nodes and settings. Without the restore, a
+    setting that made one start fail would make every later start fail. The file is not restored if `plan` adds nodes or
+    enables security, because the metadata may already depend on that change.
     """
     before = Plan.load(os.path.join(home, PLAN_FILE)) if home is not None and is_cluster_directory(home) else None
     try:

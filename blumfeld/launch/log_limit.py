@@ -1,7 +1,8 @@
 """Rate limiting of log output.
 
-Each logging statement may write `BURST` lines per `INTERVAL_S`. Further lines are dropped, and their count is appended
-to the statement's next line. Neither a peer nor a bug can therefore fill a disk with messages or tracebacks.
+Each logging statement may write `BURST` lines per `INTERVAL_S`. Further lines are dropped. The number of dropped lines
+is appended to the next line that the statement is allowed to write. Neither a peer nor a bug can therefore fill a disk
+with messages or tracebacks.
 """
 
 from __future__ import annotations

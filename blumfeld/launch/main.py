@@ -212,7 +212,7 @@ async def _start_registry(registry: RegistryProcess, address: str, stopping: asy
 
 
 def _with_current_listener(ready: Ready, node: Node, paths: list[str]) -> Ready:
-    """Update `ready` with the address of the broker's first listener, and return the result.
+    """Return a copy of the ready file content `ready` with the current address of the broker's first listener.
 
     The ready files at `paths` are rewritten too, so that health checks use the new address.
     """

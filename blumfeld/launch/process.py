@@ -1,7 +1,8 @@
 """Management of a `blumfeld` child process: start, readiness, signals and output.
 
-The supervisor of `up --brokers N` and the test fixtures use this module. Unless it is suspended, the child exits when
-its parent dies, because its standard input is a pipe that only the parent holds (`--stop-with-stdin`).
+The supervisor of `up --brokers N` and the test fixtures use this module. The child's standard input is a pipe that only
+the parent holds open, and the child exits when that pipe closes (`--stop-with-stdin`). A child that is not suspended
+therefore exits when its parent dies.
 """
 
 from __future__ import annotations
@@ -40,9 +41,10 @@ class StartFailed(RuntimeError):
 
 
 def with_package_path(environment: Mapping[str, str]) -> dict[str, str]:
-    """Return `environment` with this package added to PYTHONPATH if it is not installed in site-packages.
+    """Return `environment` with Blumfeld added to PYTHONPATH, unless Blumfeld is installed in site-packages.
 
-    The child runs with `-P`, because a file such as `queue.py` in the working directory would shadow a module.
+    A child process needs this because it runs with `python -P`, which keeps the working directory off `sys.path`.
+    Without `-P`, a file such as `queue.py` in that directory would shadow a standard module.
     """
     package_root = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
     if package_root in site.getsitepackages():
@@ -74,7 +76,7 @@ class BrokerProcess:
         """Prepare the child process without starting it.
 
         Args:
-            on_line: Called from a thread with each line of output. The log file receives the output either way.
+            on_line: Called from a thread with each line of output. The output is also written to the log file.
             scratch: A temporary directory to remove when this process exits. If it is given, the child is created by
                 the fork server on platforms that support it.
         """

@@ -1,7 +1,7 @@
 """Resolve `${provider:[path:]key}` in property values with Apache Kafka's env, file and directory config providers.
 
-Apache Kafka keeps the text of a placeholder that it cannot resolve, which turns that text into a password. Here it is
-an error.
+In Blumfeld, a placeholder that cannot be resolved is an error. Apache Kafka instead keeps the placeholder as literal
+text, so the placeholder itself can become a password.
 
 Invariants: resolved values are not searched for further placeholders; no error message contains a resolved value.
 """
@@ -50,7 +50,9 @@ def resolve_providers(properties: Mapping[str, str], environment: Mapping[str, s
 
 
 def resolve_layers(layers: Sequence[Layer], environment: Mapping[str, str]) -> list[Layer]:
-    """Resolve the placeholders in all layers. A provider declared in one layer serves all of them.
+    """Resolve the config provider placeholders in all layers (configuration sources).
+
+    A provider that is declared in one layer can be used in every layer.
 
     Raises:
         ConfigError: A provider is not supported, or a placeholder cannot be resolved.

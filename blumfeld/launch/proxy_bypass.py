@@ -1,6 +1,7 @@
 """The environment variables that keep requests to the local token issuer away from an HTTP proxy.
 
-librdkafka fetches tokens with libcurl, which would send the client secret to the proxy. No property prevents that.
+librdkafka fetches OAuth tokens with libcurl, which would send the client secret to the proxy. librdkafka has no
+property that disables the proxy.
 """
 
 from __future__ import annotations

@@ -294,9 +294,10 @@ def _override_warnings(given: Config) -> list[str]:
 
 
 def _without_inherited_control(config: Config, request: StartOptions, settings: Settings) -> Config:
-    """Disable the control port if it is enabled only by a profile or properties file that an earlier start saved.
+    """Disable the control port (the HTTP API for tests) if only saved settings enable it.
 
-    `settings` is the saved settings combined with the options in `request`.
+    This applies if the port is enabled by a profile or properties file that was selected at an earlier start, not at
+    this one. `settings` is the saved settings combined with the options in `request`.
     """
     origin = config.origin(CONTROL_PORT)
     is_inherited = origin == f"profile {settings.profile}" or (
@@ -313,8 +314,8 @@ def resolve_planned(
     """Resolve the configuration of one node of a cluster whose node IDs, ports and directories are fixed in `plan`.
 
     The node's saved settings and the options in `request` are applied. `is_new_start` is true if the user started the
-    node with `--node`, and false for a child process of the command that saved the plan. Raises the same errors as
-    `resolve`.
+    node separately with `--node`. It is false if the node is a child process of the command that started the whole
+    cluster. Raises the same errors as `resolve`.
     """
     if request.brokers not in (None, len(plan.nodes)):
         raise PlanError(f"The cluster has {len(plan.nodes)} broker(s), not {request.brokers}: omit --brokers")
@@ -469,7 +470,7 @@ def _plan(sources: _Sources, given: Config, home: str | None, count: int, *, dry
 
 
 def _planned_config(sources: _Sources, plan: Plan, node_id: int) -> Config:
-    """Return the configuration of a node whose ID, directory and quorum come from `plan`."""
+    """Return a node's configuration, with the ID, directory and quorum from `plan` (the content of `cluster.json`)."""
     node, is_multi_broker = plan.node(node_id), len(plan.nodes) > 1
     given = sources.config()
     port = sources.request.port
@@ -522,7 +523,7 @@ def _legacy_log_dirs(plan: Plan, given: Config) -> list[str]:
     """Return the log directories in which version 0.1.0 stored a single broker's data, or an empty list.
 
     In that version, `log.dirs` took precedence over `--data`, and a comma in the path split it into two directories.
-    The list is empty if the broker should use the directory in `plan`.
+    The list is empty if the broker should use the directory that `cluster.json` (`plan`) assigns to it.
     """
     own = plan.nodes[0].directory
     if own is None or len(plan.nodes) > 1 or is_log_directory(own) or not is_cluster_directory(os.path.dirname(own)):
@@ -532,7 +533,10 @@ def _legacy_log_dirs(plan: Plan, given: Config) -> list[str]:
 
 
 def _with_port(plan: Plan, config: Config) -> Plan:
-    """Return `plan` with its only broker's port set to the configured port, so that the next start reuses that port."""
+    """Return a copy of the single-broker `plan` with the broker's port taken from `config`.
+
+    The plan is saved as `cluster.json`, so the next start reuses that port.
+    """
     listeners = parse_listeners(config).broker
     port = listeners[0].port if listeners else 0
     return replace(plan, nodes=(replace(plan.nodes[0], port=port or plan.nodes[0].port),))

@@ -1,8 +1,8 @@
 """The supervisor of `up --brokers N`, which starts, monitors and stops one child process per node.
 
 The children's output is merged into one stream, with a node prefix on each line. SIGTERM and SIGINT stop all children
-cleanly. A child that exits unexpectedly is reported, and restarted if `restart` is set. The others keep running.
-A child that was stopped through its `SupervisedBroker` stays stopped until it is started in the same way.
+cleanly. A child that exits unexpectedly is reported, and restarted if `restart` is set. The others keep running. A
+child that was stopped through its `SupervisedBroker` handle stays stopped until that handle starts it again.
 """
 
 from __future__ import annotations
@@ -158,8 +158,9 @@ class Supervisor:
     def _replace_directory_id(self, node_id: int) -> None:
         """Give an in-memory node a new directory ID before its restart.
 
-        The node needs a new ID because it lost its log and votes. If the remaining nodes are too few to elect a leader,
-        the node keeps its ID, so that it can vote for the most up-to-date replica.
+        The node needs a new ID because it lost its log and votes. As an exception, the node keeps its ID if the running
+        nodes are not a majority of the quorum. Its vote is then needed to elect the most up-to-date node as the quorum
+        leader.
         """
         if self._plan.node(node_id).directory is None and 2 * self._ready_count > len(self._children):
             from blumfeld.env.entropy import SystemEntropy
@@ -192,7 +193,7 @@ class Supervisor:
 
 
 class SupervisedBroker:
-    """The handle with which the cluster's control port stops and starts one child of a supervisor."""
+    """A handle with which the cluster's control port (the HTTP API for tests) stops and starts one broker process."""
 
     is_paused = False
 

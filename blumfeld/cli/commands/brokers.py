@@ -153,7 +153,10 @@ async def alter(
 
 
 async def _resolve_resource(cluster: ClusterClient, broker: int | None, all_brokers: bool) -> tuple[str, int]:
-    """Return the config resource name for a broker ID or `--all`, and the ID of a running broker that uses it."""
+    """Return a pair: the config resource name for a broker ID or `--all`, and the ID of a broker to query.
+
+    The broker to query is `broker` itself, or any running broker for `--all`.
+    """
     if all_brokers == (broker is not None):
         raise click.UsageError("Give either a broker ID or --all")
     brokers = await describe_brokers(cluster)

@@ -195,7 +195,7 @@ async def _plan(cluster: ClusterClient, layout: Layout, broker: int, factor: int
 
 
 async def _elect_unclean(cluster: ClusterClient, targets: Assignment) -> None:
-    """Run unclean leader elections for offline partitions that are being reassigned to `targets`."""
+    """Run unclean leader elections for the offline partitions in `targets`, a map from partitions to new replicas."""
     for partition, result in (await elect_leaders(cluster, list(targets), unclean=True)).items():
         if result.has_failed:
             raise RequestFailed(result.code, f"unclean election for {partition}", result.message)

@@ -106,8 +106,8 @@ async def _change_voters(
 ) -> None:
     """Send a request that adds or removes a voter, and retry it after retriable errors.
 
-    The error `already_applied_code` counts as success, because a retry receives it if the response to a successful
-    attempt was lost.
+    The error `already_applied_code` counts as success. If an attempt succeeds but its response is lost, the retry fails
+    with that error.
     """
 
     async def attempt() -> None:

@@ -80,7 +80,7 @@ class _RunCommand(click.Command):
 
 
 def _without_chaos(options: Sequence[str]) -> list[str]:
-    """Remove `--chaos` and its seed, which `up` does not accept."""
+    """Return `options` without `--chaos` and its random seed argument, because `up` does not accept that option."""
     return [
         option
         for previous, option in zip(["", *options], options, strict=False)
@@ -148,7 +148,11 @@ def _run(words: Sequence[str], for_up: Sequence[str], has_free_port: bool, seed:
 
 
 class _UpProcess:
-    """The `blumfeld up` child process. If it is a single broker, the cluster's control port can restart it."""
+    """The `blumfeld up` child process.
+
+    If the process runs a single broker, the user's command can restart it through the HTTP API at
+    `$BLUMFELD_CLUSTER_CONTROL`.
+    """
 
     is_paused = False
 
@@ -193,7 +197,8 @@ class _UpProcess:
 def _open_control_port(broker: _UpProcess, ready: Ready, cleanup: ExitStack) -> str:
     """Start the HTTP server behind `$BLUMFELD_CLUSTER_CONTROL` for a single broker, and return its URL.
 
-    Return an empty string if the broker has no control port of its own.
+    This server relies on the broker's own control port (`blumfeld.control.port`). Return an empty string if that port
+    is disabled.
     """
     if not ready.control:
         return ""
@@ -220,7 +225,10 @@ def _start_chaos(control_url: str, seed: int) -> None:
 
 
 def _report_chaos(control_url: str, seed: int, *, has_failed: bool) -> None:
-    """Stop chaos mode and print the injected faults, or only their count if the command succeeded."""
+    """Stop the random fault injection of `--chaos` and report the faults.
+
+    Print each fault if the user's command failed, and only the number of faults if it succeeded.
+    """
     from blumfeld.testing.control_client import Control, ControlError
 
     try:

@@ -365,7 +365,10 @@ def _password(name: str) -> str:
 
 
 def _save_security(security: ClusterSecurity, resolved: Resolved) -> None:
-    """Save the security files, and record their directory under each broker's port for `blumfeld token`."""
+    """Save the cluster's security files, and record a mapping from each broker's port to the security directory.
+
+    `blumfeld token` uses the mapping to find the files of the cluster on a given port.
+    """
     from blumfeld.config.listeners import parse_listeners
     from blumfeld.node.cluster_security import PortRegistration
 

@@ -69,7 +69,10 @@ def _address(host: str, port: int) -> str:
 
 
 def _leader(quorum: Any) -> Any:
-    """Return the leader's state. A leader that is being removed is listed as an observer."""
+    """Return the leader's replica state from a DescribeQuorum result.
+
+    The observers are searched too, because a leader that is being removed from the voters is listed among them.
+    """
     return next(
         replica for replica in (*quorum.current_voters, *quorum.observers) if replica.replica_id == quorum.leader_id
     )

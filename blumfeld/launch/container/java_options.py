@@ -1,8 +1,8 @@
 """Java system properties in `KAFKA_OPTS` and similar variables, and the JAAS file that one of them names.
 
 With `KAFKA_OPTS=-Djava.security.auth.login.config=/etc/kafka/jaas.conf`, the file's section `KafkaServer` supplies the
-`sasl.jaas.config` of all listeners, and the section `<listener>.KafkaServer` that of one listener. A property for a
-listener's mechanism takes precedence over both.
+`sasl.jaas.config` of all listeners, and the section `<listener>.KafkaServer` supplies it for one listener. The broker
+property `listener.name.<listener>.<mechanism>.sasl.jaas.config` takes precedence over both sections.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ def jaas_sections(path: str, section: str, environment: Mapping[str, str]) -> di
     As in Java, `${name}` in an option stands for a system property.
 
     Returns:
-        The login modules of each section as a `sasl.jaas.config`, by the full name of the section.
+        A mapping from each section's full name to its login modules, formatted as a `sasl.jaas.config` value.
 
     Raises:
         OSError: The file cannot be read.
@@ -77,7 +77,8 @@ def jaas_sections(path: str, section: str, environment: Mapping[str, str]) -> di
 def _expand(option: str, value: str, defined: Mapping[str, str], path: str) -> str:
     """Replace each `${name}` in a JAAS option value with that Java system property.
 
-    An undefined property raises ConfigError, unless the text looks like part of a generated password such as `a${b}c`.
+    Raise ConfigError if the system property is undefined. As an exception, an undefined `${name}` is kept as literal
+    text if it looks like part of a randomly generated password, such as `a${b}c`.
     """
     has_own_text = bool(re.sub(_REFERENCE, "", value))
 
@@ -96,8 +97,8 @@ def _expand(option: str, value: str, defined: Mapping[str, str], path: str) -> s
 def jaas_layer(environment: Mapping[str, str], *, uses_sasl: bool = True) -> Layer | None:
     """Convert the JAAS file to broker properties. Return None if no such file is configured or mounted.
 
-    An unreadable file causes an error only for the SASL listeners that need it. That error names the file and the
-    cause.
+    If the file is unreadable, this function does not raise, but sets `sasl.jaas.config` to an empty value. A SASL
+    listener that needs the value fails later, with an error that names the file and the cause.
 
     Raises:
         ConfigError: A listener uses SASL, and the file refers to a system property that is not defined.

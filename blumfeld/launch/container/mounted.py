@@ -56,9 +56,10 @@ def bitnami_file(name: str, environment: Mapping[str, str]) -> str | None:
 
 
 def copied_path(path: str, environment: Mapping[str, str]) -> str:
-    """Map a missing path in Bitnami's config directory to the mounted file of the same name.
+    """Return the mounted file of the same name if `path` is a missing file in Bitnami's config directory.
 
-    Bitnami's image copies mounted files into that directory at startup. Any other path is returned unchanged.
+    Otherwise return `path` unchanged. Configurations use such paths because Bitnami's image copies mounted files into
+    its config directory at startup. Blumfeld's image does not copy them.
     """
     if not path.startswith(f"{BITNAMI_CONFIG}/") or os.path.exists(path):
         return path

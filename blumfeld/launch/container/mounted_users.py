@@ -87,7 +87,8 @@ def bitnami_users_layer(
 def _clients(environment: Mapping[str, str], *, has_plain_file: bool) -> tuple[list[str], list[str]]:
     """Return the client user names and passwords from the environment variables of Bitnami's image.
 
-    If a JAAS file defines PLAIN users, the legacy variables and the default user name are not used.
+    If `KAFKA_CLIENT_USERS` is unset, the name comes from the legacy `KAFKA_BROKER_USER` or defaults to `user`. These
+    fallbacks do not apply if a JAAS file defines PLAIN users (`has_plain_file`).
     """
     users, passwords = environment.get("KAFKA_CLIENT_USERS", ""), environment.get("KAFKA_CLIENT_PASSWORDS", "")
     if has_plain_file and not users:
@@ -100,7 +101,8 @@ def _clients(environment: Mapping[str, str], *, has_plain_file: bool) -> tuple[l
 def _check_passwords(users: Sequence[str], passwords: Sequence[str]) -> tuple[str, ...]:
     """Return a warning for each user that has no password.
 
-    Raises ConfigError if there are more passwords than users, because a password may then contain a separator.
+    Raises ConfigError if there are more passwords than users, because that suggests that one password contains a list
+    separator, such as a comma, and was split.
     """
     if len(passwords) > len(users):
         reason = (

@@ -1,4 +1,4 @@
-"""Startup checks for security settings that other Kafka images enforce but this one would ignore."""
+"""Startup checks for security settings that other Kafka images enforce but Blumfeld's image would ignore."""
 
 from __future__ import annotations
 
@@ -91,8 +91,8 @@ def _check_limits(limits: Mapping[str, str], defined: Mapping[str, str], origin:
 def check_mounted_file(path: str, from_file: Mapping[str, str], environment: Mapping[str, str]) -> None:
     """Raise ConfigError if a variable overrides a security setting of the file mounted for Bitnami's image.
 
-    That image ignores all variables when the file is mounted, so a Compose file may still contain outdated variables
-    that would disable security.
+    Bitnami's image ignores all variables when the file is mounted, so a Compose file may contain outdated variables.
+    Blumfeld would apply those variables, which could disable security.
     """
     if os.path.dirname(path) != os.path.normpath(bitnami_mount(environment)) or not _restricts_access(from_file):
         return
@@ -122,7 +122,8 @@ def check_unread_files() -> None:
 def _restricts_access(properties: Mapping[str, str]) -> bool:
     """Return whether a properties file has an authorizer, a policy, or a listener with SASL or TLS.
 
-    The protocol map alone says nothing: Apache Kafka's sample files list every protocol in it.
+    An entry such as `SSL:SSL` in `listener.security.protocol.map` is not enough, because Apache Kafka's sample files
+    list every protocol there.
     """
     if any(properties.get(name) for name in ("authorizer.class.name", *POLICIES)):
         return True

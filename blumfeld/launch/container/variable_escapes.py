@@ -1,4 +1,4 @@
-r"""Apply continued lines and backslash escapes in `KAFKA_*` values.
+r"""Decode line continuations and backslash escapes in `KAFKA_*` values.
 
 Other images write these values into a properties file, so compose files use that format: a trailing `\` continues a
 line, `\n` breaks a PEM line, and `\\w` is the regular expression `\w`. Values that were not written for that format
@@ -6,7 +6,8 @@ keep their meaning:
 
 - Passwords are never changed, and neither is a JAAS configuration that is valid as it is.
 - Paths keep their backslashes.
-- A value with `\w`, `\,` or the like, and without `\\`, keeps its backslashes, which a properties file would drop.
+- A value keeps its backslashes if it contains a sequence that is not a valid escape, such as `\w` or `\,`, and
+  contains no `\\`. A properties file parser would drop those backslashes.
 """
 
 from __future__ import annotations

@@ -105,10 +105,10 @@ def require_inside(home: str, nodes: Sequence[StoppedNode]) -> None:
 
 
 def _with_new_ports(plan: Plan, config: Config, port: int) -> Plan:
-    """Return a copy of `plan` in which every node has new ports.
+    """Return a copy of `plan`, the content of `cluster.json`, in which every node has new ports.
 
-    `config` is the first node's configuration. The ports of the broker listeners that it sets move by the same amount
-    as the first broker's port.
+    `config` is the first node's configuration. If it sets broker listeners, each listener's port is shifted by the
+    difference between the first broker's new and old ports.
     """
     taken = {used_port for node in plan.nodes for used_port in (node.port, node.controller_port)}
     configured = [name for name in _LISTENERS if config.is_given(name) and config.origin(name) != PLAN]

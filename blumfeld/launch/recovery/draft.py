@@ -62,8 +62,8 @@ class Draft:
     def create_topic(self, name: str, topic_id: bytes) -> None:
         """Add a topic without partitions to the draft, with settings that keep all of its records.
 
-        The topic's former configs are unknown, so retention is disabled. The offsets and transaction state topics are
-        compacted instead.
+        The topic's former configs are unknown, so retention is disabled. The internal topics for consumer offsets and
+        transaction state get `cleanup.policy=compact` instead.
         """
         self.topic_ids[name], self.partitions[name] = topic_id, {}
         self.configs[ConfigResource.topic(name)] = {"cleanup.policy": "compact"} if name in _COMPACTED else {}
@@ -104,7 +104,7 @@ class Draft:
         node.logs[restored.key] = restored
 
     def move_logs(self, node: StoppedNode) -> None:
-        """Rename the stray log directories of one node to the partition logs that `restore` planned."""
+        """Carry out the renames that `restore` planned for one node, which turn stray logs into partition logs."""
         moves = [move for move in self.moves if move.node is node]
         for log_dir in node.log_dirs if moves else ():
             partition_logs.remove_from_checkpoints(node.env.disk, log_dir, {move.restored.key for move in moves})
@@ -116,8 +116,8 @@ class Draft:
     def clear_foreign_producers(self, logs: LogManager) -> None:
         """Clear the producer state of the logs whose producer IDs were allocated under different cluster metadata.
 
-        Those IDs may be allocated again, and the new producers' batches must not be dropped as duplicates. A log
-        with an open transaction keeps its state, because clearing it would expose the uncommitted records.
+        The repaired cluster may allocate those IDs to new producers, whose batches would then be dropped as duplicates.
+        A log with an open transaction keeps its state, because clearing it would expose the uncommitted records.
         """
         for log in filter(None, (logs.get(*key) for key in sorted(self.foreign))):
             if log.log_end_offset and log.last_stable_offset == log.high_watermark == log.log_end_offset:
@@ -129,6 +129,7 @@ class Draft:
 def largest(logs: Sequence[PartitionLog]) -> Mapping[int, PartitionLog]:
     """Return the largest of the given logs for each partition index.
 
-    The smaller stray logs of a partition are usually segments that were cut off from the end of its log.
+    If a partition has several stray logs, the smaller ones usually hold only segments that were truncated from the end
+    of the partition's log.
     """
     return {log.partition: log for log in sorted(logs, key=lambda log: (log.size_bytes, log.path))}

@@ -3,8 +3,8 @@
 Every partition starts without a leader, and the controller elects one from the ISR when its broker is unfenced. The
 repair chooses a new ISR if two conditions hold: an in-sync replica is on one of the nodes being repaired, and no
 in-sync replica on another node is expected to return. The new ISR consists of the replicas on the repaired nodes whose
-logs have the highest (leader epoch, end offset). Otherwise the partition is left to the controller, and may need an
-unclean election. Eligible leader replicas (ELR) count as in sync here.
+logs have the highest (leader epoch, end offset). If either condition fails, the choice is left to the controller, and
+the partition may need an unclean election. Eligible leader replicas (ELR) count as in sync here.
 
 Invariant: an out-of-sync replica is chosen only if its log is ahead of the surviving in-sync replicas.
 """
@@ -33,14 +33,14 @@ It must exceed the number of changes that only the lost voters had recorded.
 def choose_leaders(
     draft: Draft, nodes: Mapping[int, StoppedNode], lost: Collection[int]
 ) -> tuple[set[tuple[str, int]], list[tuple[str, int]]]:
-    """Choose the ISR of every partition in `draft`, clear its leader and increase its epochs.
+    """Choose the ISR of each partition in `draft`, clear the leader, and increase the leader and partition epochs.
 
     Args:
         nodes: the brokers whose logs can be read, by id.
         lost: the other brokers that are not expected to return.
 
     Returns:
-        The partitions whose ISR was chosen here, and those whose in-sync replicas are all lost.
+        A pair: the partitions that got a new ISR, and the partitions whose in-sync replicas are all lost.
     """
     chosen, offline = set(), []
     for name, partitions in draft.partitions.items():

@@ -118,7 +118,7 @@ def require_controller(node: StoppedNode) -> None:
 def _restore_known_strays(repair: Repair, draft: Draft, nodes: Sequence[StoppedNode]) -> None:
     """Plan to restore the stray logs whose topic ID and replica assignment match the rebuilt metadata.
 
-    These logs became strays only because the node once ran with different metadata.
+    The broker set these logs aside as strays only because it once ran with metadata that did not list them.
     """
     for node in nodes:
         for name, topic_id in draft.topic_ids.items():
@@ -156,8 +156,8 @@ def compensate_for_lost_metadata(repair: Repair, draft: Draft, nodes: Sequence[S
 def plan_rejoin(nodes: Sequence[StoppedNode], cluster_id: str | None = None) -> Repair:
     """Plan to clear the nodes' metadata, so that they fetch it from the quorum. Raises StartError.
 
-    If `cluster_id` is given, the nodes are moved to that cluster, which must have been copied from their current
-    cluster with `recover copy`.
+    If `cluster_id` is given, it replaces the nodes' cluster ID. It must be the ID of a cluster that `recover copy`
+    created from the nodes' current cluster.
     """
     repair = Repair()
     for node in nodes:

@@ -49,8 +49,8 @@ def add_rewrite(
 ) -> None:
     """Add steps to `repair` that write the `draft` metadata to the voters and recover the brokers' logs.
 
-    The metadata of the other nodes is cleared. `lost` lists the brokers that are not expected to return with their
-    logs.
+    The steps also clear the metadata of the nodes that are not voters. `lost` lists the brokers that are not expected
+    to return with their logs.
     """
     brokers = {node.id: node for node in nodes if node.is_broker}
     chosen, offline = choose_leaders(draft, brokers, lost)
@@ -86,7 +86,7 @@ def add_rewrite(
 
 
 def _all_fenced(cluster: ClusterImage, nodes: Collection[StoppedNode], offset: int) -> ClusterImage:
-    """Return the cluster image with every broker fenced, so that none is used before it registers again."""
+    """Return the cluster image with every broker fenced, so that no broker is used until it registers again."""
     brokers = {id_: old._replace(fenced=True, in_controlled_shutdown=False) for id_, old in cluster.brokers.items()}
     for node in nodes:
         known = brokers.get(node.id) or BrokerRegistration(node.id, offset - 1, node.env.entropy.uuid(), {}, {})

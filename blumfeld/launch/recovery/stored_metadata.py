@@ -1,7 +1,7 @@
 """Reading of a stopped node's metadata, and replacement of its metadata log with a snapshot.
 
-The snapshot is far ahead of the old log in offset and epoch. Every other replica therefore detects the rebuild, and
-broker epochs, which are offsets, keep increasing.
+The snapshot's offset and epoch are far higher than those of the old log, so every other replica detects that the log
+was replaced. The high offset also keeps broker epochs increasing, because a broker epoch is a metadata log offset.
 
 Invariant: the snapshot replaces the log in one rename, so an interrupted repair leaves the old or the new metadata.
 """
@@ -63,7 +63,8 @@ class StoredMetadata(NamedTuple):
 def read_metadata(node: StoppedNode) -> StoredMetadata:
     """Read a node's metadata log and snapshots.
 
-    If the node discarded a damaged metadata log and has not yet fetched it again, the log's backup is considered too.
+    The node may have discarded a damaged metadata log and not yet caught up from the quorum. In that case, the backups
+    of damaged logs are read too, and the newest copy is returned.
     """
     disk, directory = node.env.disk, node.metadata_directory
     copies = [StoredMetadata(directory, salvage(disk, directory))]

@@ -1,7 +1,8 @@
 """`recover strays`: restore stray partition logs.
 
 If all voters are among the stopped nodes, the metadata is rewritten, so unknown topics can be recreated. Otherwise the
-metadata cannot change, and a stray can only replace an empty partition that has this node as its only replica.
+metadata cannot be changed. A stray log can then replace only the empty log of a partition whose sole replica is on the
+node that holds the stray log.
 
 Invariant: a stray never replaces a log that has records, on any replica.
 """

@@ -46,8 +46,8 @@ def set_up_security(
         advertised: Returns the advertised listeners, whose hosts are added to the certificate. Called only with TLS.
         acls: Rules in the syntax of `blumfeld acls add`. They apply only if authentication is enabled.
         seed: A parsed seed file. Its users are added, together with a superuser that loads its content.
-        needs_superuser: Whether a new cluster gets the superuser even if there is no seed. The schema registry needs
-            it.
+        needs_superuser: Whether to create a superuser in a new cluster even if there is no seed. The schema registry
+            connects as that user.
 
     Returns the token issuer, if any, which the caller must keep running with the cluster. Raises StartError, OSError,
     and BadParameter for an invalid ACL.

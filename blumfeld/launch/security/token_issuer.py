@@ -150,7 +150,7 @@ class Issuer:
 
 
 def _keys(saved_key: str | None) -> tuple[str, str]:
-    """Load or generate the signing key. Return it in PEM format, and its public key as a JWKS document."""
+    """Load or generate the signing key, and return a pair: the PEM private key and the public key as a JWKS."""
     import jwt
     from cryptography.hazmat.primitives.asymmetric import ec
     from cryptography.hazmat.primitives.serialization import (

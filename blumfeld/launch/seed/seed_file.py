@@ -420,7 +420,7 @@ async def apply_seed_at(
 async def apply_seed(
     cluster: ClusterClient, seed: Seed, now_ms: int | None = None, registry: RegistryClient | None = None
 ) -> list[str]:
-    """Create the seed's topics that do not exist yet, produce their records, and return the names of those topics.
+    """Create the seed's missing topics, produce their initial records, and return the names of the created topics.
 
     `now_ms` is the brokers' time, if it differs from the local time. `registry` must already have the seed's schemas,
     and a record that does not match its schema raises ValueError. Also raises ClientError and LinkError.
