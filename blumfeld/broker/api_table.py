@@ -1,7 +1,7 @@
 """The table of the APIs and version ranges that a broker serves, in API key order.
 
-ApiVersions advertises exactly this table. Each handler is imported on first use from the module and function named
-after its API, such as `blumfeld.broker.api.produce.produce`.
+ApiVersions advertises exactly this table. Each handler is imported on first use from a module named after its API. The
+handler function has the same name, as in `blumfeld.broker.api.produce.produce`.
 """
 
 from __future__ import annotations

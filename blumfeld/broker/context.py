@@ -1,7 +1,7 @@
 """The arguments of a request handler: the broker and the request context.
 
 `Broker` holds the components of one broker. It is assembled in `node/`; handlers use its components and never construct
-them. `NodeContext` is the subset that controllers also have. A `Context` lives for one request.
+them. `NodeContext` holds only the components that controllers also have. A `Context` lives for one request.
 """
 
 from __future__ import annotations

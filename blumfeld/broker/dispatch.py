@@ -1,14 +1,15 @@
 """Dispatch a request frame: check its API key and version, decode it and call its handler.
 
-Broker and controller listeners use the same class with different API tables.
+Broker and controller listeners both use `Dispatcher`, with different API tables.
 
-A handler is called as `handler(subject, context, request)`. It returns a response (possibly already encoded), `None` if
-no response is sent (Produce with acks=0), or an awaitable of either. A synchronous result creates no future or task. A
-request that is slow to decode (`network/large_requests.py`) is decoded in a worker thread and blocks later requests on
-its connection until it completes.
+A handler is called as `handler(subject, context, request)`, where `subject` is the `Broker` or the `ControllerNode`.
+The handler returns a response (possibly already encoded), `None` if no response is sent (Produce with acks=0), or an
+awaitable of either. A synchronous result creates no future or task. A request that is slow to decode
+(`network/large_requests.py`) is decoded in a worker thread and blocks later requests on its connection until it
+completes.
 
 An unknown API key, an unsupported version or an undecodable body raises `ProtocolError`, which closes the connection as
-in Apache Kafka. The exception is an unknown ApiVersions version, which gets a version 0 response (KIP-511).
+in Apache Kafka. However, an ApiVersions request with an unknown version gets a version 0 response instead (KIP-511).
 """
 
 from __future__ import annotations
@@ -79,7 +80,7 @@ class ClientInformation:
 
 @dataclass(frozen=True, slots=True)
 class Peer:
-    """The client at the other end of a connection, and the local address that it connected to."""
+    """The client at the other end of a connection, and the local address to which that client connected."""
 
     connection_id: int
     listener: str
@@ -107,7 +108,7 @@ class Api:
 class PendingResponse:
     """A response that is waiting to be sent.
 
-    It is either still being produced or queued behind earlier responses.
+    Either its handler has not finished, or the response is queued behind earlier responses.
     """
 
     __slots__ = ("_correlation_id", "_future", "_parts", "_version", "allows_pipelining", "survives_half_close")
@@ -125,7 +126,7 @@ class PendingResponse:
 
     @classmethod
     def completed(cls, reply: list[Buffer]) -> PendingResponse:
-        """Wrap an encoded response that must wait for the responses to earlier requests."""
+        """Create a `PendingResponse` for an encoded response that is ready but must be sent after earlier responses."""
         pending = cls(0, 0, allows_pipelining=True)
         pending._parts = reply
         return pending
@@ -209,10 +210,10 @@ class Dispatcher:
         self._decoding = ThreadPool(threads or RealThreads(), "decoder")
 
     def set_middleware(self, layer: Layer, middleware: Middleware | None) -> None:
-        """Install middleware at position `layer` of the chain, or remove it with None. Running requests are unaffected.
+        """Install `middleware` at position `layer` of the middleware chain, or clear that position if it is None.
 
-        The wrapped handlers are cached. If a middleware changes which APIs it wraps, install it again to clear that
-        cache.
+        Running requests are unaffected. The wrapped handlers are cached. If a middleware changes which APIs it wraps,
+        install it again to clear that cache.
         """
         if middleware is None:
             self._middleware.pop(layer, None)

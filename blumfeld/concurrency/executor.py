@@ -1,8 +1,8 @@
 """Running blocking or CPU-heavy work outside the event loop.
 
 Use `run_in_thread` for work that waits for the disk and needs no ordering. Use a `ThreadPool` for work that must run in
-order, or whose threads must be limited. Only one Python thread runs at a time, and each computing thread delays the
-event loop by 0.1 ms, so each kind of CPU-heavy work gets a pool with a single thread.
+order, or on a limited number of threads. Only one Python thread runs at a time, and each CPU-bound thread delays the
+event loop by 0.1 ms. Therefore, each kind of CPU-heavy work gets a pool with a single thread.
 
 All threads come from the injected I/O environment (`Env`) or from that environment's event loop, so a simulation can
 schedule the work deterministically.

@@ -1,6 +1,6 @@
-"""A future that notifies one listener immediately instead of in the next event loop iteration.
+"""A future that runs one callback immediately on completion, instead of in the next event loop iteration.
 
-A connection uses this notification to queue itself in the scheduler. On a busy broker, an ordinary done callback would
+A connection uses this callback to queue itself in the scheduler. On a busy broker, an ordinary done callback would
 delay each response by one more pass of the scheduler.
 """
 

@@ -3,20 +3,20 @@
 Reading a socket only queues its connection. After the event loop has read all ready sockets, the scheduler makes one
 pass of about `BURST_S` over its queues. For each queue, it first handles the requests of the connections, and then
 writes their responses. Separating reading, handling and writing keeps the CPU caches warm, because every socket write
-can wake a client that then runs on the same core. Each listener has its own scheduler, so the passes of several busy
-listeners add up.
+can wake a client that then runs on the same core. Each listener has its own scheduler, so one event loop iteration can
+take one pass for each busy listener.
 
 There are three queues: Produce and Fetch, other requests, and slow requests. The non-empty queues get equal shares of a
 pass. A small request therefore never waits behind many expensive fetches, and a produce does not wait behind thousands
-of heartbeats. `Connection.queue_class` chooses the queue; the response to a fetch that had to wait is sent from the
-queue of other requests.
+of heartbeats. `Connection.queue_class` chooses the queue. When a fetch has waited for data, its connection uses the
+queue for other requests to send the response.
 
 A worker is a connection or any other object that the scheduler runs. A turn is one run of a worker: `take_turn` handles
 its requests, and `end_turn` then writes its responses.
 
 Invariants:
-- A queued worker is called exactly once, and must queue itself again if it has more work.
-- Every turn is ended in the same pass, before the workers of the next queue run.
+- A worker runs exactly once each time it is queued, and must queue itself again if it has more work.
+- `end_turn` is called in the same pass as the matching `take_turn`, before the workers of the next queue run.
 - Each queue is served in FIFO order, so no worker starves.
 - No callback is scheduled while the loop is idle.
 """
@@ -63,7 +63,8 @@ class Worker(Protocol):
     def end_turn(self) -> None:
         """Send the results of the last `take_turn` call. This must not raise.
 
-        The scheduler calls this after it has run all the workers that it takes from the same queue in this pass.
+        The scheduler first calls `take_turn` on a series of workers from one queue, and then calls this method on each
+        of them.
         """
         ...
 

@@ -5,7 +5,8 @@ code passes a generator to `TimeSlicer`. The sizes of the slices are in `budgets
 
 Invariants:
 - Work that takes less than one slice is complete when `TimeSlicer.do` returns, unless earlier work is still queued.
-- A `TimeSlicer` runs queued work in order. `result_of` runs its first slice ahead of the queue.
+- A `TimeSlicer` runs queued work in order. However, `result_of` runs the first slice of its generator immediately,
+  ahead of the queued work.
 - Work that raises an exception does not block the work behind it.
 """
 

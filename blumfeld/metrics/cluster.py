@@ -61,7 +61,8 @@ class ClusterMetrics:
     async def gather(self) -> ClusterSample:
         """Collect the group offsets and the partition offsets from all brokers.
 
-        Groups are read first, so that no committed offset exceeds its partition's end offset.
+        Group offsets are read before partition offsets, so that no committed offset in the result exceeds its
+        partition's end offset.
         """
         groups = await self._groups.all()
         assert self._broker.shares is not None

@@ -21,7 +21,10 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """A node's components, as seen by the metrics. `member` is a `Broker` if the node has the broker role."""
+    """The components of a node from which metrics are read.
+
+    `member` is the node's `NodeContext`, which is a `Broker` if the node has the broker role.
+    """
 
     member: NodeContext
     meter: Meter

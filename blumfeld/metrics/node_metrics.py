@@ -1,8 +1,8 @@
 """A node's own metrics, with the names that Prometheus' JMX exporter gives to Apache Kafka's metrics.
 
-Most values are computed at scrape time; client traffic is counted by `broker/middleware/topic_metrics.py`. The metrics
-of a role that the node lacks are 0, except the broker state, which is omitted. Cluster-wide values come from the active
-controller and are 0 on other nodes, so that sums are correct.
+Most values are computed at scrape time; client traffic is counted by `broker/middleware/topic_metrics.py`. If the node
+lacks the broker or controller role, the metrics of that role are 0, except that the broker state metric is omitted.
+Cluster-wide values come from the active controller and are 0 on other nodes, so that sums are correct.
 """
 
 from __future__ import annotations

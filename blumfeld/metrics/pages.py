@@ -1,4 +1,4 @@
-"""Build the `/metrics` response from a node's metrics and, on one broker, the cluster's metrics."""
+"""Build the `/metrics` response from a node's own metrics. One broker per cluster also adds cluster-wide metrics."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""The HTTP server and the browser protections that the console and the schema registry share."""
+"""Code that the web console and the schema registry share: the HTTP server, and CSRF and DNS rebinding protection."""

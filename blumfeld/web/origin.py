@@ -43,7 +43,7 @@ def host_name(host: str) -> str:
 
 
 def is_rebinding_safe(name: str) -> bool:
-    """Return whether a host name is safe from DNS rebinding, because it is `localhost` or an IP address."""
+    """Return whether a host name is `localhost` or an IP address, and therefore safe from DNS rebinding."""
     try:
         ip_address(name)
     except ValueError:

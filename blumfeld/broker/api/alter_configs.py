@@ -1,7 +1,8 @@
 """AlterConfigs, versions 0–2: replace all configs of a resource (superseded by IncrementalAlterConfigs).
 
-The broker validates its own configs and forwards the changes to the controller. It responds once its metadata has the
-new values, so a following DescribeConfigs sees them. Apache Kafka may briefly return the old values.
+The broker validates changes to broker configs itself, and forwards the request to the controller. The broker responds
+once its metadata has the new values, so a following DescribeConfigs sees them. In Apache Kafka, by contrast,
+DescribeConfigs may briefly return the old values.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """AlterUserScramCredentials, version 0: create, change or delete SCRAM credentials (KIP-554).
 
 The broker responds once its metadata has the change, so the next authentication on this broker uses the new password.
-Apache Kafka may briefly use the old one.
+Apache Kafka, by contrast, may briefly use the old password.
 """
 
 from __future__ import annotations

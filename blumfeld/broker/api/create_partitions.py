@@ -1,6 +1,7 @@
 """CreatePartitions, versions 0–3: increase the partition counts of topics (KIP-195).
 
-Unlike Apache Kafka, the broker responds only once it knows the new partitions' leaders or the wait times out.
+Unlike Apache Kafka, the broker waits a limited time for its metadata to show the new partitions' leaders before it
+responds.
 """
 
 from __future__ import annotations

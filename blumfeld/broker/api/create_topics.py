@@ -1,7 +1,7 @@
 """CreateTopics, versions 2–7: create topics by partition count or replica assignment (KIP-464, KIP-516, KIP-525).
 
-Unlike Apache Kafka, the broker responds only once it knows the new partitions' leaders or the wait times out, so a
-client can use a topic immediately after creating it.
+Unlike Apache Kafka, the broker waits a limited time for its metadata to show the new partitions' leaders before it
+responds. A client can therefore use a topic immediately after creating it.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """DeleteTopics, versions 1–6: delete topics by name or, from version 6, by ID (KIP-516).
 
-Unlike Apache Kafka, the broker responds only once the topics are gone from its metadata or the wait times out.
+Unlike Apache Kafka, the broker waits a limited time for the topics to be removed from its metadata before it responds.
 """
 
 from __future__ import annotations

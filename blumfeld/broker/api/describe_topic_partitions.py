@@ -31,7 +31,7 @@ _Cursor = DescribeTopicPartitionsResponse.Cursor
 
 
 class _CacheKey(NamedTuple):
-    """The cache key of a DescribeTopicPartitions response: all its inputs except the metadata image."""
+    """The cache key of a DescribeTopicPartitions response: everything that affects it, except the metadata image."""
 
     listener: str
     names: tuple[str, ...]

@@ -10,9 +10,10 @@ that takes longer than one time slice to read, continues in a task that yields t
 
 Differences from Apache Kafka:
 - In a session, only the partitions that changed are read (see `broker/fetch/fetch_session_cache.py`).
-- A waiting fetch fails as soon as its session receives a newer fetch. The error is the same as in Kafka.
-- A response of 1 MiB or more counts as full once the space left is below 1/64 of its size.
-- If a follower's fetch advances the high watermark, that fetch's response carries the new value, not the next response.
+- A waiting fetch fails as soon as its session receives a newer fetch. Kafka returns the same error
+  (INVALID_FETCH_SESSION_EPOCH), but later.
+- A response of 1 MiB or more counts as full once the space left under its byte limit is below 1/64 of its current size.
+- If a follower's fetch advances the high watermark, the response to that same fetch already carries the new value.
 - With follower fetching enabled, followers learn of a new high watermark immediately instead of with the next records
   or after `replica.fetch.wait.max.ms`.
 """
@@ -131,7 +132,7 @@ async def _fetch_in_slices(
 def _read_steps(operation: FetchOperation, now: float | None) -> Generator[None, None, None]:
     """Read the partitions of a fetch a few at a time, and yield in between.
 
-    `now` is the current time for the first read, and None when the partitions are read again.
+    `now` is the current time when the fetch reads its partitions for the first time, and None on any later read.
     """
     operation.begin_reading(now)
     entries = list(operation.plan.entries)
@@ -251,7 +252,10 @@ class FetchOperation:
     # Reading.
 
     def read_all(self, now: float | None) -> None:
-        """Read all partitions of this fetch without yielding to the event loop. `now` is as for `_read_steps`."""
+        """Read all partitions of this fetch without yielding to the event loop.
+
+        `now` is the current time when the fetch reads its partitions for the first time, and None on any later read.
+        """
         self.begin_reading(now)
         if not self.is_superseded:
             self.read_partitions([*self.plan.entries], now)
@@ -321,9 +325,9 @@ class FetchOperation:
 
     @property
     def _has_more_committed(self) -> bool:
-        """True if a follower is waiting for a high watermark or log start offset that has changed.
+        """True if a partition has a new high watermark or log start offset that the follower has not received yet.
 
-        This applies only to a fetch session that has `wants_high_watermarks` set.
+        Always false unless the fetch session gets such updates immediately (`wants_high_watermarks`).
         """
         session = self.plan.session
         return session is not None and session.wants_high_watermarks and any(map(_has_unsent_offsets, self.readings))
@@ -331,8 +335,9 @@ class FetchOperation:
     def _is_enough(self) -> bool:
         """Return whether the partitions have enough data to satisfy the fetch's `min_bytes`.
 
-        As in Apache Kafka, a partition with more data than fits counts as its full byte limit, even though only whole
-        batches are sent. A client that reads from an older segment has a backlog and never waits.
+        As in Apache Kafka, a partition with more data than fits in the response contributes its full byte limit to the
+        total, even if the batches actually sent are smaller. A client that reads from an older log segment has a
+        backlog, so its fetch never waits.
         """
         available = 0
         for entry, reading in self.readings.items():
@@ -455,10 +460,10 @@ class FetchOperation:
         return self.respond()
 
     def wake(self, key: Hashable) -> Hashable | None:
-        """Return `key` if the fetch should read its partitions again.
+        """Return the triggered purgatory `key` if the fetch should read its partitions again, and otherwise None.
 
-        None means that the fetch should keep waiting. The purgatory calls this method when a fetch is processed in time
-        slices.
+        None means that the fetch should keep waiting. For a large fetch that is processed in time slices, the purgatory
+        calls this method instead of `try_complete`.
         """
         return key if self.is_worth_reading(key) else None
 
@@ -466,8 +471,8 @@ class FetchOperation:
     def has_changed(self) -> bool:
         """True if the partitions may have changed since they were read.
 
-        Other requests may have run since the read. A follower's own fetch can also cause appends, by advancing the high
-        watermark.
+        Other requests may have run since the read. A follower's fetch can also change the partitions itself: it can
+        advance the high watermark, which can trigger further appends.
         """
         if self.has_error:
             return False  # a second read could lose the error, and the client would not retry
@@ -639,8 +644,9 @@ class FetchOperation:
 def _expected_bytes(log: Log, offset: int) -> int:
     """Estimate the bytes from `offset` to the log end, assuming records of equal size.
 
-    For a follower's read from disk, the response reserves this estimate instead of the partition's whole byte limit. A
-    restarted follower that lacks one record in each of thousands of partitions then gets them all in one response.
+    When a follower's records must be read from disk, the fetch reserves this many bytes of the response for them,
+    instead of the partition's whole byte limit. A restarted follower that lacks one record in each of thousands of
+    partitions can therefore get all those records in one response.
     """
     return log.size * (log.log_end_offset - offset) // max(log.log_end_offset - log.log_start_offset, 1) + 1
 

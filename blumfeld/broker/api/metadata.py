@@ -6,8 +6,8 @@ cluster only up to version 10), and versions 10 and 12 add topic IDs (KIP-516).
 Differences from Apache Kafka:
 - The response waits briefly for an automatically created topic, instead of returning UNKNOWN_TOPIC_OR_PARTITION
   immediately.
-- The reported controller is this broker, if it is alive, instead of a random broker. This broker then forwards the
-  client's admin requests to the active controller.
+- The reported controller is this broker, if it is alive, instead of a random broker. The client then sends its admin
+  requests to this broker, which forwards them to the active controller.
 """
 
 from __future__ import annotations
@@ -89,9 +89,9 @@ def _leaders(image: MetadataImage, topics: Iterable[MetadataRequest.Topic]) -> I
 async def _respond_after_failover(broker: Broker, context: Context, request: MetadataRequest) -> _Response:
     """Build the Metadata response, after waiting briefly for any failed leaders to be replaced.
 
-    A client requests metadata as soon as its connection to a leader breaks. If the response names the same leader, the
-    client backs off for a second or more. The response is therefore delayed if this broker's connection to that leader
-    is broken too.
+    A client requests metadata as soon as its connection to a leader breaks. If the response still names that leader,
+    the client backs off for a second or more. This broker therefore delays the response if its own connection to that
+    leader is also broken.
     """
     await asyncio.sleep(DISCONNECT_GRACE_S)  # give this broker time to notice the broken connection
     unreachable = frozenset(broker.replicas.membership.unreachable)
@@ -157,7 +157,7 @@ def _requested_ids(request: MetadataRequest) -> list[bytes]:
 
 
 class _CacheKey(NamedTuple):
-    """The cache key of a Metadata response: all its inputs except the metadata image."""
+    """The cache key of a Metadata response: everything that affects the response, except the metadata image."""
 
     version: int
     listener: str

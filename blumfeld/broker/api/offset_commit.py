@@ -1,7 +1,7 @@
 """OffsetCommit, versions 2–10: store a group's committed offsets (KIP-848 topic IDs from version 10).
 
-Unknown partitions fail individually while the others are committed. Each offset is stored with its topic ID, so it does
-not apply to a re-created topic with the same name.
+Unknown partitions fail individually while the others are committed. Each offset is stored with its topic ID, so the
+offset no longer applies if the topic is deleted and re-created.
 """
 
 from __future__ import annotations

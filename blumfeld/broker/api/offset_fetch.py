@@ -1,7 +1,7 @@
 """OffsetFetch, versions 1–10: return the committed offsets of groups (KIP-709).
 
-A null topic list requests all topics. Offsets of deleted topics remain until they expire, but version 10 cannot report
-them.
+A null topic list requests all topics. Offsets of deleted topics remain until they expire, but version 10 omits them
+because it identifies topics by ID.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Produce (key 0), versions 3–13: append record batches to partitions that this broker leads.
 
 Supported features, with their first versions: KIP-98 transactions (3), KIP-110 zstd (7), KIP-467 record errors (8),
-KIP-951 leader hints (10), KIP-890 (11, 12) and KIP-516 topic IDs (13).
+KIP-951 leader hints (10), KIP-890 transaction checks (11, 12) and KIP-516 topic IDs (13).
 
 Requests with acks=0 or acks=1 normally complete synchronously, without a task or future. With acks=all, the whole
 request is one waiter in the purgatory. Large requests are appended in parts (`broker/produce/sliced_produce.py`), and
@@ -240,7 +240,7 @@ def _track_append(
     acks: int,
     operation: _ProduceOperation,
 ) -> None:
-    """Add an append to the Produce operation.
+    """Record one partition's append in `operation`, the state of the Produce request.
 
     The operation also tracks any flush or replication that must finish before the response is sent.
     """
@@ -262,7 +262,7 @@ def _track_append(
 def _check(
     records: Records, partition: Partition, context: Context, request: ProduceRequest
 ) -> tuple[ErrorCode, Records]:
-    """Check that the records are exactly one v2 record batch and that this request may write it.
+    """Check that a partition's records form exactly one v2 record batch, and that this request may write the batch.
 
     A truncated second batch is dropped. The log does the remaining validation.
     """

@@ -121,7 +121,7 @@ def share_fetch(
 
 
 def run_to_completion(work: Generator[None, None, T]) -> T:
-    """Run a time-sliced generator to completion without yielding, and return its result."""
+    """Run all steps of a generator without yielding to the event loop, and return the generator's result."""
     while True:
         try:
             next(work)
@@ -389,7 +389,7 @@ class ShareFetchOperation:
     def respond(
         self, fetched: FetchedPartitions | Awaitable[FetchedPartitions], acknowledged: AcknowledgeResults
     ) -> Reply[ShareFetchResponse]:
-        """Combine the acquired records and acknowledgement results into a response, waiting for them if necessary."""
+        """Build the response from the acquired records and the acknowledgement results, once both are available."""
         if isinstance(fetched, dict) and not _is_pending(acknowledged):
             return self._respond(fetched, cast("dict[TopicPartition, ErrorCode]", acknowledged))
         return self._respond_later(fetched, acknowledged)

@@ -1,8 +1,8 @@
 """StreamsGroupHeartbeat, version 0: join, stay in or leave a streams group (KIP-1071).
 
-As in Apache Kafka, the API is available only if the cluster's `streams.version` is 1. Missing internal topics are
-created before the response that reports them as missing, so they exist by the next heartbeat. Apache Kafka creates them
-in the background and reports failures in a later heartbeat.
+As in Apache Kafka, the API is available only if the cluster's `streams.version` is 1. If internal topics are missing,
+the broker creates them before it responds. That response still reports the topics as missing, but they exist by the
+next heartbeat. Apache Kafka, by contrast, creates them in the background and reports failures in a later heartbeat.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """WriteTxnMarkers (key 27), versions 1–2: write commit and abort markers to local leader partitions (KIP-98).
 
-Version 2 carries the transaction version, which determines how the producer epoch is checked (KIP-1228). Version 1
-implies a transaction version without epoch bumps. The request is sent by transaction coordinators, and by
-administrators to abort a hanging transaction.
+Request version 2 carries the transaction version, which determines how the producer epoch is checked (KIP-1228). For
+request version 1, the broker assumes that ending the transaction did not bump the producer epoch. Transaction
+coordinators send this request. Administrators also send it to abort a hanging transaction.
 """
 
 from __future__ import annotations

@@ -25,8 +25,9 @@ if TYPE_CHECKING:
 def changes_certificates(context: Context, resource: ConfigResource, names: Iterable[str]) -> bool:
     """Return whether an authorized client is changing the TLS configs of a broker's listeners.
 
-    No file is read for an unauthorized client, so that error messages cannot reveal anything about files. The
-    controller rejects that client's change.
+    The result is False for an unauthorized client, so that the broker reads no key store or trust store on its behalf.
+    Otherwise, validation errors could reveal information about the broker's files. The controller later rejects the
+    unauthorized change.
     """
     is_about_tls = any(name.startswith(LISTENER_PREFIX) and ".ssl." in name for name in names)
     return is_about_tls and may_alter_broker(context, resource)

@@ -86,7 +86,7 @@ def _check_protocols(before: Iterable[Endpoint], after: Iterable[Endpoint], conf
 
 
 def _check_sasl_unchanged(remaining: Iterable[Endpoint], changed: Iterable[str]) -> None:
-    """Reject changes to the SASL settings of an open listener, which would keep using the old settings."""
+    """Reject changes to the SASL settings of an open listener, because the listener would keep its old settings."""
     prefixes = tuple(f"{LISTENER_PREFIX}{endpoint.name.lower()}." for endpoint in remaining)
     for name in sorted(changed):
         if name.startswith(prefixes) and ".sasl." in name:

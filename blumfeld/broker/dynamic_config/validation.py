@@ -73,7 +73,7 @@ class ConfigChanges(Generic[_Resource]):
                 self._results[resource] = error
 
     async def validate_async(self, validate: Callable[[ConfigResource, _Resource], Awaitable[ApiError | None]]) -> None:
-        """Run an asynchronous validation on each resource to forward, and keep only those that pass."""
+        """Validate each resource in `to_forward` asynchronously, and remove the resources that fail."""
         requested, self.to_forward = self.to_forward, []
         for part in requested:
             resource = ConfigResource(part.resource_type, part.resource_name)
@@ -147,7 +147,7 @@ def validate_resource(
 
 
 def _changes_existing_listener(static: Config, name: str, text: str) -> bool:
-    """Return whether a listener-prefixed config would change the value for an existing listener."""
+    """Return whether setting the listener-prefixed config `name` to `text` would reconfigure an existing listener."""
     listener = name[len(LISTENER_PREFIX) :].partition(".")[0]
     present = next((layer.properties[name] for layer in reversed(static.layers) if name in layer.properties), None)
     names = {part.partition("://")[0].strip().lower() for part in static.list("listeners")}

@@ -1,18 +1,19 @@
 """The broker's cache of incremental fetch sessions (KIP-227).
 
-A session stores its partitions, their fetch positions, the offsets last sent for them, and which of them are *ready*,
-meaning that they may have something to report. A fetch reads only ready partitions, so idle ones cost neither CPU nor
-bandwidth.
+A session stores its partitions, their fetch positions, the offsets last sent for them, and which partitions are
+*ready*. A partition is ready if it may have something to report. A fetch reads only ready partitions, so idle ones cost
+neither CPU nor bandwidth. An *entry* is the state of one partition in a session.
 
 Invariants:
 - A session's epoch is the one that its next request must carry. A request with epoch 0 or -1 closes the session. A
   request with any other unexpected epoch is rejected and leaves the session unchanged.
-- An entry is ready if it is new or updated, if its partition changed, or if it had records or an error last time. All
-  entries become ready when the ACLs change. All entries of a follower's session also become ready if the follower has
-  not fetched for longer than the replica lag limit, because it may need to rejoin the ISRs.
+- An entry is ready if it is new or updated, if its partition changed, or if it had records or an error in the previous
+  fetch. All entries become ready when the ACLs change. All entries of a follower's session also become ready if the
+  follower has not fetched for longer than the replica lag limit, because it may need to rejoin the ISRs.
 - Each entry of a session subscribes to changes of its partition. The entries of a dropped session are unsubscribed
   gradually: every later fetch unsubscribes `budgets.FETCH_SESSION_CLEANUP_PARTITIONS` entries, plus one for each
-  partition in that fetch, so the backlog cannot grow without bound. Until then, notifications to them have no effect.
+  partition in that fetch, so the backlog cannot grow without bound. Notifications to a dropped entry that is still
+  subscribed have no effect.
 - A follower fetches each partition in only one session. Adding a partition to a session closes the follower's other
   sessions that contain the partition. If a delayed duplicate request closes the current session this way, the follower
   sees that the session is gone and resends its offsets. (Apache Kafka reapplies every offset on each fetch instead.) A
@@ -92,7 +93,7 @@ class FetchEntry:
     def locate(self, replicas: ReplicaManager, *, by_id: bool) -> Partition | None:
         """Look up the local replica of this entry's partition, and return it or None.
 
-        If the entry belongs to a fetch session, it also subscribes to changes of that replica.
+        If the entry belongs to a fetch session, also subscribe the entry to changes of that replica.
         """
         known = self.partition
         if known is not None and known.role is not Role.OFFLINE:
@@ -360,9 +361,10 @@ class FetchSessionCache:
         replicas: ReplicaManager,
         current: FetchSession | None = None,
     ) -> None:
-        """Drop a follower's sessions that overlap the request's partitions or have an older broker epoch.
+        """Drop the follower's other sessions that share a partition with the request or have an older broker epoch.
 
-        `follower` is the (ID, broker epoch) pair. `current` is the request's own session, if it has one.
+        `follower` is the follower's (ID, broker epoch) pair. `current` is the request's own session, if any, and is
+        never dropped.
         """
         replica_id, epoch = follower
         candidates = [s for s in self._sessions.values() if s.replica_id == replica_id and s.broker_epoch <= epoch]

@@ -1,15 +1,16 @@
 """Choose the address under which each broker is advertised to a client.
 
-If the client's listener appears in this broker's `advertised.listeners`, brokers are advertised as they registered. The
-same applies to a TLS listener that is bound to a host name, because clients verify that name against the certificate.
-Otherwise:
+If the client's listener appears in this broker's `advertised.listeners`, each broker is advertised under its registered
+address. The same applies to a TLS listener that is bound to a host name, because clients verify that name against the
+certificate. Otherwise:
 
 - This broker is advertised under the address that the client connected to.
-- A broker registered with the same host as this one, as in a development cluster, gets the host that the client
-  connected to and its own port.
-- Any other broker is advertised as it registered.
+- Another broker that registered the same host as this broker, as in a development cluster, keeps its registered port.
+  Its host is replaced with the host that the client connected to.
+- Any other broker is advertised under its registered address.
 
-Invariant: only a listener with the same name as the client's is used. A broker without one is not advertised.
+Invariant: each broker's address comes from its listener with the same name as the listener that the client connected
+to. A broker without such a listener is not advertised.
 """
 
 from __future__ import annotations

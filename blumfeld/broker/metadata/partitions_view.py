@@ -43,7 +43,7 @@ class PartitionsView:
         return (ErrorCode.LISTENER_NOT_FOUND if known else ErrorCode.LEADER_NOT_AVAILABLE), NO_LEADER
 
     def alive(self, replicas: tuple[int, ...]) -> list[int]:
-        """Return the replicas that are online, which is all that Metadata version 0 reports."""
+        """Return the replicas that are online. Metadata version 0 reports only these replicas."""
         return [replica for replica in replicas if replica in self._online]
 
     def offline(self, partition: PartitionRegistration) -> list[int]:

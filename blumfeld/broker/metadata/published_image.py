@@ -65,8 +65,8 @@ async def wait_for_changes(
 ) -> None:
     """Wait up to one second for a set of changes to appear in this broker's metadata.
 
-    `parts` extracts values from a metadata image. The wait ends when every value differs from the one extracted from
-    the earlier image `before`.
+    `parts` is a function that extracts a sequence of values from a metadata image. The wait ends when each value in the
+    current image differs from the corresponding value in the earlier image `before`.
     """
     known = parts(before)
 

@@ -3,8 +3,8 @@
 When a broker disappears from Metadata, librdkafka tears down its connection while it moves the broker's partitions to
 their new leaders. If the teardown finishes first, the partitions have no leader until librdkafka's next check, up to a
 second later. Apache Kafka avoids this because it lists a dead broker until its session expires. Blumfeld fences a dead
-process so quickly that one response would both name the new leaders and omit the dead broker, so that broker stays
-listed a little longer.
+broker so quickly that a single response would both name the new leaders and omit the dead broker. To prevent that,
+Blumfeld keeps listing the broker for `GRACE_PERIOD_S` after fencing it.
 
 Invariant: only the incarnation that was fenced is listed, and only until it is unfenced or registers again.
 """

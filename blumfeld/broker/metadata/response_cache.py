@@ -1,4 +1,4 @@
-"""A cache of large encoded responses, built once in a worker thread and kept until the metadata changes.
+"""A cache of large encoded responses. Each is built once in a worker thread and kept until the metadata changes.
 
 After a failure, all clients request the same metadata at once and retry when they time out. A response with thousands
 of partitions takes many milliseconds to build but almost no time to copy. The cache key must contain everything that
@@ -74,10 +74,10 @@ class ResponseCache:
     def encode_if_deferred(
         self, response: Response | asyncio.Future[R], version: int
     ) -> Reply[Response | EncodedResponse]:
-        """If `response` is a future, wait for its result and encode that in a worker thread.
+        """If `response` is a future, wait for its result and encode the result in a worker thread.
 
-        A future means that the response is being built in time slices and is therefore large. Any other response is
-        returned unchanged.
+        Only large responses arrive as futures, because they are built in time slices. A response that is not a future
+        is returned unchanged.
         """
         return self._encode_later(response, version) if isinstance(response, asyncio.Future) else response
 
@@ -115,7 +115,7 @@ class _PendingBuild:
         return EncodedResponse(self._to_do.pop()(), self._version)
 
     def retarget(self, basis: Basis, build: Callable[[], Response]) -> bool:
-        """Try to reuse this response build for the metadata in `basis`, and return whether that is possible.
+        """Try to make this queued or running build use the metadata in `basis`, and return whether it now does.
 
         A build that has not started yet is switched to that metadata. A running build is reused only if it already uses
         that metadata.

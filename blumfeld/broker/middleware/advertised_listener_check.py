@@ -1,12 +1,12 @@
 """Log a warning when a client receives this broker's advertised address but never connects to it.
 
 The broker cannot see which address a client uses, because ports may be forwarded, so it infers success from the
-client's behavior. A working client opens a second connection or sends a request that only the right broker can serve. A
-failing client requests metadata once and disappears, or keeps bootstrapping again.
+client's behavior. A working client opens a second connection or sends a request that only a partition leader or
+coordinator can serve. A failing client requests metadata once and disappears, or keeps bootstrapping again.
 
-In a multi-broker cluster, a client that disappears may simply be using another broker. A client is therefore tracked
-there only if this broker is its coordinator, or if it repeatedly requests topics that only this broker leads. Only
-listeners in `advertised.listeners` are checked.
+In a multi-broker cluster, a client that disappears may simply be using another broker. In such a cluster, a client is
+therefore tracked only if this broker is its coordinator, or if the client repeatedly requests topics that only this
+broker leads. Only listeners in `advertised.listeners` are checked.
 
 Invariants:
 - At most one warning is logged per listener.
@@ -52,7 +52,7 @@ _CLIENT_ID_AT: Final = 10
 class _TrackedClient(NamedTuple):
     """A client that received the advertised address and is expected to connect to it.
 
-    The entry records the client's connections and its Metadata and FindCoordinator requests since then.
+    The entry records the client's connections and its Metadata and FindCoordinator requests since tracking began.
     """
 
     client_host: str

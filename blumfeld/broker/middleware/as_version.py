@@ -1,8 +1,8 @@
 """`blumfeld.as.version`: limits the API versions and features that clients get to those of an older Kafka release.
 
-Only the listener's responses change. Stored data and the cluster's real feature levels stay as they are. Brokers may
-share a listener with clients, so their requests are recognized by client id and are not limited. This is a testing aid,
-not access control.
+Only the listener's responses change. Stored data and the cluster's real feature levels stay as they are. Requests from
+other brokers are not limited. They are recognized by client ID, because brokers may share a listener with clients. This
+is a testing aid, not access control.
 """
 
 from __future__ import annotations

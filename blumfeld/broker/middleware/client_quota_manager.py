@@ -10,9 +10,9 @@ exempt, and acks=0 requests are exempt from the request time quota.
 Invariants:
 - Clients without a quota are unaffected.
 - A client with a quota has one request in progress per connection, even for Produce.
-- A Fetch over the quota gets a response without records, and the withheld bytes are not counted. If the client has no
-  other usage in the quota window, the records are sent anyway, because they could otherwise never be delivered, and the
-  client is throttled afterwards. A ShareFetch always gets its records and is throttled afterwards.
+- A Fetch over the quota gets a response without records, and the withheld bytes are not counted. However, if the client
+  has no other usage in the quota window, it gets the records and is throttled afterwards. Otherwise, records that alone
+  exceed the quota could never be delivered. A ShareFetch always gets its records and is throttled afterwards.
 """
 
 from __future__ import annotations
@@ -273,9 +273,9 @@ def _frame_bytes(request: ProduceRequest) -> int:
 
 
 def _empty_fetch_response(broker: Broker, request: FetchRequest, response: AnyResponse, version: int) -> FetchResponse:
-    """Return an empty Fetch response in place of a throttled one.
+    """Return an empty Fetch response to replace a response that is withheld because the client is over its quota.
 
-    An existing session is marked to resend its data. A session that the request would have created is dropped.
+    An existing fetch session is marked to resend its data. A fetch session that this request created is dropped.
     """
     session_id = 0
     if version >= SESSIONS_VERSION:

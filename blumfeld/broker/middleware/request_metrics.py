@@ -55,7 +55,7 @@ class RequestCounter:
     def time_next(self, now: float) -> None:
         """Choose the next request whose latency will be measured.
 
-        The number of requests between two samples at most doubles from one sample to the next.
+        The sampling interval, counted in requests, is at most twice the previous interval.
         """
         since, elapsed_s = self.number - self.timed, now - self.timed_at
         interval = int(since / elapsed_s / SAMPLES_PER_SECOND) if elapsed_s > 0 else 2 * since
@@ -91,8 +91,9 @@ class RequestStats:
     def numbers(self) -> list[tuple[str, int, int]]:
         """Return a (request name, version, count) tuple for each API version that has been used.
 
-        As in Kafka, Fetch is also reported as FetchFollower and FetchConsumer. As a side effect, the latency of the
-        next request of each type is measured, in case the request rate has dropped.
+        As in Kafka, Fetch is also reported as FetchFollower and FetchConsumer. As a side effect, the next request of
+        each API version is selected for latency sampling. Otherwise, a drop in the request rate could delay the next
+        sample for a long time.
         """
         found = []
         for counted in [counter for of_api in self.counted.values() for counter in of_api if counter.number]:

@@ -5,7 +5,7 @@ counts and latencies from `request_metrics.py`.
 
 Invariants:
 - Counters never decrease. A deleted topic's counts remain in the total for all topics. If the topic is re-created
-  before its counters are removed, it keeps them.
+  before its counters are removed, the new topic continues from the old counts.
 - Unknown topics are counted only in the total, so clients cannot create unlimited counters.
 """
 
@@ -46,7 +46,7 @@ MAX_STALE_TOPICS: Final = 100
 class TopicCounts:
     """The produce and fetch counters of one topic.
 
-    As in Apache Kafka, a request counts once for each of its partitions.
+    As in Apache Kafka, a request is counted once for each partition that it includes.
     """
 
     __slots__ = (

@@ -1,4 +1,4 @@
-"""One client connection: read request frames, start them, and write the responses in order.
+"""One client connection: read request frames, start handling the requests, and write the responses in order.
 
 Small frames are copied out of a receive buffer that all connections of a listener share. A frame that arrives in
 several reads gets its own buffer, from which its records go directly to the log.
@@ -175,7 +175,7 @@ class Connection(asyncio.BufferedProtocol):
         return True
 
     def _drop_metadata_behind_fetch(self) -> None:
-        """Drop the queued requests of a closed client if a Metadata request is among them and a fetch is waiting.
+        """Drop a disconnected client's queued requests if they include a Metadata request behind a waiting fetch.
 
         Otherwise, deleting the fetched topic would complete the fetch, and the queued Metadata request would then run
         and automatically create the topic again.
@@ -291,8 +291,8 @@ class Connection(asyncio.BufferedProtocol):
     def is_idle_since(self, instant: float) -> bool:
         """Return whether the connection has had no activity since `instant` and may be closed as idle.
 
-        A connection that awaits a response is not idle. The exception is one whose reading is paused, because the
-        broker would not notice if its client disconnected.
+        A connection that awaits a response is not idle. However, such a connection does count as idle if the broker has
+        paused reading from it, because the broker would then not notice a client disconnect.
         """
         return self.last_activity < instant and not (self.is_waiting and self._reading)
 
@@ -367,7 +367,7 @@ class Connection(asyncio.BufferedProtocol):
     # The request memory budget.
 
     def on_memory_granted(self) -> None:
-        """Resume reading after the budget has granted memory for the current frame."""
+        """Resume reading after memory for the current frame has been reserved within `queued.max.request.bytes`."""
         self._charged += self._expected
         self._has_memory = True
         self._update_reading()
@@ -604,7 +604,10 @@ class Connection(asyncio.BufferedProtocol):
         return descriptor
 
     def resume_own_reading(self) -> None:
-        """Leave the heartbeat poller and resume reading through the transport, unless reading is paused."""
+        """Remove this connection from `HeartbeatPoller`, so that the asyncio transport reads the socket again.
+
+        If the connection has paused reading, it stays paused.
+        """
         self._leave_poller()
         if self._reading and self._transport is not None and not self._transport.is_closing():
             self._transport.resume_reading()

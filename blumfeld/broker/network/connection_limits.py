@@ -1,9 +1,10 @@
 """Connection limits across all listeners of a broker.
 
 The limits are `max.connections` (also per listener) and `max.connections.per.ip` with its overrides. A connection over
-a limit is closed immediately, whereas Apache Kafka delays accepting connections over `max.connections`. As in Kafka, a
-broker with several listeners admits an inter-broker connection even at `max.connections`, by closing the least recently
-used client connection. Creation rates are enforced in `connection_rates.py`.
+a limit is closed immediately. (Apache Kafka instead delays accepting connections over `max.connections`.) There is one
+exception, which Kafka also makes: a broker with several listeners admits an inter-broker connection even at
+`max.connections`, by closing the least recently used client connection. Creation rates are enforced in
+`connection_rates.py`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Connection creation rate limits per broker, listener and IP address (KIP-612).
 
-A connection over the broker or listener rate is accepted but muted, as if it were still in the accept queue. A
-connection over its IP address's `connection_creation_rate` quota is closed.
+A connection over the broker or listener rate is accepted but muted: its requests are delayed, as if the connection were
+still in the accept queue. A connection over its IP address's `connection_creation_rate` quota is closed.
 
 Invariants:
 - A listener unmutes delayed connections in order. A connection that would wait longer than `MAX_DELAY_MS` is closed.

@@ -2,13 +2,13 @@
 
 Thousands of members send heartbeats every few seconds, or all rejoin at once. Reading their sockets normally would wake
 the event loop for every heartbeat and delay produce and fetch requests. A connection that sends heartbeats, JoinGroup
-or SyncGroup is therefore paused in its transport and read here.
+or SyncGroup is therefore read by this poller instead of by its asyncio transport, which is paused.
 
-An idle poller reads a connection as soon as data arrives. If a poll finds only heartbeats, on fewer than
-`budgets.HEARTBEAT_CONNECTIONS` connections, the next poll is delayed by `POLL_DELAY_S`. A request other than a
-heartbeat, JoinGroup or SyncGroup, such as a commit or a fetch, returns the connection to its transport. The connection
-moves back to the poller when the client sends JoinGroup, SyncGroup or `REQUIRED_HEARTBEATS` consecutive heartbeats. A
-member that commits every few seconds is therefore delayed only once between rebalances.
+An idle poller reads a connection as soon as data arrives. If a poll reads fewer than `budgets.HEARTBEAT_CONNECTIONS`
+connections and finds only heartbeats, the next poll is delayed by `POLL_DELAY_S`. The transport takes over reading
+again when the client sends anything other than a heartbeat, JoinGroup or SyncGroup (for example, a commit or a fetch).
+The connection moves back to the poller when the client sends JoinGroup, SyncGroup or `REQUIRED_HEARTBEATS` consecutive
+heartbeats. A member that commits every few seconds is therefore delayed only once between rebalances.
 
 Invariants:
 - A connection is read by either its transport or the poller, never by both. Only the transport handles EOF.

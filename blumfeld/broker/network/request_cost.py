@@ -1,12 +1,12 @@
 """Predict, per connection and API key, whether a request will take under 0.5 ms.
 
 The prediction comes from the connection's earlier requests. Without history it is based on the request's size, because
-a fetch of many partitions is a large request. The exception is Produce, which is initially predicted to be fast at any
-size.
+slow requests, such as a fetch of many partitions, tend to be large. The exception is Produce, which is initially
+predicted to be fast at any size.
 
 A measurement covers a whole turn (one run of the connection by the scheduler) and is attributed to the API of the
-turn's last request. Timings use wall time and can be inflated by preemption, so one fast turn marks an API as fast, but
-it takes several consecutive slow turns to mark that API as slow again.
+turn's last request. Timings use wall time, so preemption can make a fast turn look slow. One fast turn therefore marks
+an API as fast, but only several consecutive slow turns mark that API as slow again.
 """
 
 from __future__ import annotations
@@ -46,7 +46,8 @@ class RequestCostPredictor:
         """Update the fast or slow prediction for an API key from a measured processing time.
 
         One fast measurement marks the API as fast. An API that is marked as fast becomes slow only after
-        `SLOW_REQUESTS_THRESHOLD` consecutive slow measurements on the connection. Any other API becomes slow after one.
+        `SLOW_REQUESTS_THRESHOLD` consecutive slow measurements on the connection. An API that is not marked as fast
+        becomes slow after one slow measurement.
         """
         if time_s < QUICK_S:
             self._quick |= 1 << key

@@ -4,7 +4,7 @@ Until a session exists, frames go to a `SaslAuthenticator` one at a time. Later 
 
 Invariants:
 - An unauthenticated connection buffers at most one maximum-size SASL message plus one receive buffer, and only a few
-  connections may buffer that much (see `sasl_listener.py`).
+  connections at a time may buffer that much (see `sasl_listener.py`).
 - After a session expires, the next request closes the connection unless it starts re-authentication (KIP-368).
 """
 
@@ -190,10 +190,10 @@ class SaslConnection(Connection):
             self._after_response(self._authenticator)
 
     def _after_response(self, authenticator: SaslAuthenticator) -> None:
-        """Advance the connection after a SASL response has been queued for sending.
+        """Take the next step of the SASL exchange after a SASL response has been queued for sending.
 
-        If authentication failed, close the connection. Otherwise, adopt the session if there is one and queue the next
-        frame.
+        If authentication failed, close the connection. If it has completed, store the new SASL session and its
+        principal. Unless it failed, queue the next frame.
         """
         if authenticator.has_failed:
             self._later(self.close)  # kafka-python misses a response that is followed by an immediate close

@@ -1,13 +1,13 @@
 """Buffer a connection's responses and write them to its socket.
 
-The responses that a connection produces in one run by the scheduler are written together. For a pipelining client, one
-system call and wake-up per response would cost more than most requests do. Responses with file slices (byte ranges of
-log segments) go through a `FileSender`. So do later responses, until the `FileSender` is empty.
+Each time the scheduler runs a connection, all responses from that run are written together. For a pipelining client,
+one system call and wake-up per response would cost more than most requests do. Responses with file slices (byte ranges
+of log segments) go through a `FileSender`. So do later responses, until the `FileSender` is empty.
 
 Invariants:
 - Bytes are sent in the order in which they were added.
-- Apart from the `FileSender`, nothing is buffered longer than one event loop iteration or beyond
-  `FLUSH_THRESHOLD_BYTES`.
+- Buffered responses are flushed within one event loop iteration, or as soon as they reach `FLUSH_THRESHOLD_BYTES`. Only
+  the `FileSender` may hold data for longer.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ FLUSH_THRESHOLD_BYTES = 64 << 10
 
 
 def _no_op() -> None:
-    """Do nothing. This replaces the callback after the connection closes."""
+    """Do nothing. This function replaces a `SendBuffer`'s `on_writable` callback after the connection closes."""
 
 
 class SendBuffer:

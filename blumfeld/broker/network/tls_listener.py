@@ -3,8 +3,8 @@
 A handshake times out after `HANDSHAKE_S`, and the oldest is aborted once there are `MAX_HANDSHAKES`. Pending handshakes
 count against the connection limits.
 
-Each new connection checks the store files and triggers a reload if they changed, so an idle listener does no polling.
-Established connections keep their original credentials.
+On each new connection, the listener checks its key store and trust store files and reloads them if they changed. An
+idle listener therefore does no polling. Established connections keep their original credentials.
 """
 
 from __future__ import annotations
@@ -91,7 +91,11 @@ class TlsListener:
             self._thread.do(self._reload)
 
     def _reload(self) -> None:
-        """Reload the credentials. This runs in the handshake thread, so later handshakes use the result."""
+        """Reload the listener's TLS credentials.
+
+        This runs in the single thread that also runs the TLS handshakes, so the reload finishes before any handshake
+        step that is queued after it.
+        """
         try:
             self.credentials = Credentials(self._config, self._name, is_sasl=self._is_sasl)
         except ConfigError as error:

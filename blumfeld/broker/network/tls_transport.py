@@ -1,8 +1,8 @@
 """The TLS layer between a socket's transport and a `Connection`.
 
 The layer acts as an asyncio protocol towards the socket and as an asyncio transport towards the `Connection`. The
-`Connection` is created when the handshake completes. The event loop's own TLS is not used because it runs handshakes,
-which take up to 9 ms, on the loop.
+`Connection` is created when the handshake completes. The event loop's own TLS is not used because its handshakes would
+block the loop for up to 9 ms each.
 
 Invariants:
 - No application data is sent unencrypted.

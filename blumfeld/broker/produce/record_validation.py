@@ -1,9 +1,9 @@
 """Validate the records of a Produce request before they are appended.
 
 Validation that would block the event loop runs in a thread. Each request may do one or two milliseconds of validation
-on the event loop (see `Budget`). Its remaining batches go to the broker's single validation thread, a few at a time, so
-that concurrent requests share the thread and only one batch is held decompressed. Later requests on the connection wait
-until that request completes.
+on the event loop (see `Budget`). The request's remaining batches go to the broker's single validation thread, and later
+requests on the connection wait until the request completes. The batches are submitted a few at a time, so that
+concurrent requests share the thread. The thread holds only one decompressed batch at a time.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ def validate_and_append(
 ) -> Reply:
     """Validate the request's batches, then call `append`.
 
-    Small batches are skipped, because the log validates them itself.
+    Small uncompressed batches are not validated here, because the log validates them during the append.
     """
     replicas = broker.replicas
     pending: _Pending = deque()

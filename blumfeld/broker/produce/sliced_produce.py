@@ -1,9 +1,9 @@
 """Append a large Produce request in parts, so that other connections are served in between.
 
-Each part is handled by `api/produce.py` as a separate request. If the parts are not all appended in the first time
-slice, later requests on the same connection wait until the whole request completes, which preserves the producer's
-batch order. They also wait if the request is transactional or has acks=0. All parts are appended even if the client
-disconnects, except for parts that still wait for transaction verification.
+Each part is handled by `api/produce.py` as a separate request. To preserve the producer's batch order, later requests
+on the connection wait for the whole Produce request to complete in three cases: its parts are not all appended in the
+first time slice, it is transactional, or it has acks=0. All parts are appended even if the client disconnects, except
+for parts that still wait for transaction verification.
 """
 
 from __future__ import annotations

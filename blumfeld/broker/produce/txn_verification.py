@@ -1,8 +1,9 @@
-"""Verify with the coordinator that a partition is in a transaction before its first append (KIP-890).
+"""Before a transaction first writes to a partition, verify that the partition was added to the transaction (KIP-890).
 
-From Produce version 12, the verification also adds the partition to the transaction. Older producers add partitions
-themselves, and the broker only checks that they did (`transaction.partition.verification.enable`). Coordinator errors
-are mapped to errors that the producer's version handles correctly.
+The broker asks the transaction coordinator. From Produce version 12, the verification also adds the partition to the
+transaction. Older producers add partitions themselves, and the broker only checks that they did
+(`transaction.partition.verification.enable`). Coordinator errors are mapped to errors that the producer's version
+handles correctly.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Validate the acknowledgements of ShareFetch and ShareAcknowledge requests and apply them per partition.
 
-This module checks only that the batches are well formed. The share-partition checks that the member holds the records.
+This module checks only that the batches are well formed. The share-partition checks that the member holds the
+acquisition locks of the records.
 """
 
 from __future__ import annotations

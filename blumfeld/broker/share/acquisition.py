@@ -1,8 +1,9 @@
 """Select the records that a share fetch acquires: first redeliveries, then new records.
 
-Log batches are normally not split, so a member may get more records than it requested, except in `record_limit` mode
-(KIP-1206). Once records have used half of their delivery attempts, they are redelivered in ever smaller groups, and
-individually on the last attempt. This isolates a poison record, so that its neighbours are not archived with it.
+Record batches are normally not split, so a member may get more records than it requested. Only `record_limit` mode
+(KIP-1206) enforces the limit strictly. Once records have used half of their delivery attempts, they are redelivered in
+ever smaller groups, and individually on the last attempt. This isolates a poison record, so that its neighbours are not
+archived with it.
 """
 
 from __future__ import annotations
@@ -107,8 +108,8 @@ class _Acquisition:
     def redeliver(self, first: int, last: int) -> None:
         """Acquire the available in-flight records in an offset range, so that they are delivered again.
 
-        Records are grouped by the batch of their first delivery. A batch that has failed repeatedly is acquired only in
-        part.
+        Records that were first delivered in one batch are acquired together. If the delivery of that batch has failed
+        repeatedly, only some of its records are acquired.
         """
         known = [run for run in self._deliveries.runs.overlapping(first, last) if run.state is RecordState.AVAILABLE]
         for batch, batch_runs in groupby(known, lambda run: run.batch):
@@ -177,8 +178,8 @@ class _Acquisition:
     def _take_reduced(self, runs: Iterable[Run], first: int, last: int, size: int) -> None:
         """Acquire only part of a batch whose delivery has failed repeatedly, to isolate a poison record.
 
-        `size` is the number of records in the batch. The part is halved with each further attempt, and a record is
-        acquired alone on its last attempt.
+        `size` is the number of records in the batch. The number of records acquired is halved with each further
+        delivery attempt, and a record is acquired alone on its last attempt.
         """
         limits = self._limits
         limit: int | None = None

@@ -1,7 +1,7 @@
 """The broker's share group components, each imported and created on first use.
 
 - `coordinator`: the share coordinator, which stores share-partition state on this broker.
-- `states`: the persister, which reads and writes that state on any broker.
+- `states`: the persister, which reads and writes that state through the share coordinator of any broker.
 - `sharing`: the manager of the share-partitions that this broker leads.
 - `groups`: the share groups that this broker coordinates.
 - `ends`: the lookup of partition end offsets for computing lag.

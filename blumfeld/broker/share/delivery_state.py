@@ -1,7 +1,7 @@
 """The delivery state machine of one share-partition.
 
 It tracks the in-flight records, from the start offset to the last record ever delivered. It does no I/O: the caller
-takes the changes to persist and reports whether each write succeeded.
+collects the state changes, persists them, and reports whether each write succeeded.
 
     AVAILABLE ──acquire──▶ ACQUIRED ──accept──▶ ACKNOWLEDGED
         ▲                      ├──reject, gap, or release after the last attempt──▶ ARCHIVED
@@ -11,8 +11,8 @@ Invariants:
 - An acknowledgement takes effect when it is persisted, and no other member can acquire the record until then. If the
   write fails, the member keeps the record until its lock expires.
 - At most one write is in flight, so writes cannot be reordered. Changes made meanwhile go into the next write.
-- An acknowledgement below the start offset is confirmed only once that start offset is persisted, because the next
-  leader could otherwise redeliver the record.
+- An acknowledgement of a record below the start offset is confirmed only once that start offset is persisted, because
+  the next leader could otherwise redeliver the record.
 - A lock expiry takes effect immediately. It is persisted only so that the next leader knows about it. If that write
   fails, the expiry stays in effect and goes into the next write.
 - The in-flight records are contiguous from `start` to `end`. Offsets in that range that are missing from the loaded
@@ -291,7 +291,7 @@ class DeliveryState:
         self.advance()
 
     def extend(self, last: int) -> None:
-        """Extend the in-flight range to `last` with available, undelivered records."""
+        """Extend the in-flight range up to offset `last`. The added records are AVAILABLE and not yet delivered."""
         self.runs.append(Run(self.end, last, RecordState.AVAILABLE))
         self.end = last + 1
 

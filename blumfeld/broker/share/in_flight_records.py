@@ -1,6 +1,6 @@
-"""The in-flight records of a share-partition, stored as runs of consecutive offsets with the same state.
+"""The in-flight records of a share-partition, stored as runs: offset ranges whose records share one state.
 
-Invariant: the runs are ordered and contiguous, and adjacent runs differ.
+Invariant: the runs are ordered and contiguous, and no two adjacent runs are equal apart from their offsets.
 """
 
 from __future__ import annotations
@@ -70,7 +70,8 @@ class Run:
     def set(self, state: RecordState) -> None:
         """Set the state of the records and clear their acquisition lock.
 
-        A terminal state also clears the delivery count and the range of the original batch.
+        Setting a terminal state (ACKNOWLEDGED or ARCHIVED) also clears the delivery count and `batch`, the offset range
+        of the batch in which the records were first delivered.
         """
         self.state = state
         self.member, self.locked_until_ms, self.change = NO_MEMBER, 0, None
@@ -103,9 +104,9 @@ class Run:
 
 
 class Runs:
-    """The in-flight records of one share-partition, as an ordered list of ranges with the same state.
+    """The in-flight records of one share-partition, as an ordered list of offset ranges.
 
-    The methods also accept offsets that lie outside these ranges.
+    All records within a range share one state. The methods also accept offsets that lie outside these ranges.
     """
 
     __slots__ = ("_near", "_runs")

@@ -8,7 +8,8 @@ delivered, and an acknowledgement is persisted before it takes effect.
 
 Invariants:
 - An acknowledgement gets its response when it is persisted, or an error if the write fails.
-- The initial start offset is persisted before the first delivery, because another leader would choose a different one.
+- The initial start offset is persisted before the first delivery, because a later leader could otherwise choose a
+  different start offset.
 - Closing fails all pending requests, and nothing is written afterwards.
 """
 

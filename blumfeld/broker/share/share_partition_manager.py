@@ -3,8 +3,9 @@
 The manager is created on the first share fetch and uses one timer for all acquisition locks.
 
 Invariants:
-- A share-partition exists while this broker leads the partition and a member of the group has a session here. Pending
-  writes finish before an idle one is dropped, and its state is reloaded on the next use.
+- A share-partition exists while this broker leads the partition and a member of the group has a share session on this
+  broker. An idle share-partition is dropped only after its pending writes finish, and its state is reloaded on the next
+  use.
 - A member that ends its session or loses its connection releases all of its records.
 - No share-partition is opened after `stop`, even if the broker still leads partitions and receives requests.
 """

@@ -112,7 +112,7 @@ class ShareSessionCache:
 def update_partitions(
     session: ShareSession, added: Iterable[TopicPartition], forgotten: Iterable[TopicPartition]
 ) -> None:
-    """Add partitions to a session and remove the forgotten ones."""
+    """Add the `added` partitions to a share session and remove the `forgotten` partitions from it."""
     for partition in added:
         session.partitions.setdefault(partition)
     for partition in forgotten:

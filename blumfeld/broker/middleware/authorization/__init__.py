@@ -1,11 +1,12 @@
 """ACL authorization middleware, with one guard function per API.
 
-A guard is the function that checks the ACLs for one API. It has the name of its API and is defined in the module listed
-in `_FAMILIES`. It removes the unauthorized parts of a request, passes the rest to the handler, and merges the errors
-into the response in request order. If a whole response depends on the principal, as with a fetch session or a list of
-all topics, the handler checks `context.access` itself, which this middleware sets.
+A guard is the function that checks the ACLs for one API. Each guard is named after its API, and `_FAMILIES` lists the
+module that defines it. A guard removes the unauthorized parts of a request, passes the rest to the handler, and merges
+the errors into the response in request order. If a whole response depends on the principal, as with a fetch session or
+a list of all topics, the handler does the check itself. For that purpose, this middleware stores the client's
+permissions in `context.access`.
 
-Invariant: an API that has no guard and is not listed as open to all clients is not served, so an omission cannot grant
+Invariant: an API that has no guard and is not listed in `UNGUARDED_APIS` is not served, so a missing guard cannot grant
 access. Super users bypass all guards.
 """
 

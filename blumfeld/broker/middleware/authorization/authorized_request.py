@@ -1,6 +1,7 @@
 """The request wrapper that the ACL checks use, and helpers that split requests and merge responses.
 
-Authorization errors are placed at the positions that the denied parts had in the request.
+A part of a request is one item that is authorized separately, such as a topic or a group. In the response, each
+authorization error has the position that its denied part had in the request.
 """
 
 from __future__ import annotations
@@ -84,14 +85,15 @@ class AuthorizedRequest:
         *,
         always_handle: bool = False,
     ) -> Any:
-        """Pass the authorized parts of the request to the handler and merge in errors for the others.
+        """Pass the request's authorized parts, such as topics, to the handler, and add errors for the denied parts.
 
         A response with a top-level error is returned unchanged.
 
         Args:
             request_field: The name of the request field that lists the parts.
             response_field: The name of the response field that lists their results.
-            always_handle: Call the handler even if no part is authorized, because it may return a top-level error.
+            always_handle: Call the handler even if no part is authorized, because the handler may return a top-level
+                error.
         """
         request = self.request
         allowed, denied = split_authorized(getattr(request, request_field), may, deny)
@@ -137,7 +139,10 @@ def _decode(response: EncodedResponse, version: int) -> Response:
 def split_authorized(
     parts: Sequence[P], is_allowed: Callable[[P], bool], deny: Callable[[P], A]
 ) -> tuple[list[P], dict[int, A]]:
-    """Return the authorized parts, and the error results of the others keyed by their position."""
+    """Split a request's items, such as topics, into the authorized items and error results for the denied items.
+
+    Each error result is keyed by its item's position in the request.
+    """
     allowed, denied = [], {}
     for position, part in enumerate(parts):
         if is_allowed(part):

@@ -1,8 +1,8 @@
 """ACL authorization for controller requests.
 
-Requests from the controller listener, from broker envelopes and from the broker in the same process all pass through
-here. A forwarded request is authorized as the original client, and any other request as the principal of its
-connection. This node's own requests are not checked.
+Requests reach this module from the controller listener, in an Envelope from a broker, or directly from a broker in the
+controller's own process. A forwarded request is authorized as the original client, and any other request as the
+principal of its connection. Requests that this node makes on its own behalf are not checked.
 
 Requests that do not concern topics, groups, configs or delegation tokens are authorized against the cluster resource.
 `CLUSTER_OPERATION_BY_API` lists the ACL operation that each one requires. Inter-node and Raft requests require
@@ -117,7 +117,7 @@ class GuardedController:
     async def _handle(self, _: object, context: ControllerContext, request: Request) -> Any:
         """Pass the request to the controller, and raise `_NotController` if it is not the active one.
 
-        A NOT_CONTROLLER response would be hidden if it were merged with authorization errors.
+        An exception is used because merging the response with authorization errors would hide NOT_CONTROLLER.
         """
         response = await self._controller.handle(request, context)
         if is_not_controller_error(response):
@@ -126,7 +126,7 @@ class GuardedController:
 
 
 class _NotController(Exception):
-    """This node is not the active controller."""
+    """Raised when a request reaches a controller that is not the active controller."""
 
 
 def _create_topics(call: AuthorizedRequest) -> Any:
@@ -270,7 +270,7 @@ class ControllerAuthorization(Middleware):
 
 
 def local_api_guard(key: ApiKey) -> Guard:
-    """Return the ACL check for an API that a controller node serves without the quorum controller."""
+    """Return the ACL check for an API that a controller node serves directly, without calling `QuorumController`."""
     operation = CLUSTER_OPERATION_BY_API.get(key)
     if operation is None:
         return load_guard(key)

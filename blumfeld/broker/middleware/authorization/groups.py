@@ -1,6 +1,7 @@
 """ACL checks of the APIs that join, describe and delete groups.
 
-A member may see the group's offsets and topic names. READ on a topic is checked when its records are fetched.
+Group membership does not require READ on the group's topics, although a member can see the group's offsets and topic
+names. READ on a topic is checked when the topic's records are fetched.
 """
 
 from __future__ import annotations
