@@ -99,9 +99,9 @@ class Automaton:
         return positions
 
     def _find_next(self, positions: int) -> int:
-        """Return the bit mask of the automaton states that can follow any of the given states.
+        """Return the bit mask of the automaton states that can follow any state in the bit mask `positions`.
 
-        The states are looked up four at a time, which avoids a Python loop.
+        Each hex digit of the mask stands for four states and indexes a precomputed table, which avoids a Python loop.
         """
         nibbles = (b"%x" % positions)[::-1].translate(_NIBBLES)
         return reduce(int.__or__, filter(None, map(list.__getitem__, self._follows_by_nibble, nibbles)), 0)

@@ -1,7 +1,7 @@
 """A connection pool through which coordinators send requests to other brokers, with one connection per broker.
 
-Invariant: every request goes to the broker's address in the current metadata. If the pool's owner calls
-`brokers_changed`, requests in flight to a moved or fenced broker also fail, so that they can be retried sooner.
+Invariant: every request goes to the broker's address in the current metadata. Calling `brokers_changed` fails the
+requests in flight to a broker that is now fenced or has a new address, so that they can be retried sooner.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Look up the high watermarks and log start offsets from which the lag of groups is computed.
 
-Offsets of local leaders are read directly; those of remote leaders are requested with ListOffsets.
+If this broker leads a partition, its offsets are read directly. Otherwise they are requested with ListOffsets.
 """
 
 from __future__ import annotations

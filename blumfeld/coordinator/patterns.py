@@ -1,8 +1,8 @@
 """Match regular expressions from clients in time that grows linearly with the text.
 
-Python's own matcher can take exponential time (`(a+)+$`), which would block the event loop. Like Apache Kafka, this
-module uses RE2, provided that the `patterns` extra is installed (RE2 has no wheel for musl). Otherwise it uses
-`automaton.py`, which lacks only rarely used syntax.
+Python's own matcher can take exponential time (`(a+)+$`), which would block the event loop. If the `patterns` extra is
+installed, this module uses RE2, as Apache Kafka does. RE2 is optional because it has no wheel for musl. Without it,
+this module uses `automaton.py`, which supports all but rarely used syntax.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """A pool with one connection per node, for brokers, controllers and the client.
 
-Invariant: the pool never returns a connection to an address that its node no longer has.
+Invariant: every connection that the pool returns uses the node's current address.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ class ConnectionPool(Generic[Key]):
         return connection
 
     def close_stale(self) -> None:
-        """Close the connections to nodes that moved or became unavailable, so that their requests fail at once."""
+        """Close the connections to nodes that are unavailable or have a new address, failing the requests in flight."""
         for node, connection in list(self._connections.items()):
             if self._resolve(node) != (connection.host, connection.port):
                 del self._connections[node]

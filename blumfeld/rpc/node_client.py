@@ -14,12 +14,12 @@ request failed and leaves retries to the caller. Only `Refused` is evidence that
 
 Invariants:
 - A request is sent at most once. After `Closed` or `TimedOut`, it may or may not have been applied.
-- ApiVersions and any SASL authentication complete before other requests are sent. The first request after
-  `REAUTHENTICATION_FRACTION` of a SASL session's lifetime renews the session (KIP-368).
+- ApiVersions and any SASL authentication complete before other requests are sent. Once `REAUTHENTICATION_FRACTION` of a
+  SASL session's lifetime has passed, the next request triggers re-authentication (KIP-368).
 - A request uses the highest version that both sides support, up to the caller's maximum.
 - When the connection closes, every in-flight request fails.
-- A failed handshake or authentication is retried with exponential backoff. Until then, requests fail with the same
-  error.
+- A failed TLS handshake or authentication is retried with exponential backoff. During the backoff, requests fail with
+  the error of the last attempt.
 """
 
 from __future__ import annotations
@@ -151,8 +151,9 @@ class NodeClient:
     async def send_without_response(self, request: Request) -> None:
         """Send a Produce request with acks=0 and wait until the node has handled it.
 
-        Such a request has no response, so an ApiVersions request is sent right after it. The response to that request
-        ends the wait. Raise LinkError on failure; `Closed` can mean that the node rejected the request.
+        The Produce request has no response, so this method sends an ApiVersions request right after it and waits for
+        the ApiVersions response. Raise LinkError on failure; `Closed` can mean that the node rejected the Produce
+        request.
         """
         connection = self._ready or await self._connect()
         connection.write_request(request, connection.version_of(type(request)))
@@ -199,8 +200,8 @@ class NodeClient:
     async def _open(self) -> ClientConnection:
         """Open a connection.
 
-        During the backoff after a failed TLS handshake or authentication, raise the same error again without
-        connecting.
+        A failed TLS handshake or authentication starts a backoff. During the backoff, raise the error of that failure
+        again without connecting.
         """
         now = self._env.clock.monotonic
         if self._authentication_error is not None and now() < self._retry_at:

@@ -85,8 +85,9 @@ class ClassicGroup:
     def replay(self, value: GroupMetadataValue) -> list[Member]:
         """Apply a group metadata record and return the members that it removes.
 
-        The group becomes Stable, or Empty if the record has no members. Remaining members keep the state that is not
-        persisted: pending requests and the protocols that were not selected.
+        The group becomes Stable, or Empty if the record has no members. Members that stay in the group keep their
+        pending requests. If a member's subscription is unchanged, the member also keeps its full list of protocols,
+        although the record stores only the selected protocol.
         """
         protocol = value.protocol
         before, self.members = self.members, {}
@@ -314,9 +315,10 @@ class ClassicGroup:
 
 
 def max_metadata_bytes(protocols: Iterable[MemberProtocol]) -> int:
-    """Return the size in bytes of the largest metadata among a member's protocols.
+    """Return the size in bytes of the largest metadata field among the protocols that a group member supports.
 
-    The member's subscription in the group metadata record cannot be larger than this.
+    The group metadata record stores one of these fields as the member's subscription, so the result is an upper bound
+    on the size of that subscription.
     """
     return max((len(metadata) for _, metadata in protocols), default=0)
 

@@ -47,8 +47,8 @@ def settings_of(config: Config) -> dict[str, int]:
 class GroupsResetFlag:
     """A flag that records whether a test has removed groups by resetting or restoring the cluster.
 
-    If the flag is set, members of a missing group get an error that makes them rejoin. Otherwise they get
-    GROUP_ID_NOT_FOUND as in Apache Kafka, which is fatal for some clients.
+    If the flag is set, members of a missing group get UNKNOWN_MEMBER_ID and rejoin. Otherwise they get
+    GROUP_ID_NOT_FOUND, as in Apache Kafka. Some clients treat GROUP_ID_NOT_FOUND as fatal.
     """
 
     __slots__ = ("happened",)

@@ -102,7 +102,7 @@ class Expiry:
     def _expire(self, group: ClassicGroup | ModernGroup[Any], now_ms: int, to_write: list[LogRecord]) -> bool:
         """Append tombstones for a group's expired offsets, and for the group itself if it has expired.
 
-        Return False if the limit on tombstones per write was reached first.
+        Return False if `to_write` reached its size limit before all of the group's tombstones were appended.
         """
         group_id = group.group_id
         if not _can_expire(group):
@@ -156,7 +156,8 @@ class Expiry:
 def _can_expire(group: ClassicGroup | ModernGroup[Any]) -> bool:
     """Return whether the group's committed offsets may expire in its current state.
 
-    For a classic group with members, this requires the Stable state and subscriptions that can be decoded.
+    The offsets of a classic group with members may expire only if the group is Stable and its subscriptions can be
+    decoded.
     """
     if not isinstance(group, ClassicGroup):
         return group.expires

@@ -71,7 +71,7 @@ class GroupCoordinator:
         env: The clock and the source of randomness.
         config: The broker configuration.
         replicas: The local replicas. The coordinator subscribes to their leadership changes.
-        controller: The channel used to create the topic.
+        controller: The channel used to create `__consumer_offsets`.
         disconnect_grace_ms: How long a member stays in its group after its connection closes. With None, the session
             timeout applies, as in Kafka.
     """
@@ -362,9 +362,10 @@ class GroupCoordinator:
         return self.runtime.read(self.partition_for(group_id), query, make_error)
 
     def try_read(self, group_id: str, query: Callable[[GroupMachine], T | None]) -> T | None:
-        """Run a read-only query on the group's state machine if all of its writes are committed.
+        """Run a read-only query on the state machine of the group's `__consumer_offsets` partition.
 
-        Return None if the request must go through `submit` instead.
+        Return None if the partition is not loaded, if it has uncommitted writes, or if the query returns None. The
+        caller must then use `submit` instead.
         """
         return self.runtime.try_read(self.partition_for(group_id), query)
 
@@ -372,7 +373,8 @@ class GroupCoordinator:
 def fetch_error(group_id: str, error: ErrorCode) -> OffsetFetchResponse:
     """Return an OffsetFetch error response.
 
-    COORDINATOR_NOT_AVAILABLE is replaced with NOT_COORDINATOR, because consumers do not handle the former.
+    COORDINATOR_NOT_AVAILABLE is replaced with NOT_COORDINATOR, because consumers do not handle
+    COORDINATOR_NOT_AVAILABLE in this response.
     """
     if error is ErrorCode.COORDINATOR_NOT_AVAILABLE:
         error = ErrorCode.NOT_COORDINATOR

@@ -211,7 +211,11 @@ class GroupMachine:
         ticket: Ticket,
         now_ms: int,
     ) -> Decision:
-        """Handle TxnOffsetCommit. The records must carry the producer ID; they take effect with the commit marker."""
+        """Handle TxnOffsetCommit and return the records to write and the response.
+
+        The caller must write the records in the producer's transaction. The offsets take effect when that transaction
+        commits.
+        """
         return self._offsets.commit_in_transaction(request, ticket, now_ms)
 
     def fetch(self, request: OffsetFetchRequest.Group, ticket: Ticket, *, require_stable: bool) -> Decision:
@@ -267,9 +271,9 @@ class GroupMachine:
     # --- Timers ---
 
     def grace_period_ms(self, key: tuple[str, ...], tracker: HeartbeatTracker | None) -> int:
-        """Return the time in milliseconds that a live member needs to send its next heartbeat.
+        """Return how many milliseconds of real time a session timer must wait after a test has advanced the clock.
 
-        Return 0 if `key` is not the key of a session timer.
+        The wait lets a live member send its next heartbeat. Return 0 if `key` is not the key of a session timer.
         """
 
         def classic_ms(session_timeout_ms: int, connection_id: int = -1) -> int:

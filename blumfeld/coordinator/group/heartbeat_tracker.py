@@ -1,8 +1,8 @@
 """Predict the next heartbeat of each classic group member.
 
-The prediction keeps a live member from expiring when a test advances the clock. The classic protocol does not tell the
-broker a member's `heartbeat.interval.ms`, so this module measures it in real time. It is used only on brokers whose
-clock is adjustable.
+The prediction keeps a live member from expiring when a test advances the clock. The classic protocol does not send a
+member's `heartbeat.interval.ms` to the broker, so this module measures the interval in real time. The module is used
+only on brokers whose clock is adjustable.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class HeartbeatTracker:
         self._closed_s: dict[int, float] = {}
 
     def on_sync(self, request: SyncGroupRequest) -> None:
-        """Record the time of a member's SyncGroup request, which restarts the timing of its heartbeats."""
+        """Record the time of a member's SyncGroup request, and restart the measurement of its heartbeat interval."""
         history = _History(request.generation_id, self._monotonic())
         _put(self._members, (request.group_id, request.member_id), history)
 

@@ -126,7 +126,7 @@ class JoinHandler:
     def _reject_group_full(self, join: Join, group: ClassicGroup, now_ms: int) -> Decision:
         """Reject a join because the group is full.
 
-        The member is also removed, so that the rebalance does not wait for it.
+        If the sender is already a member, it is removed from the group, so that the rebalance does not wait for it.
         """
         responses = [Completion(join.ticket, join_error(ErrorCode.GROUP_MAX_SIZE_REACHED, ""))]
         self._rebalances.remove_member(group, join.request.member_id, responses)

@@ -117,10 +117,10 @@ class Member:
 
     @property
     def is_awaiting_response(self) -> bool:
-        """Whether the member is waiting for a JoinGroup or SyncGroup response.
+        """Whether a pending JoinGroup or SyncGroup response keeps the member's session from expiring.
 
-        The session of a waiting member does not expire. The value is always False for a new member, because its first
-        JoinGroup request has a separate timeout.
+        The value is False while a new member waits for its first JoinGroup response, so that this wait can time out
+        after `NEW_MEMBER_JOIN_TIMEOUT_MS`.
         """
         is_waiting = self.join_ticket is not None or self.sync_ticket is not None or self.has_queued_response
         return is_waiting and not self.is_new

@@ -95,7 +95,8 @@ class OffsetStore:
     def end_transaction(self, producer_id: int, *, committed: bool) -> None:
         """Commit or discard the offsets of a producer's transaction.
 
-        A transactional offset does not replace an offset that was written later in the log.
+        On commit, an offset from the transaction is ignored if the partition has a committed offset whose record is
+        later in the log.
         """
         for (group_id, topic, partition), offset in self._pending.pop(producer_id, {}).items():
             self._close(group_id, topic, partition, producer_id)
@@ -105,9 +106,9 @@ class OffsetStore:
                     self.put(group_id, topic, partition, offset, -1)
 
     def _close(self, group_id: str, topic: str, partition: int, producer_id: int | None = None) -> set[int]:
-        """Stop tracking a producer's pending offset commit for a partition, and return the removed producer IDs.
+        """Remove a producer from the set of producers that have a pending offset commit for a partition.
 
-        If `producer_id` is None, all producers are removed.
+        If `producer_id` is None, remove all producers from the set. Return the removed producer IDs.
         """
         partitions = self._open_producers.get(group_id, {})
         producers = partitions.get((topic, partition), set())

@@ -125,7 +125,7 @@ class Offsets:
     ) -> list[LogRecord]:
         """Return the records for the valid offsets, and set an error in `response` for the others.
 
-        Apache Kafka stores transactional commits without topic IDs.
+        Transactional commits pass `with_topic_ids=False`, because Apache Kafka stores them without topic IDs.
         """
         to_write: list[LogRecord] = []
         for topic, topic_result in zip(request.topics, response.topics, strict=True):
@@ -204,8 +204,8 @@ class Offsets:
         """Handle OffsetFetch for one group and respond with its committed offsets.
 
         If the request's topic list is null, all topics are included. With `require_stable`, a partition with a pending
-        transactional offset returns UNSTABLE_OFFSET_COMMIT (KIP-447). Every fetch waits for earlier writes to be
-        committed; Kafka does so only with `require_stable`.
+        transactional offset returns UNSTABLE_OFFSET_COMMIT (KIP-447). The response always waits until earlier writes
+        are committed, whereas Apache Kafka waits only with `require_stable`.
         """
         modern = self._modern.get(request.group_id)
         error = ErrorCode.NONE

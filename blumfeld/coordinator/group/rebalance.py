@@ -278,8 +278,8 @@ class Rebalances:
     def expire_session(self, group: ClassicGroup, member_id: str, now_ms: int) -> Decision:
         """Remove a member whose session has timed out, and rebalance the group if necessary.
 
-        A member that is waiting for a JoinGroup or SyncGroup response is kept. The timer also expires member IDs that
-        were issued but never used.
+        A member that is waiting for a JoinGroup or SyncGroup response is kept. If `member_id` was issued to a client
+        that never joined with it, the ID is discarded.
         """
         member = group.members.get(member_id)
         if member is not None and member.is_awaiting_response:

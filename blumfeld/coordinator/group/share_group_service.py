@@ -70,7 +70,7 @@ class ShareGroupCoordinator:
         """The running initialization task of each group."""
 
     async def stop(self) -> None:
-        """Cancel the running initializations. The next coordinator of the groups restarts them."""
+        """Cancel all running initializations of share state. Each group's next coordinator restarts the work."""
         tasks = list(self._initializations.values())
         for task in tasks:
             task.cancel()
@@ -120,7 +120,10 @@ class ShareGroupCoordinator:
         return await second_reply if isinstance(second_reply, asyncio.Future) else second_reply
 
     def _start_initialization(self, group_id: str) -> None:
-        """Start initializing the group's pending partitions, unless an initialization is already running."""
+        """Start a task that creates the share state of the group's partitions that are marked as initializing.
+
+        Do nothing if such a task is already running for the group.
+        """
         group = self._read(group_id, lambda machine: machine.share.group(group_id))
         if group is None or not group.states.initializing or group_id in self._initializations:
             return
@@ -227,7 +230,10 @@ class ShareGroupCoordinator:
         return _alter_error(written) if isinstance(written, RequestRejected) else response
 
     async def delete_offsets(self, request: DeleteShareGroupOffsetsRequest) -> DeleteShareGroupOffsetsResponse:
-        """Handle DeleteShareGroupOffsets, which deletes an empty group's state for whole topics."""
+        """Handle DeleteShareGroupOffsets by deleting the group's share state for every partition of the given topics.
+
+        The group must have no members.
+        """
         group_id = request.group_id
         response = DeleteShareGroupOffsetsResponse(error_code=ErrorCode.NONE, responses=[])
         topic_names: dict[bytes, str] = {}

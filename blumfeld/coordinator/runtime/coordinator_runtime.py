@@ -2,15 +2,15 @@
 
 A shard is the state machine, log and pending responses of one partition. The runtime works with any state machine, and
 the group, transaction and share coordinators each have their own runtime. Loading replays the whole log in slices of a
-few milliseconds, so that the event loop stays responsive. A shard that has received a request is loaded first. There
-are no snapshots, because these logs are kept short.
+few milliseconds, so that the event loop stays responsive. If a request arrives for a shard that is waiting to be
+loaded, that shard moves to the front of the loading queue. There are no snapshots, because these logs are kept short.
 
 Invariants:
 - A partition has a shard if and only if this broker leads the partition.
 - One event loop timer serves all deadlines, so an idle runtime uses no CPU.
 - After a stall of the event loop or the process, pending requests are read before any session expires.
-- While a test has paused the clock, only timers that are due within `_SHORT_DELAY_MS` expire. These timers still expire
-  so that groups can complete a rebalance.
+- While a test has paused the clock, only timers that are due within `_SHORT_DELAY_MS` expire. This exception lets
+  groups complete a rebalance.
 """
 
 from __future__ import annotations
@@ -172,7 +172,10 @@ class CoordinatorRuntime(Generic[M]):
         return None if shard is None or shard.state is not State.ACTIVE else shard.machine
 
     def try_read(self, index: int, query: Callable[[M], T | None]) -> T | None:
-        """Run a query on partition `index` if all its writes are committed. Otherwise return None."""
+        """Run a read-only query on the state machine of partition `index`.
+
+        Return None without running the query if the partition is not loaded or has uncommitted writes.
+        """
         shard = self._shards.get(index)
         return None if shard is None or not shard.is_committed else query(shard.machine)
 

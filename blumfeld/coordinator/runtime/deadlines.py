@@ -6,7 +6,7 @@ Postponing a deadline, as every heartbeat does, only updates its due time. The o
 entry reaches the top of the heap, it is re-inserted with the new due time. `next_due` re-inserts such entries in bulk,
 which avoids one wake-up per member. A caller that holds a `Deadline` can postpone it without a lookup.
 
-Invariant: for each key, the heap has an entry no later than the key's deadline. The heap has at most about twice as
+Invariant: each key has a heap entry whose time is at or before the key's deadline. The heap has at most about twice as
 many entries as there are keys.
 """
 

@@ -52,8 +52,8 @@ class Replication(NamedTuple):
 def replication_of(config: Config, cluster: ClusterImage, prefix: str) -> Replication:
     """Return the replication factor and related configs with which to create an internal topic.
 
-    A replication factor that the user has configured is used unchanged. A default factor depends on the number of
-    registered brokers, and the controller adds replicas as more brokers join.
+    A replication factor that the user has configured is used unchanged. Otherwise the factor depends on the number of
+    registered brokers, and the controller increases it as more brokers join.
 
     Args:
         config: The broker's configuration.

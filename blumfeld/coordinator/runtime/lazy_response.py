@@ -1,6 +1,6 @@
 """An awaitable that starts its work only when it is awaited.
 
-A handler may drop a coordinator's response without awaiting it if the client has disconnected. With a plain coroutine,
+If the client has disconnected, a handler may drop a coordinator's response without awaiting it. With a plain coroutine,
 Python would then warn that the coroutine was never awaited.
 """
 

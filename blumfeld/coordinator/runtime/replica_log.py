@@ -119,7 +119,7 @@ class ReplicaLog:
             self._on_commit()
 
     def on_leadership(self, partition: Partition) -> None:
-        """Ignore a leadership change. The coordinator reports these changes to the runtime itself."""
+        """Do nothing, because the coordinator service already passes leadership changes to `CoordinatorRuntime`."""
 
     @property
     def _partition(self) -> Partition:

@@ -58,7 +58,7 @@ class State(IntEnum):
 
 
 class RequestTicket(Ticket, Generic[R]):
-    """The handle of a pending request, which holds its response or a future for the response."""
+    """The handle of a pending request. The handle holds the response or a future for it."""
 
     __slots__ = ("_future", "_has_response", "_make_error", "_response")
 
@@ -301,7 +301,7 @@ class Shard(Generic[M]):
         self.release()
 
     def release(self) -> None:
-        """Run the commit callbacks and send the responses that were waiting for the high watermark."""
+        """Run the commit callbacks and send the responses for all writes that the high watermark has now reached."""
         while self._commit_callbacks and self._commit_callbacks[0][0] <= self.log.high_watermark:
             self._commit_callbacks.popleft()[1]()
         waiting = self._waiting

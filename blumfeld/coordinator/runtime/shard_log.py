@@ -62,7 +62,10 @@ class ShardLog(Protocol):
         ...
 
     def notify_waiters(self) -> None:
-        """Wake the fetchers that wait for appends. The high watermark may advance during this call."""
+        """Wake the pending fetch requests that are waiting for new records.
+
+        The high watermark may advance during this call.
+        """
         ...
 
     async def read(self, offset: int, max_bytes: int) -> Buffer:

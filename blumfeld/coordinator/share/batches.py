@@ -1,9 +1,9 @@
 """State batches, which are offset ranges with the same delivery state, and how they are merged.
 
-Where two batches overlap, the higher delivery count wins. For equal counts the higher state number wins, because
-records move from available to acknowledged or archived and never back.
+Where two batches overlap, the higher delivery count wins. For equal counts, the delivery state with the higher numeric
+value wins, because records move from available to acknowledged or archived and never back.
 
-Invariant: the batches of a state are sorted, do not overlap, and do not start below the start offset.
+Invariant: the batches of a share partition are sorted, do not overlap, and do not start below its start offset.
 """
 
 from __future__ import annotations
@@ -33,8 +33,8 @@ class StateBatch(NamedTuple):
 def overlay(older: Sequence[StateBatch], newer: Iterable[StateBatch], start_offset: int) -> list[StateBatch]:
     """Merge newer state batches into older ones and return the combined list.
 
-    Where batches overlap, the higher delivery count wins, and then the higher state. Offsets below `start_offset` are
-    dropped, unless `start_offset` is -1.
+    Where batches overlap, the higher delivery count wins. For equal counts, the delivery state with the higher numeric
+    value wins. Offsets below `start_offset` are dropped, unless `start_offset` is -1.
     """
     runs = list(older)
     for batch in newer:

@@ -10,8 +10,8 @@ of those. Idle share partitions get new snapshots so that they do not block prun
 
 Invariant: replaying the log reproduces `states`.
 
-Unlike Apache Kafka, the machine rejects a batch with an invalid offset range, and a repeated initialization keeps the
-existing state.
+The machine differs from Apache Kafka in two ways. It rejects a state batch with an invalid offset range. It also keeps
+the existing state if an initialization repeats the current state epoch and has no start offset.
 """
 
 from __future__ import annotations
@@ -244,9 +244,10 @@ class ShareMachine:
         return Decision(committed=lambda: self._context.delete_before(oldest))
 
     def _renew_snapshots(self, now_ms: int) -> Decision:
-        """Replace old share partition snapshots so that the log can be pruned.
+        """Append a new snapshot for each share partition whose latest snapshot is old, so that the log can be pruned.
 
-        Nothing is written if all share partitions have been idle since their snapshots were last rewritten.
+        Nothing is written if this method wrote the latest snapshot of every share partition. Without this check, an
+        idle coordinator would rewrite the same snapshots forever.
         """
         oldest_ms = now_ms - self._config.snapshot_interval_ms
         old: list[LogRecord] = []

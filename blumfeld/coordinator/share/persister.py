@@ -1,4 +1,4 @@
-"""The client for share coordinators, which routes each request to the local or a remote coordinator and retries.
+"""The client that routes share state requests to the local or a remote share coordinator, with retries.
 
 Partition leaders use the persister to read and write share state. Group coordinators use it to initialize, summarize
 and delete share state.
@@ -100,7 +100,7 @@ class SharePersister:
         self._tasks: set[asyncio.Task[Any]] = set()
 
     def apply(self, delta: MetadataDelta) -> None:
-        """Close the connections to brokers that have moved or become unavailable."""
+        """Close the connections to brokers that are no longer available or whose address has changed."""
         if delta.cluster is not None:
             self._brokers.brokers_changed()
 
@@ -179,7 +179,10 @@ class SharePersister:
         return (await self._send_all(api, {key: part}))[key]
 
     async def _send_all(self, api: _Api[R], parts: Mapping[ShareKey, Any]) -> dict[ShareKey, R]:
-        """Send a request for all partitions, retrying unavailable coordinators for up to RETRY_TIMEOUT_S."""
+        """Send a request for each share partition to its coordinator, and return the results.
+
+        Partitions that fail with a retriable error are retried for up to RETRY_TIMEOUT_S.
+        """
         results: dict[ShareKey, R] = {}
         remaining = dict(parts)
         deadline, backoff = self._clock.monotonic() + RETRY_TIMEOUT_S, Backoff(INITIAL_BACKOFF_S, MAX_BACKOFF_S)

@@ -69,7 +69,7 @@ def update(
     complete_count: int,
     batches: Sequence[StateBatch],
 ) -> LogRecord:
-    """Return an update record that follows the snapshot with the given epoch."""
+    """Return a record that updates a share partition's state. `snapshot_epoch` identifies the preceding snapshot."""
     record_key = ShareUpdateKey(group_id=key.group_id, topic_id=key.topic_id, partition=key.partition)
     value = ShareUpdateValue(
         snapshot_epoch=snapshot_epoch,

@@ -58,7 +58,7 @@ class ShareCoordinator:
         env: Provides the clock.
         config: The broker configuration.
         replicas: The local replicas. The coordinator subscribes to their leadership changes.
-        controller: The channel used to create the topic.
+        controller: The channel used to create `__share_group_state`.
     """
 
     def __init__(self, env: Env, config: Config, replicas: ReplicaManager, controller: ControllerChannel) -> None:

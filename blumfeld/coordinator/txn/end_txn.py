@@ -1,11 +1,12 @@
 """Validate an EndTxn request and recognize retries.
 
-An older client keeps its producer epoch across transactions, so its request is a retry if the transaction is already
-complete. A KIP-890 client gets a new epoch at the end of each transaction, so its retry carries the previous epoch.
+A client that predates KIP-890 keeps its producer epoch across transactions, so its request is a retry if the
+transaction is already complete. A KIP-890 client gets a new epoch at the end of each transaction, so its retry carries
+the previous epoch.
 
-If an older client ended the last transaction, the epoch was not bumped. A request with the previous epoch then comes
-from a fenced producer and is not treated as a retry. Apache Kafka accepts such a request, and so gives the fenced
-producer the epoch of the producer that replaced it.
+If a client that predates KIP-890 ended the last transaction, the epoch was not bumped. A request with the previous
+epoch then comes from a fenced producer, so this module rejects it. This differs from Apache Kafka, which accepts the
+request as a retry and so gives the current producer's epoch to the fenced producer.
 """
 
 from __future__ import annotations

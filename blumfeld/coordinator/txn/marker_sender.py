@@ -1,18 +1,21 @@
-"""Deliver the markers of prepared transactions to the current leaders of their partitions.
+"""Deliver transaction markers to partition leaders.
+
+A transaction needs markers once it is prepared, that is, in the PrepareCommit or PrepareAbort state.
 
 Markers for local partitions are written directly. The others are batched into WriteTxnMarkers requests, with one
 request in flight per broker. A failed marker is retried at the current leader after a backoff of up to one second, or
 as soon as the metadata changes.
 
-If a partition rejects a marker because the marker's producer epoch is old, the partition already has a later marker and
-counts as done. In Apache Kafka, the transaction would stay prepared until its coordinator moves.
+If a partition rejects a marker because the marker's producer epoch is old, the partition already has a later marker, so
+this module does not retry. This differs from Apache Kafka, where the transaction would stay prepared until another
+broker becomes its coordinator.
 
 Invariants:
 - The `done` callback of `send` is called at most once, in a later event loop iteration. It is not called in these
   cases: `cancel_partition` has cancelled the markers, a later `send` has replaced them, or a partition leader reports
   that a newer coordinator has taken over.
-- A partition is done when its leader reports that all in-sync replicas have the marker, when its leader returns an
-  error that is in `FINAL_RESULTS`, or when the partition is deleted.
+- A partition needs no further attempt when its leader reports that all in-sync replicas have the marker, when its
+  leader returns an error that is in `FINAL_RESULTS`, or when the partition is deleted.
 - Memory is bounded by the coordinator's prepared transactions.
 """
 
@@ -56,7 +59,7 @@ FINAL_RESULTS: Final = frozenset(
 
 
 class _PendingMarkers:
-    """The progress of one transaction's markers: the remaining partitions and those that are waiting for a retry."""
+    """The partitions that still need one transaction's marker, and which of them are waiting for a retry."""
 
     __slots__ = ("backoff", "done", "is_finished", "markers", "remaining", "retrying", "timer")
 
@@ -118,9 +121,9 @@ class MarkerSender:
     def send(self, markers: Markers, done: Callable[[], None]) -> None:
         """Start writing a transaction's markers to its partitions, and call `done` when all are written.
 
-        Markers that are still pending for the same transactional ID are replaced. Sending starts in the next loop
-        iteration, so that the producer's response goes out first. Any request that arrives after that response still
-        sees the markers in the local partitions.
+        Markers that are still pending for the same transactional ID are replaced. Sending starts in the next event loop
+        iteration, so that the response to the producer goes out first. Markers for partitions that this broker leads
+        are still appended before the broker handles the producer's next request.
         """
         before = self._pending.pop(markers.transactional_id, None)
         if before is not None:

@@ -137,7 +137,8 @@ class _MarkerWrites:
     def try_commit(self, key: Hashable) -> bool | None:
         """Return True if no marker is still waiting for replication, and None otherwise.
 
-        The purgatory calls this method. It records an error for each append that has failed or timed out.
+        The purgatory calls this method to check for completion. The method also records an error for each append that
+        has failed or timed out.
         """
         for topic_partition, (partition, end) in list(self.uncommitted.items()):
             state = partition.commit_state(end)

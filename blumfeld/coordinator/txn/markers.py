@@ -25,7 +25,10 @@ class Markers(NamedTuple):
     partitions: frozenset[TopicPartition]
 
     def batch(self, now_ms: int, leader_epoch: int = 0) -> bytes:
-        """Encode the marker as a control batch. The append normally sets the leader epoch."""
+        """Encode the marker as a control batch.
+
+        Callers can normally omit `leader_epoch`, because the leader sets that field when it appends the batch.
+        """
         return end_transaction_batch(
             commit=self.committed,
             base_offset=0,

@@ -147,7 +147,7 @@ class TransactionVerifier:
             reply = self._submit(*verification)
 
     def apply(self, delta: MetadataDelta) -> None:
-        """Close the connections to brokers that have moved or become unavailable."""
+        """Close the connections to brokers that are no longer available or whose address has changed."""
         if delta.cluster is not None:
             self._brokers.brokers_changed()
 

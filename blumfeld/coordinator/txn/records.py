@@ -1,9 +1,9 @@
 """Build and decode `__transaction_state` records in the format of Apache Kafka 4.3.
 
 Values are written as version 0 if transaction.version is 0, and otherwise as version 1, whose tagged fields hold the
-previous and next producer IDs and the client's transaction version. Version 1 is also used for a transaction that
-started before the feature was lowered to 0, because version 0 cannot hold the next producer ID. Both versions are read,
-so a partition can move between Kafka and Blumfeld brokers.
+previous and next producer IDs and the client's transaction version. As an exception, a transaction that started before
+transaction.version was lowered to 0 is still written as version 1, because version 0 cannot hold the next producer ID.
+Both versions are read, so a partition can move between Kafka and Blumfeld brokers.
 """
 
 from __future__ import annotations

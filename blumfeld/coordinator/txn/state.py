@@ -94,7 +94,7 @@ class Transaction(NamedTuple):
         )
 
     def with_partitions(self, added: Iterable[TopicPartition], client_version: int, now_ms: int) -> Transaction:
-        """Return the state after adding partitions. The first partitions start the transaction."""
+        """Return the state after adding partitions. If no transaction is open, this starts one."""
         return self._next(
             TransactionState.ONGOING,
             now_ms,
@@ -122,7 +122,7 @@ class Transaction(NamedTuple):
     def completed(self, now_ms: int) -> Transaction:
         """Return the transaction in the COMPLETE_COMMIT or COMPLETE_ABORT state.
 
-        This transition follows the writing of all markers.
+        Call this method after all transaction markers are written.
         """
         committed = self.state is TransactionState.PREPARE_COMMIT
         state = TransactionState.COMPLETE_COMMIT if committed else TransactionState.COMPLETE_ABORT
@@ -138,7 +138,7 @@ class Transaction(NamedTuple):
 
     @property
     def next_identity(self) -> tuple[int, int]:
-        """The producer ID and epoch for the transaction that follows this prepared one."""
+        """The producer ID and epoch that the producer will use after this transaction completes."""
         if self.client_version >= EPOCH_BUMP_VERSION and self.next_producer_id != NO_ID:
             return self.next_producer_id, 0
         return self.producer_id, self.producer_epoch

@@ -80,7 +80,7 @@ class TransactionCoordinator:
         env: The clock and network to use.
         config: The broker configuration.
         replicas: The local replicas. The coordinator subscribes to their leadership changes.
-        controller: The channel used to create the topic and to allocate producer IDs.
+        controller: The channel used to create `__transaction_state` and to allocate producer IDs.
         groups: The group coordinator, which completes transactional offset commits.
         purgatory: Used to wait for the replication of markers.
         listener: The name of the inter-broker listener.
@@ -295,7 +295,7 @@ class TransactionCoordinator:
         return LazyResponse(submit_later)
 
     def _after_markers(self, transactional_id: str, timeout_s: float, submit: Callable[[], Reply[R]]) -> Reply[R]:
-        """Run a request, first waiting up to `timeout_s` if the previous transaction is still completing."""
+        """Run a request after waiting up to `timeout_s` for the previous transaction's markers to be written."""
 
         def is_ending(machine: TransactionMachine) -> bool:
             current = machine.transactions.get(transactional_id)

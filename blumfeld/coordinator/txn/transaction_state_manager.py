@@ -224,7 +224,10 @@ class TransactionMachine:
         return self._complete(transactional_id, now_ms)
 
     def resend_markers(self) -> Decision:
-        """Resend the pending markers in a new leader epoch, because brokers may fence the old coordinator epoch."""
+        """Resend the pending markers after the leader epoch of this `__transaction_state` partition has changed.
+
+        That leader epoch is the coordinator epoch in the markers, and brokers may reject markers that have the old one.
+        """
         for transactional_id in list(self._pending_markers):
             self._send_markers(transactional_id)
         return NOTHING
@@ -249,7 +252,11 @@ class TransactionMachine:
         return Decision(committed=send_all)
 
     def expire(self, key: tuple[str, ...], now_ms: int) -> Decision:
-        """Handle an expired timer: abort timed-out transactions, expire old IDs, or retry a completion."""
+        """Handle an expired timer.
+
+        Depending on the timer, abort timed-out transactions, expire unused transactional IDs, or retry the write of a
+        COMPLETE_* record.
+        """
         if key == ABORT_KEY:
             return self._abort_timed_out(now_ms)
         if key == EXPIRE_KEY:
@@ -416,8 +423,8 @@ def _is_idle(transaction: Transaction) -> bool:
 def _is_same_producer(current: Transaction, producer_id: int, producer_epoch: int) -> bool:
     """Return whether the request comes from the current producer of the transactional ID.
 
-    A producer gets a new ID when it has used all epochs of the old one. The old ID with its last epoch also matches,
-    because the producer may not have received the new ID.
+    A producer gets a new ID when it has used all epochs of the old one. A request with the old ID and its last epoch is
+    also accepted, because the producer might not have received the new ID.
     """
     has_new_id = producer_id == current.previous_producer_id and producer_epoch >= MAX_ISSUED_EPOCH
     return producer_id == current.producer_id or has_new_id

@@ -132,7 +132,7 @@ class ClassicMembers:
         return are_classic and config.can_downgrade and len(group.members) <= config.max_size
 
     def _join_classic_group(self, join: Join, group: ConsumerGroup, replaced: ConsumerMember, now_ms: int) -> Decision:
-        """Convert a consumer group to a classic group, then add the joining member as a new member.
+        """Convert a consumer group to a classic group, then add the sender of the JoinGroup request as a new member.
 
         This happens when the last consumer-protocol member is a static member that restarts with the classic protocol.
         """
@@ -244,7 +244,7 @@ class ClassicMembers:
 
 
 def _is_supported(group: ConsumerGroup, join: Join) -> bool:
-    """Return whether the joining member shares a protocol with all classic members of the group."""
+    """Return whether the joining member supports a protocol that every classic member of the group also supports."""
     names = [name for name, _ in join.protocols]
     return any(group.classic_protocols.get(name, 0) == group.classic_members for name in names)
 

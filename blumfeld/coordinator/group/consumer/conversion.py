@@ -32,7 +32,7 @@ _log = logging.getLogger(__name__)
 
 
 class Upgraded(NamedTuple):
-    """The records that upgrade a classic group, and a temporary copy of the consumer group that they create."""
+    """A prepared upgrade of a classic group: the records to write and a temporary copy of the new consumer group."""
 
     group: ConsumerGroup
     records: list[LogRecord]
@@ -76,8 +76,8 @@ def upgrade(shard: GroupShardState, classic: ClassicGroup) -> Upgraded:
 def _assigned_hash(shard: GroupShardState, members: list[ConsumerMember]) -> int:
     """Return the metadata hash of the topics that the members subscribe to.
 
-    If some partitions of those topics are not assigned to any member, return 0 instead. The hash then appears out of
-    date, which forces a rebalance.
+    If some partitions of those topics are not assigned to any member, return 0 instead. A stored hash of 0 differs from
+    the real hash, and the mismatch forces a rebalance.
     """
     names = {name for member in members for name in member.subscribed_topics}
     topics = [topic for name in names if (topic := shard.metadata.topic(name)) is not None]
@@ -91,8 +91,8 @@ def _as_consumer_member(
 ) -> ConsumerMember:
     """Convert a classic group member into a consumer group member.
 
-    Partitions in `taken` already belong to another member and are left out. This happens if the group leader assigned a
-    partition twice.
+    The new member does not get the partitions in `taken`, which already belong to other members. Such an overlap occurs
+    only if the group leader assigned a partition twice.
     """
     subscription = protocol.subscription(member.metadata(chosen) or member.protocols[0].metadata)
     owned: dict[bytes, dict[int, int]] = {}
@@ -157,7 +157,7 @@ def downgrade(
     leaving: Collection[ConsumerMember],
     now_ms: int,
 ) -> tuple[list[LogRecord], dict[str, ClassicMembership]]:
-    """Return the records that downgrade the group to a classic group, and the protocols of its members.
+    """Return the records that convert a consumer group to a classic group, and each member's JoinGroup parameters.
 
     The members in `leaving` are left out. The group metadata record names no leader, so a coordinator that loads it
     starts a rebalance.

@@ -342,10 +342,7 @@ class ConsumerGroups(ModernGroups[ConsumerGroup]):
         return self.fence(group, [member], [], _TIMEOUT_REASONS[deadline], now_ms)
 
     def topics_changed(self, names: Collection[str]) -> None:
-        """Mark the groups that subscribe to the changed topics.
-
-        Each marked group refreshes its metadata on its next heartbeat.
-        """
+        """Make each group that subscribes to a changed topic refresh its topic metadata on the next heartbeat."""
         self._regexes.topics_changed()
         for group in self.all():
             if any(group.is_subscribed_to(name) for name in names):

@@ -56,7 +56,7 @@ class Membership:
         is_classic: bool,
         to_write: list[LogRecord],
     ) -> ConsumerMember:
-        """Return the member that sent the request, creating it if the request may join the group.
+        """Return the member that sent the request. If the member is unknown and `may_join` is set, create it.
 
         A restarted static member takes over the state of its old member ID, and the records for that change are
         appended to `to_write`. Raise RequestRejected if the member is unknown or fenced, or if its instance ID is still
@@ -140,7 +140,8 @@ class Membership:
     def refresh(self, group: ConsumerGroup) -> Decision:
         """Bump the group epoch if the metadata of the subscribed topics has changed.
 
-        This runs after a classic member's heartbeat, because a Heartbeat request cannot write records itself.
+        A timer calls this method after a classic member's heartbeat, because the Heartbeat handler cannot write
+        records.
         """
         if not group.needs_metadata_refresh:
             return NOTHING
@@ -282,7 +283,7 @@ class Assignments:
     def assignor(self, group: ConsumerGroup, members: Mapping[str, ConsumerMember]) -> Assignor:
         """Return the assignor that most members prefer.
 
-        The default is the broker's first assignor.
+        If no member has a preference, return the first assignor in the broker's configured list.
         """
         preferences: dict[str, int] = {}
         for member in members.values():
@@ -314,7 +315,7 @@ def assignor(name: str) -> Assignor:
 
 
 def check_instance(member: ConsumerMember, member_id: str, instance_id: str) -> None:
-    """Raise RequestRejected with FENCED_INSTANCE_ID if another member now has the instance ID."""
+    """Raise RequestRejected with FENCED_INSTANCE_ID if the instance ID's owner, `member`, is not `member_id`."""
     if member.member_id != member_id:
         raise RequestRejected(
             ErrorCode.FENCED_INSTANCE_ID,

@@ -17,9 +17,9 @@ LATEST_VERSION = 3
 
 
 def _version(data: bytes) -> int:
-    """Return the version number with which an encoded subscription starts, capped at the latest known version.
+    """Return the version prefix of an encoded subscription, capped at `LATEST_VERSION`.
 
-    Newer versions only add fields, so they can be decoded as that version.
+    Newer versions only add fields, so a newer subscription can be decoded as `LATEST_VERSION`.
     """
     if len(data) < 2:
         raise ProtocolError("the consumer protocol data has no version prefix")

@@ -44,7 +44,7 @@ def group_tombstone(group_id: str) -> LogRecord:
 
 
 def subscription_metadata_tombstone(group_id: str) -> LogRecord:
-    """Return a tombstone that deletes the group's subscription metadata record, which Kafka wrote before 4.1."""
+    """Return a tombstone for the group's subscription metadata, a record type that Kafka wrote before version 4.1."""
     return tombstone(ConsumerGroupPartitionMetadataKey(group_id=group_id))
 
 

@@ -58,9 +58,10 @@ class Regexes:
         self._topic_filters: dict[str, Callable[[str], bool]] = {}
 
     def set_topic_filter(self, group_id: str, is_visible: Callable[[str], bool]) -> None:
-        """Limit a group's next regular expression matching to the topics that a member is authorized to describe.
+        """Set the authorization filter for the next resolution of a group's regular expression subscriptions.
 
-        This has no effect unless the matching is scheduled and has not started yet.
+        Only topics that pass `is_visible` can match. The call has no effect unless a resolution is scheduled and has
+        not started yet.
         """
         if group_id in self._in_progress and self._in_progress[group_id] is None:
             self._topic_filters[group_id] = is_visible

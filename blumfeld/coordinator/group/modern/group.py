@@ -121,9 +121,9 @@ class ModernGroup(Generic[M]):
 
     @property
     def offset_delete_error(self) -> ErrorCode:
-        """The error code with which this group rejects OffsetDelete requests.
+        """The error code for OffsetDelete requests to this group, or NONE if the group accepts them.
 
-        It is NONE if the offsets of topics that the group does not subscribe to may be deleted.
+        Even with NONE, the offsets of topics that the group subscribes to cannot be deleted.
         """
         return ErrorCode.NONE
 
@@ -137,7 +137,7 @@ class ModernGroup(Generic[M]):
         raise NotImplementedError
 
     def durable_state(self) -> object:
-        """Return the group's persisted state as a value that can be compared with the state of another replay."""
+        """Return the group's persisted state as a comparable value, for checking that replaying the log restores it."""
         return (
             self.KIND,
             self.epoch,
@@ -213,7 +213,7 @@ class ModernGroup(Generic[M]):
     def mark_metadata_refreshed(self, epoch: int) -> None:
         """Record that the hash of the topic metadata is up to date as of group epoch `epoch`.
 
-        The record for that epoch may not have been written yet.
+        This method can be called before the record for that epoch is written.
         """
         self._refreshed_epoch = epoch
 

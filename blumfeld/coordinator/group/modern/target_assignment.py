@@ -72,7 +72,11 @@ class TargetAssignmentBuilder(Generic[G]):
         self._work: dict[str, _Work] = {}
 
     def compute(self, group: G, epoch: int, members: Mapping[str, Any], now_ms: int) -> ComputedAssignment | None:
-        """Compute the target assignment for `epoch`. Return None if it is computed in the background instead."""
+        """Compute and return the target assignment for group epoch `epoch`.
+
+        If the group is too large, schedule a background computation instead and return None. Also return None if a
+        background computation is already running.
+        """
         if group.group_id in self._work:
             return None
         spec = self._assignments.spec(group, members) if len(members) <= budgets.INLINE_ASSIGNMENT_MEMBERS else None
@@ -113,7 +117,7 @@ class TargetAssignmentBuilder(Generic[G]):
     def _in_slices(self, group: G) -> Generator[list[LogRecord], int, None]:
         """Compute a target assignment in time slices, and yield the records to write after each slice.
 
-        The list is empty if there is nothing to write yet. The caller passes the current time with `send`.
+        A slice with nothing to write yields an empty list. The caller resumes the generator with `send(now_ms)`.
         """
         yield []
         epoch, members = group.epoch, dict(group.members)

@@ -377,10 +377,7 @@ class ShareGroups(ModernGroups[ShareGroup]):
         return self._remove(group, member, [], "its session timed out")
 
     def topics_changed(self, names: Collection[str]) -> None:
-        """Mark the groups that subscribe to the changed topics.
-
-        Each marked group refreshes its metadata on its next heartbeat.
-        """
+        """Make each group that subscribes to a changed topic refresh its topic metadata on the next heartbeat."""
         for group in self.all():
             if not group.subscribers.keys().isdisjoint(names):
                 group.request_metadata_refresh()

@@ -1,7 +1,8 @@
-"""The simple assignor for share groups, which covers every partition and member with minimal movement.
+"""The simple assignor for share groups.
 
-If there are more members than partitions, each partition is shared by enough members that none is idle. Members with
-identical subscriptions share all partitions evenly. If subscriptions differ, each topic is assigned separately.
+Every partition is assigned, and members keep their previous partitions where possible. If there are more members than
+partitions, each partition is shared by enough members that none is idle. Members with identical subscriptions share all
+partitions evenly. If subscriptions differ, each topic is assigned separately.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ def _partitions(topics: Iterable[bytes], assignable: Mapping[bytes, Collection[i
 def _share(
     spec: GroupSpec, members: Sequence[str], partitions: Sequence[_Partition], shares: _Shares
 ) -> Generator[None, None, None]:
-    """Distribute partitions among members, preferring their previous owners."""
+    """Distribute partitions among members, keeping each partition with its previous owners where possible."""
     if not members or not partitions:
         return
     sharers = -(-len(members) // len(partitions))

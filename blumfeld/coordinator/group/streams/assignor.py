@@ -1,8 +1,8 @@
 """The sticky task assignor of KIP-1071, which balances tasks and keeps previous owners where possible.
 
-An active task goes to its previous owner, else to a member that has its state as a standby, else to the process with
-the fewest tasks per thread. Standby tasks go to processes that do not have the task. Like the other assignors, this one
-is a generator that yields periodically.
+An active task preferably goes to its previous owner. The second choice is a member that had it as a standby task, and
+the last choice is the process with the fewest tasks per thread. A standby task goes only to a process that has no other
+copy of the task. Like the other assignors, this one is a generator that yields periodically.
 """
 
 from __future__ import annotations
@@ -79,8 +79,8 @@ class _Process:
 class _Quota:
     """The maximum number of tasks per member.
 
-    The limit is recomputed whenever a member reaches it, which spreads the remaining tasks evenly over the remaining
-    members.
+    Whenever a member reaches the limit, the limit is recomputed so that the remaining tasks are spread evenly over the
+    remaining members.
     """
 
     def __init__(self, tasks: int, members: int) -> None:
@@ -233,9 +233,9 @@ class _StickyAssignor:
                 heapq.heappush(by_load, entry)
 
     def _previous_owner_for_standby(self, task: Task) -> str | None:
-        """Return a previous owner of the task that can take a standby replica.
+        """Return a member that previously had this task and can now take it as a standby task.
 
-        Both active and standby owners are considered. Return None if no owner qualifies.
+        The member may have had the task as an active or a standby task. Return None if no such member qualifies.
         """
         previous_owner = self._previous_active.get(task)
         for member_id in (previous_owner, self._least_loaded(self._previous_standbys.get(task, ()), task)):

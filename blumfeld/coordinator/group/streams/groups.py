@@ -244,7 +244,7 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
     def _new_epoch(
         self, group: StreamsGroup, topology: Topology, to_write: list[LogRecord], *, has_member_changed: bool
     ) -> tuple[ConfiguredTopology, int]:
-        """Return the topology, matched against the cluster's topics, and the new group epoch.
+        """Match the topology against the cluster's topics, and return the `ConfiguredTopology` and the group epoch.
 
         The epoch is bumped if a member, a topic or an assignment config has changed.
         """
@@ -427,7 +427,7 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
 
 
 def _reported_tasks(request: StreamsGroupHeartbeatRequest) -> Target | None:
-    """Return the tasks that the member reports owning, or None if they are unchanged."""
+    """Return the tasks that the member reports owning, or None if the heartbeat omits them as unchanged."""
     if request.active_tasks is None or request.standby_tasks is None or request.warmup_tasks is None:
         return None
     return Target(tasks(request.active_tasks), tasks(request.standby_tasks), tasks(request.warmup_tasks))
@@ -453,8 +453,8 @@ def _topology(group: StreamsGroup, request: StreamsGroupHeartbeatRequest, to_wri
 
     If the group has no topology yet, the record for the request's topology is appended to `to_write`.
 
-    Raise RequestRejected if the request has a different topology with the same or a newer epoch. Also raise it if both
-    the group and the request lack a topology.
+    Raise RequestRejected if the request's topology differs from the group's and does not have an older topology epoch.
+    Also raise it if both the group and the request lack a topology.
     """
     if request.topology is None:
         if group.topology is None:

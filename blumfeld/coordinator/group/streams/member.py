@@ -21,7 +21,7 @@ STATIC_LEAVING_EPOCH = -2
 
 
 class MemberState(IntEnum):
-    """The reconciliation state of a member. Kafka's numeric values differ from those for consumer groups."""
+    """The reconciliation state of a member. The values are Kafka's and differ from those of consumer groups."""
 
     STABLE = 1
     UNREVOKED_TASKS = 2

@@ -1,11 +1,11 @@
 """Reconcile a streams member's tasks with its target assignment, one step per heartbeat.
 
 A member first revokes the tasks that are not in its target (UnrevokedTasks). After it acknowledges the revocation, it
-gets the target epoch and the tasks that are free. It gets the rest as other members revoke them (UnreleasedTasks), and
-is then Stable.
+gets the target epoch and the target tasks that no other member blocks. It gets the rest as other members revoke them
+(UnreleasedTasks), and is then Stable.
 
-An active task is free if no other member has it as an active task. In addition, a member never gets a task that another
-thread of its process has in any role, because the threads share the task's state directory.
+A member cannot get an active task while another member has it as an active task. In addition, a member never gets a
+task that another thread of its process has in any role, because the threads share the task's state directory.
 """
 
 from __future__ import annotations

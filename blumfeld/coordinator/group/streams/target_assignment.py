@@ -40,9 +40,10 @@ class Assignments:
         return {STANDBYS: str(self._shard.setting(group_id, f"streams.{STANDBYS}"))}
 
     def spec(self, group: StreamsGroup, members: Mapping[str, StreamsMember]) -> GroupSpec:
-        """Return a placeholder `GroupSpec` whose size reflects the work of assigning the group's tasks.
+        """Return a placeholder `GroupSpec` whose partition counts estimate the cost of assigning the group's tasks.
 
-        The streams assignor reads its real input from the group.
+        `TargetAssignmentBuilder` uses the counts to decide whether to compute the assignment in the background. The
+        streams assignor ignores the placeholder and reads its input from the group.
         """
         counts = {} if group.configured is None else group.configured.task_counts
         cost = TASK_COST * (1 + int(self.configs(group.group_id)[STANDBYS]))
@@ -52,7 +53,7 @@ class Assignments:
     def assignor(self, group: StreamsGroup, members: Mapping[str, StreamsMember]) -> Assignor:
         """Return the sticky assignor.
 
-        Until the topology's topics are ready, return an assignor that assigns no tasks instead.
+        If a topic of the topology is missing or has the wrong partition count, return an assignor that assigns nothing.
         """
         configured = group.configured
         if configured is None or not configured.is_ready or not members:

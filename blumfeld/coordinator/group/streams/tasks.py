@@ -30,7 +30,7 @@ class Target(NamedTuple):
     warmup: Tasks = NO_TASKS
 
     def has_any_of(self, owned: Owned) -> bool:
-        """Return whether any task of `owned` is also in this set with the same role."""
+        """Return whether this set and `owned` have a task in common in the same role (active, standby or warm-up)."""
         return (
             _overlap(self.active, owned.active)
             or _overlap(self.standby, owned.standby)

@@ -1,8 +1,8 @@
 """Match a topology against the cluster's topics to find its task counts and missing internal topics.
 
 The partition counts of repartition and changelog topics must equal Apache Kafka's exactly, including its quirks. A
-group may have been created on Kafka brokers, and different counts would make its topics invalid. The module does no
-I/O.
+group's internal topics may have been created by Kafka brokers, and this module would reject those topics if it computed
+different counts. The module does no I/O.
 """
 
 from __future__ import annotations
@@ -91,7 +91,7 @@ class _PartitionCounts:
         return ConfiguredTopology(dict(sorted(task_counts.items())), stateful, self._decided, missing, problem)
 
     def _partition_count(self, topic: str) -> int:
-        """Return a topic's partition count. The count of an existing topic overrides a computed count."""
+        """Return a topic's actual partition count or, if the topic does not exist yet, the count computed for it."""
         existing = self._metadata.topic(topic)
         if existing is not None:
             return existing.partition_count
@@ -111,9 +111,11 @@ class _PartitionCounts:
         """Compute the partition count of each repartition topic for which the topology sets none.
 
         A repartition topic takes its count from the subtopology that writes to it: the highest partition count among
-        that subtopology's source topics. Apache Kafka loops over the subtopologies until all counts are known, using
-        the source counts known at each visit. This method visits each subtopology once, in an order that gives the same
-        result.
+        that subtopology's source topics.
+
+        Apache Kafka loops over the subtopologies repeatedly and ignores source topics whose counts are not known yet,
+        so its result depends on the order of the subtopologies. This method visits each subtopology only once, in an
+        order that gives the same result as Kafka's loop.
         """
         counts = self._decided
         readers: dict[str, list[int]] = {}
@@ -151,7 +153,10 @@ class _PartitionCounts:
                 raise _invalid("A repartition topic is used as a source, but no subtopology writes to it.")
 
     def _count_copartitioned_topics(self) -> None:
-        """Enforce equal partition counts for co-partitioned topics, adjusting repartition topics where allowed."""
+        """Check that co-partitioned topics have equal partition counts.
+
+        A repartition topic whose count the topology does not set is adjusted to match the other topics.
+        """
         is_fixed = {
             info.name: info.partitions != 0
             for subtopology in self._subtopologies

@@ -1,7 +1,8 @@
 """The range assignor, which gives each member a contiguous range of each topic's partitions.
 
-Topics with the same size and subscribers are co-partitioned, which allows joins. Static members come first, ordered by
-instance ID, and then the other members, ordered by member ID.
+If topics have the same partition count and subscribers, a member gets the same partition numbers of each, which allows
+stream joins. Ranges go first to the static members, ordered by instance ID, and then to the other members, ordered by
+member ID.
 """
 
 from __future__ import annotations

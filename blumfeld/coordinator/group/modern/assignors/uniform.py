@@ -1,6 +1,7 @@
-"""The uniform assignor, which balances partition counts to within one and keeps previous assignments.
+"""The uniform assignor, which spreads partitions evenly and keeps previous assignments where possible.
 
-This module handles groups whose members all subscribe to the same topics. `uniform_mixed` handles the others.
+This module handles groups whose members all subscribe to the same topics. In such a group, the members' partition
+counts differ by at most one. `uniform_mixed` handles all other groups.
 """
 
 from __future__ import annotations

@@ -119,7 +119,10 @@ class _AssignmentBuilder:
         return by_member_id
 
     def _sort_topics(self, topic_ids: Iterable[bytes]) -> list[bytes]:
-        """Sort topics by descending partitions per subscriber, then by ascending subscriber count."""
+        """Sort topics by their number of partitions per subscriber, highest first.
+
+        Among topics with the same ratio, the topic with the fewest subscribers comes first.
+        """
 
         def rank(topic_id: bytes) -> tuple[float, int, int, int]:
             subscribers = len(self.subscribers[topic_id])
@@ -139,8 +142,10 @@ class _AssignmentBuilder:
 class _LoadBalancer:
     """A topic's subscribers sorted by load, for picking the least and most loaded members.
 
-    Two ranges of equally loaded members grow toward each other: `[0, least_end)` and `[most_start, most_end)`. Members
-    within a range are picked round-robin. Members from `most_end` on have no partition of the topic to give up.
+    A member's load is its number of partitions. In the sorted list, the index range `[0, least_end)` holds the least
+    loaded members, and `[most_start, most_end)` holds the most loaded. The ranges grow toward each other as partitions
+    move. Members within a range are picked round-robin. Members from `most_end` on have no partition of the topic to
+    give up.
     """
 
     def __init__(self, members: list[int], loads: list[int]) -> None:
@@ -154,7 +159,7 @@ class _LoadBalancer:
         self._next_most = len(members) - 1
 
     def is_balanced(self) -> bool:
-        """Return whether moving another partition would not improve the balance."""
+        """Return whether the loads of the most and least loaded members differ by at most one."""
         return self._most_load - self._least_load <= 1
 
     def next_least_loaded(self) -> int:
