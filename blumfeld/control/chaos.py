@@ -1,7 +1,7 @@
 """The `chaos` endpoints, which inject seeded faults that a correct Kafka application must survive.
 
-`chaos_schedule.py` chooses the effects. This module turns each one into a request fault or a real cluster event, and
-records it.
+`chaos_schedule.py` chooses the faults. This module carries out and records each fault, either by changing the outcome
+of a request or by causing a real cluster event such as a leader move.
 
 Invariants:
 - A client sees only outcomes that Apache Kafka can produce, and no acknowledged record is lost.
@@ -75,7 +75,7 @@ class Chaos:
         return key in EFFECTS
 
     def to_json(self) -> dict[str, Any]:
-        """Return the seed, the number of injected faults and the most recent ones."""
+        """Return the random seed, the total number of injected faults, and a list of the most recent faults."""
         return {"seed": self._seed, "count": self._count, "faults": list(self._recorded)}
 
     def handle(self, handler: Handler, broker: Broker, context: Context, request: Any) -> Any:
@@ -183,11 +183,11 @@ async def _remove_member(broker: Broker, commit: Any) -> bool:
 
 
 def _safe_for_produce(effect: Effect, request: Any) -> Effect:
-    """Return the fault to inject into a Produce request in place of the scheduled fault `effect`.
+    """Return a fault that is safe to inject into a Produce request: the scheduled `effect` or a substitute.
 
-    A write from an idempotent producer is never rejected, because the producer's next batch would then be out of order.
-    Any fault except a lost response is therefore replaced: the write is applied and reported as timed out. For other
-    producers, `effect` is returned unchanged.
+    Chaos mode must not reject a write from an idempotent producer, because the producer's next batch would then be out
+    of order. For such a producer, any fault except a lost response is replaced with `TIMEOUT_AFTER_WRITE`, which
+    applies the write and reports a timeout. For other producers, `effect` is returned unchanged.
     """
     if effect is Effect.LOST_RESPONSE:
         return effect
@@ -202,12 +202,12 @@ def _safe_for_produce(effect: Effect, request: Any) -> Effect:
 
 
 def start(node: Node, *, seed: int) -> None:
-    """Start chaos mode: lost produce responses, retriable errors, leader moves and rebalances, chosen by a seed."""
+    """Start chaos mode, which randomly injects lost responses, retriable errors, leader moves and rebalances."""
     node.component(FaultInjector).set_chaos(Chaos(node, seed))
 
 
 def show(node: Node) -> dict[str, Any] | None:
-    """Return the seed of chaos mode and the faults that it has injected, or null if it is off."""
+    """Return chaos mode's random seed and the faults injected so far, or null if chaos mode is off."""
     chaos = node.component(FaultInjector).chaos
     return None if chaos is None else chaos.to_json()
 

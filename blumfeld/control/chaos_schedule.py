@@ -1,14 +1,15 @@
 """Decide which client requests chaos mode affects, and how. This module does no I/O.
 
-A stream is the sequence of requests of one API for one resource: a topic, a group or a transactional ID. A typical test
-sends few requests, so a stream's first requests are the most likely to be affected.
+A stream is the sequence of requests of one API for one resource: a topic, a group or a transactional ID. The first
+requests of a stream get the highest fault probability, because a typical test sends only a few requests.
 
 Invariants:
 - The fault for a request depends only on the seed, the order in which the API's streams began, and the request's
   position in its stream. It does not depend on time or on resource names, which tests often generate randomly.
-- Across runs with any five consecutive seeds, a stream's first request receives every outcome that `EFFECTS` lists for
-  its API.
-- After a fault, the same client's next request in that stream is never affected, so that a single retry succeeds.
+- `EFFECTS` lists five outcomes for each API. Over five runs with consecutive seeds, a stream's first request receives
+  each of those outcomes.
+- If a client's request receives a fault, that client's next request in the stream is never affected, so that a single
+  retry succeeds.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
 Record timestamps, group sessions, share group locks, transactions, retention, quotas and waiting fetches follow this
 clock. Inter-node protocols, connections, and writes that wait for replicas use real time. After the clock jumps, each
 group member gets enough real time to send its next heartbeat. A member that keeps sending heartbeats therefore keeps
-its session however far the clock jumps.
+its session, no matter how far the clock jumps.
 """
 
 from __future__ import annotations

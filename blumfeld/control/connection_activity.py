@@ -1,6 +1,6 @@
 """A summary of one connection's activity since request logging began: its topics, groups and errors.
 
-The summary has a bounded size. The least recently used names are evicted first.
+The summary has a bounded size. The least recently used topics and groups are evicted first.
 """
 
 from __future__ import annotations

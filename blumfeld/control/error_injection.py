@@ -1,9 +1,11 @@
 """Build the responses for injected errors, with the error code in the fields that each API uses.
 
 A failed request is not applied unless the fault sets `applied`. Partitions that the fault does not match are handled
-normally, unless the response has a single top-level error code. Fetch and Metadata requests are handled in full, and
-the error is then written into the response, because incremental fetches and requests for all topics do not name their
-partitions. OffsetFetch and DescribeTopicPartitions requests are treated the same way if the fault has a topic filter.
+normally, unless the response has a single top-level error code.
+
+Incremental Fetch requests and Metadata requests for all topics do not name their partitions. Fetch and Metadata
+requests are therefore handled in full, and the error is then written into the response. OffsetFetch and
+DescribeTopicPartitions requests are treated the same way if the fault has a topic filter.
 
 The authorization and controller code can already build an error response for every API version. This module reuses
 those responses and puts the injected error code in them.
@@ -237,7 +239,10 @@ class _DeniedRequest(AuthorizedRequest):
 
 
 def _empty_response(broker: Broker, context: Context, request: Any) -> Response:
-    """Return an empty response. This replaces the request handler after authorization has denied everything."""
+    """Return an empty response.
+
+    This function stands in for the real request handler when a stub authorizer has denied every operation.
+    """
     response: Response = type(request).RESPONSE()
     return response
 

@@ -3,7 +3,8 @@
 This module only decides whether a fault fires; `fault_injector.py` applies the effect.
 
 Invariants:
-- Requests from other nodes, `blumfeld.testing` and the console match only if `client_id` names them.
+- Requests from other nodes, `blumfeld.testing` and the console match only if the fault's `client_id` filter names their
+  client ID.
 - A request counts once, however many partitions it names. `after`, `times` and `probability` count only matching
   requests.
 """

@@ -61,7 +61,7 @@ class FaultInjector(Middleware):
             self._purgatory.expire_matching(is_fetch)  # complete the waiting fetches, which would miss the fault
 
     def remove(self, fault_id: str) -> Fault | None:
-        """Remove a fault, and release the requests that it is holding.
+        """Remove a fault, and resume the requests that its `drop` effect has suspended.
 
         If the fault dropped a request's response, that request's connection is closed.
         """
@@ -85,7 +85,7 @@ class FaultInjector(Middleware):
         self._update_middleware()
 
     def log(self, factory: type[RequestLog]) -> RequestLog:
-        """Return the request log, starting it on the first call."""
+        """Return the request log. The first call starts request logging."""
         if self._log is None:
             self._log = factory()
             self._update_middleware()

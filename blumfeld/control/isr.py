@@ -72,7 +72,7 @@ class FetcherGate:
 
 
 async def hold(node: Node, *, topic: str, isr: list[Any], partition: int = 0) -> FaultDescription:
-    """Restrict a partition's ISR to the given brokers. Call this on every replica, and on the leader last."""
+    """Restrict a partition's ISR to the given brokers. Call this on every follower first, then on the leader."""
     replicas, node_id = _replicas(node), node.member.node_id
     found = replicas.find_by_name(topic, partition)
     if found is None:

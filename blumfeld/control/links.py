@@ -1,6 +1,7 @@
 """The `links/cut` and `links/delay` endpoints, which inject faults into the connections that this node opens.
 
-Requests from another node arrive on connections that the other node opened, so call the endpoint there too.
+Requests from another node arrive on connections that the other node opened. To affect both directions, call the
+endpoint on both nodes.
 """
 
 from __future__ import annotations

@@ -52,7 +52,7 @@ def _struct_partitions(struct: Struct, name_of: NameOf) -> Iterator[PartitionRef
 def split_request(request: Request, is_selected: Selector, name_of: NameOf) -> tuple[Request | None, Request | None]:
     """Split a request into two: one with the selected partitions, and one with all others.
 
-    A request that would have no partitions is returned as None.
+    If either of the two requests would have no partitions, None is returned in its place.
     """
     selected, rest = copy(request), copy(request)
     has_selected = has_rest = False
@@ -104,7 +104,7 @@ def merge_responses(response: Any, other: Any) -> Any:
 
 
 def response_topics(response: Struct, name_of: NameOf) -> Iterator[tuple[str, Any, list[Any]]]:
-    """Yield the name, the struct and the partition structs of each topic in a response."""
+    """Yield (topic name, topic struct, partition structs) for each topic in a response."""
     for _, entries in _array_fields(response):
         for entry in entries:
             if not isinstance(entry, Struct):
@@ -132,7 +132,7 @@ def _partitions(entry: Any) -> tuple[str, list[Any]]:
 
 
 def index_of(partition: Any) -> int:
-    """Return the partition index of a partition struct or a plain index."""
+    """Return the index of a partition that is given either as a struct or as an integer."""
     if isinstance(partition, int):
         return partition
     return next(int(getattr(partition, name)) for name in _INDEX if hasattr(partition, name))

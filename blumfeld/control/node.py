@@ -1,6 +1,6 @@
 """The node components that control endpoints can use, and the state that the endpoints keep between requests.
 
-The `Node` is created on the first request to the control port.
+This module's `Node` object is created on the first request to the control port.
 """
 
 from __future__ import annotations

@@ -1,12 +1,13 @@
 """The control port: an HTTP and JSON API for test operations that the Kafka protocol does not offer.
 
-`POST /faults/add {"api": "produce", ...}` returns the result of the endpoint with that name, or `{"error": message}`.
-Arguments may also be given in the query string: `GET /requests?api=produce`.
+A request's path names the endpoint to run, as in `POST /faults/add {"api": "produce", ...}`. The response is the
+endpoint's result, or `{"error": message}`. Arguments may also be given in the query string:
+`GET /requests?api=produce`.
 
-The port listens only on loopback. It rejects requests from web pages (`Origin`) and requests for other host names
-(`Host`). If Kafka clients must authenticate, every path starts with a secret.
+The port listens only on loopback. It checks the `Origin` header to reject requests from web pages, and the `Host`
+header to reject requests for other host names. If Kafka clients must authenticate, every path starts with a secret.
 
-Invariant: a complete request is executed even if its client disconnects.
+Invariant: a request that was received in full is executed even if its client disconnects.
 """
 
 from __future__ import annotations

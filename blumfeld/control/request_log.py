@@ -48,7 +48,7 @@ class ClientIdentity(NamedTuple):
     def from_peer(cls, peer: Peer) -> ClientIdentity:
         """Create a `ClientIdentity` from a connection's peer.
 
-        The result holds no reference to the peer, which would keep the connection in memory.
+        The result holds no reference to the peer, because such a reference would keep the connection in memory.
         """
         return cls(peer.listener, peer.connection_id, peer.host, peer.port, peer.principal, peer.client_information)
 
@@ -132,7 +132,7 @@ class RequestLog:
     def record_response(self, entry: RequestEntry, response: Any, version: int) -> Any:
         """Record a request's outcome in its log entry once the response is ready.
 
-        Return the response, or an awaitable of it if it is still pending.
+        Return the response. If the response is still pending, return an awaitable that yields it.
         """
         if not isinstance(response, Awaitable):
             self._end(entry, response, version)

@@ -1,4 +1,4 @@
-"""The `snapshots` endpoints, which save and restore a cluster's state while client requests are held.
+"""The `snapshots` endpoints, which save and restore a cluster's state while client request handling is paused.
 
 To save, call `state/hold`, `snapshots/save` and `state/release`. To restore, call `state/hold`, `state/clear`,
 `snapshots/lay` on every broker, `snapshots/publish` on the active controller, and `state/release`.
@@ -100,7 +100,7 @@ def list_snapshots(node: Node) -> list[dict[str, Any]]:
 
 
 async def save(node: Node, *, name: str, offset: int = -1) -> int:
-    """Save this node's logs and metadata as a snapshot, replacing any of that name, and return the metadata offset."""
+    """Save or overwrite the snapshot `name` of this node's logs and metadata, and return the metadata log offset."""
     snapshots = node.component(_Snapshots)
     if name not in snapshots and len(snapshots) >= MAX_SNAPSHOTS:
         raise BadRequest(f"the limit of {MAX_SNAPSHOTS} snapshots is reached: delete one with snapshots/forget")
@@ -119,7 +119,10 @@ def forget(node: Node, *, name: str) -> None:
 
 
 async def lay(node: Node, *, name: str, offset: int) -> None:
-    """Wait for the metadata `offset` that `state/clear` returned, then recreate a snapshot's partition logs."""
+    """Recreate a snapshot's partition logs once this node has applied the metadata log up to `offset`.
+
+    Pass the offset that `state/clear` returned.
+    """
     saved = node.component(_Snapshots).named(name)
     await wait_for_offset(node, offset)
     topics, own_id = saved.image.topics.by_id, node.member.node_id

@@ -1,4 +1,4 @@
-"""The `state` endpoints, which empty a cluster while client requests are held.
+"""The `state` endpoints, which delete a cluster's topics and other state while client request handling is paused.
 
 Call `state/hold` on every broker, then `state/clear` on the active controller, and then `state/release` on every broker
 with the metadata offset that `clear` returned.
@@ -30,7 +30,7 @@ POLL_S = 0.001
 
 
 class RequestHold:
-    """The switch that holds and releases a broker's client requests."""
+    """A switch that pauses and resumes a broker's handling of client requests."""
 
     def __init__(self, node: Node) -> None:
         self._node = node

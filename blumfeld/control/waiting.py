@@ -1,7 +1,7 @@
 """The `wait` endpoints, which respond once a condition holds, for tests written in languages other than Python.
 
-The node queries the cluster as an ordinary client over the inter-broker listener, because another broker may coordinate
-the group.
+The conditions concern a consumer group, and another broker may be that group's coordinator. The node therefore queries
+the cluster as an ordinary client, over the inter-broker listener.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """Selection and validation of the addresses at which other nodes reach this node.
 
 As in Apache Kafka, a listener bound to all interfaces is registered under the host's canonical name. If that name does
-not resolve, or resolves only to loopback, the local address from which this host reaches the metadata quorum is used
-instead. If the quorum has only loopback addresses, or no other node can join, loopback is used without any DNS lookup.
+not resolve, or resolves only to loopback, the listener is registered under the source IP address of this host's route
+to the metadata quorum. If the quorum has only loopback addresses, or no other node can join the cluster, the loopback
+address is registered without any DNS lookup.
 
 Clients are handled separately: without `advertised.listeners`, they receive the address that they connected to.
 """
@@ -80,9 +81,10 @@ async def is_own_quorum(config: Config, listeners: Listeners, names: Resolver) -
 
 
 async def _accepts(names: Resolver, bound: str, host: str) -> bool:
-    """Return whether a listener bound to the host `bound` receives the connections made to `host`.
+    """Return whether a listener that is bound to the address `bound` receives the connections made to `host`.
 
-    Other processes on this machine can use the same port on other addresses, such as 127.0.0.2.
+    A matching port number is not enough, because another process on this machine can listen on that port at another
+    address, such as 127.0.0.2.
     """
     if is_wildcard_address(bound):
         return await _is_local(names, host)
@@ -155,7 +157,7 @@ async def _is_local(names: Resolver, host: str) -> bool:
 
 
 async def _is_remote(names: Resolver, host: str) -> bool:
-    """Return whether `host` resolves to at least one address, none of which belongs to this machine."""
+    """Return whether `host` can be resolved and none of its addresses belongs to this machine."""
     addresses = await _addresses(names, host)
     return bool(addresses) and not any(is_loopback(address) or names.is_local_address(address) for address in addresses)
 

@@ -1,8 +1,8 @@
 """The initial metadata of a new cluster, stored as `bootstrap.checkpoint` in the metadata directory.
 
-As with `kafka-storage format`, the file holds the feature levels of `--release-version` and `--feature` and the users
-of `--add-scram`. Only the first active controller of the cluster applies it. This module reads and writes the file and
-parses those options.
+As with `kafka-storage format`, the file holds the feature levels that `--release-version` and `--feature` select, and
+the users that `--add-scram` adds. Only the first active controller of the cluster applies the file. This module reads
+and writes the file and parses those options.
 
 Invariant: the file contains salted SCRAM credentials, never passwords.
 """

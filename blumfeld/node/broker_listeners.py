@@ -1,7 +1,8 @@
 """The open listeners of a broker, which are opened and closed to match the dynamic config `listeners`.
 
-Dynamic configs are in the metadata, so a broker first binds its static listeners and applies the dynamic ones when it
-has caught up. It handles no request before that, so a removed listener never serves again after a restart.
+Dynamic configs are stored in the metadata log. A starting broker therefore binds its static listeners first, and
+applies the dynamic config once it has caught up with that log. The broker handles no request until then, so a static
+listener that the dynamic config removed never serves a request, even after a restart.
 
 Invariant: one change is applied at a time, and a change that fails leaves the broker running.
 """

@@ -401,7 +401,7 @@ class BrokerRole:
         self._lifecycle.heartbeat_now()
 
     async def _controlled_shutdown(self) -> None:
-        """Ask the controller to move this broker's partition leaderships away, and wait for that.
+        """Ask the controller to move this broker's partition leaderships to other brokers, and wait until it has.
 
         The wait ends early if no other broker can take over or the controller does not respond.
         """

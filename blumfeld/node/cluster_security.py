@@ -1,11 +1,11 @@
 """The security configuration of a local cluster: broker properties and matching client configuration files.
 
 The files are in a directory that only its owner can read: `guard/` in the data directory, or a temporary directory. The
-users, TLS, OAuth and ACL modules each add their settings to a `ClusterSecurity` before the node properties are
-resolved. The settings are then saved, and every process that starts one of the cluster's nodes reads them.
+modules that set up users, TLS, OAuth and ACLs each add their settings to a `ClusterSecurity` before the node properties
+are resolved. The settings are then saved, and every process that starts one of the cluster's nodes reads them.
 
 The client listener of a secured cluster is named CLIENTS. If there are several nodes, they connect to each other on the
-loopback listeners INTERNAL and CONTROLLER. These use SASL/PLAIN with a shared secret, and never TLS.
+loopback listeners INTERNAL and CONTROLLER. Those two listeners use SASL/PLAIN with a shared secret, and never TLS.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ class ClusterSecurity:
 
     @classmethod
     def for_data(cls, data: str | None) -> ClusterSecurity:
-        """Create the settings for the cluster in `data`, or in a temporary directory if `data` is None."""
+        """Create empty security settings whose files are kept in `data`, or in a temporary directory if it is None."""
         if data is None:
             return cls(tempfile.mkdtemp(prefix="blumfeld-"), is_temporary=True)
         return cls(os.path.join(os.path.abspath(data), "guard"))
@@ -192,9 +192,9 @@ def _runtime_directory() -> Path:
 
 
 class PortRegistration:
-    """A context manager that records which security directory belongs to the ports of a running cluster.
+    """A context manager that maps a running cluster's broker ports to the directory with its security files.
 
-    `blumfeld token` uses this record to find the directory.
+    `blumfeld token` uses this mapping to find the directory.
     """
 
     def __init__(self, directory: str, ports: list[int]) -> None:

@@ -4,9 +4,10 @@ This module writes `meta.properties` in each log directory, and the bootstrap sn
 metadata log, which holds the initial voters (KIP-853). Existing files are left unchanged.
 
 `blumfeld.initial.controllers` and `format --initial-controllers` set the initial voters explicitly. Otherwise the
-voters come from the `Plan`, which lists the nodes of a local cluster. A controller that is instead configured through
-broker properties is the only initial voter if its `controller.quorum.bootstrap.servers` lists no other controller.
-Broker-only nodes and static quorums (`controller.quorum.voters`, kraft.version 0) need no bootstrap snapshot.
+initial voters of a local cluster are the nodes in its layout (`Plan`). A controller may instead be configured through
+broker properties alone. Such a controller becomes the only initial voter if its `controller.quorum.bootstrap.servers`
+lists no other controller. Broker-only nodes and static quorums (`controller.quorum.voters`, kraft.version 0) need no
+bootstrap snapshot.
 """
 
 from __future__ import annotations
@@ -81,11 +82,12 @@ def bootstrap_records(config: Config, env: Env) -> tuple[Record, ...]:
 
 
 def format_directory(plan: Plan, node_id: int, config: Config, env: Env) -> None:
-    """Write `meta.properties` with the cluster, node and directory IDs to the first log directory, if it has none.
+    """Create `meta.properties` in the first log directory, unless the file exists.
 
-    A directory that replaces a lost one gets a new directory ID, so that the quorum treats it as a new replica. In a
-    two-node cluster, however, the surviving node needs this node's vote to become the leader. In that case, this node
-    keeps voting with the ID of the lost directory. That is safe because the surviving node has every committed metadata
+    The file holds the cluster, node and directory IDs. If this node has lost its directory, the replacement gets a new
+    directory ID, so that the metadata quorum treats the node as a new replica. In a two-node cluster, however, the
+    other node needs this node's vote to become the leader. In that case, the file also stores the ID of the lost
+    directory, and this node keeps voting with that ID. That is safe because the other node has every committed metadata
     record.
     """
     disk, directory, own_id = env.disk, config.log_dirs[0], plan.node(node_id).directory_id
@@ -147,7 +149,7 @@ def format_node(
     """Format a node's directories before its first start, and return those that were newly formatted.
 
     Args:
-        voters: The initial voters, or None to derive them from the nodes in `plan` and from `config`.
+        voters: The initial voters, or None to derive them from the cluster layout `plan` and from `config`.
         standalone: Make this node the only initial voter, even if other controllers are configured.
         ignore_formatted: Skip formatted directories. Otherwise they cause a StartError and nothing is changed.
         users: The initial SCRAM credential records.
@@ -198,8 +200,8 @@ def require_unformatted(disk: Disk, directories: Sequence[str]) -> None:
 def initial_voters(plan: Plan, node_id: int, config: Config, directory_id: bytes, *, is_alone: bool = True) -> VoterSet:
     """Return the quorum's initial voters: those in `blumfeld.initial.controllers`, or else the nodes in `plan`.
 
-    The result is empty unless this node is an initial voter. `is_alone` matters only if `plan` has a single node. It is
-    true if that node's configuration lists no other controller.
+    `plan` is the cluster's layout. The result is empty unless this node is an initial voter. `is_alone` states that
+    this node's configuration lists no other controller, and matters only if `plan` has a single node.
     """
     initial = initial_controllers(plan, config)
     if len(initial):
@@ -244,7 +246,10 @@ def parse_initial_controllers(text: str, listener: str = "CONTROLLER") -> VoterS
 
 
 def former_directory_id(disk: Disk, directory: str) -> bytes | None:
-    """Return the ID of the lost directory that this directory replaces as a voter, or None if there is none."""
+    """Return the ID of the lost log directory that `directory` replaced, if the node still votes with that ID.
+
+    Otherwise return None. `format_directory` stores such an ID only in a two-node cluster.
+    """
     with suppress(OSError, ValueError):
         identity = decode_properties(disk.read_file(join(directory, META_PROPERTIES)))
         return uuid_from_text(identity[VOTER_DIRECTORY_ID_KEY]) if VOTER_DIRECTORY_ID_KEY in identity else None
@@ -268,8 +273,8 @@ def _write_meta_properties(
 def _clean_up_interrupted_format(disk: Disk, directory: str) -> None:
     """Remove a bootstrap snapshot left by an interrupted format.
 
-    `meta.properties` is written last. Without it, the snapshot lists this node with a directory ID that was never
-    stored.
+    Formatting writes `meta.properties` last. If that file is missing, the leftover snapshot lists this node with a
+    directory ID that was never stored.
     """
     first = file_name(BOOTSTRAP_SNAPSHOT)
     if _log_files(disk, directory) == [first]:

@@ -87,7 +87,7 @@ async def create_initial_topics(broker: Broker, *, nodes: int = 1) -> None:
 
 
 def _configured_topics(broker: Broker) -> dict[str, NewTopic]:
-    """Return the configured topics by name. Log a warning for invalid entries and duplicates, which are skipped."""
+    """Return the topics to create at startup, by name. Skip invalid and duplicate entries with a warning."""
     errors: list[ConfigError] = []
     pending: dict[str, NewTopic] = {}
     for topic in parse_create_topics(broker.config, errors):

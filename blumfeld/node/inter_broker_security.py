@@ -1,7 +1,7 @@
-"""TLS and SASL settings for connections between nodes, which use the security protocol of the target listener.
+"""TLS and SASL settings for connections between nodes. A connection uses its target listener's security protocol.
 
 Brokers connect to each other's inter-broker listener, and all nodes connect to the first listener in
-`controller.listener.names`. As in Apache Kafka, the credentials come from that listener's properties:
+`controller.listener.names`. As in Apache Kafka, the credentials come from the target listener's properties:
 `listener.name.<listener>.ssl.*` and `listener.name.<listener>.<mechanism>.sasl.jaas.config`.
 
 Credentials are reloaded when their files or the broker's configs change, and authentication failures are logged with a

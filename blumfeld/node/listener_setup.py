@@ -97,7 +97,7 @@ def check_encryption(endpoints: Iterable[Endpoint], config: Config) -> None:
 def with_controller_ports(listeners: Listeners) -> Listeners:
     """Replace port 0 in controller listeners with a free port.
 
-    The quorum needs to know the port before it is bound. Raises OSError if no port is free.
+    The metadata quorum needs the port number before the listener is bound. Raises OSError if no port is free.
     """
     taken: set[int] = set()
     ports = {}

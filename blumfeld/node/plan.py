@@ -110,7 +110,7 @@ class Plan:
     ) -> Plan:
         """Create a cluster layout or load the one saved in `data`. Apply `profile` and `settings` in either case.
 
-        `node_id` is the ID of the first node. `grow` adds nodes to a saved plan until it has `brokers` nodes. `pick`
+        `node_id` is the ID of the first node. `grow` adds nodes to a saved layout until it has `brokers` nodes. `pick`
         returns a free port.
 
         Raises PlanError if `data` holds a cluster of another size or ID, and OSError if no port is free.
@@ -194,7 +194,7 @@ class Plan:
 
     @classmethod
     def configured(cls, config: Config, cluster_id: str | None, profile: str, new_id: str | None = None) -> Plan:
-        """Create a single-node `Plan` whose node ID, listeners, directories and quorum come from broker properties.
+        """Create the layout of one node whose ID, listeners, directories and quorum come from broker properties.
 
         `new_id` is the cluster ID to use if neither `cluster_id` nor the log directory provides one. Raises ConfigError
         if the listeners are inconsistent or the cluster ID is invalid.
@@ -218,7 +218,10 @@ class Plan:
         return cls(cluster_id or stored_id or new_id or uuid_to_text(entropy.uuid()), profile, (), (node,))
 
     def save(self, path: str) -> None:
-        """Write the plan as JSON, atomically. The file is durable on return, unless the cluster's data is temporary."""
+        """Atomically write the cluster layout to `path` as JSON.
+
+        The file is durable on return, unless the cluster's data is temporary.
+        """
         text = {
             "cluster_id": self.cluster_id,
             "profile": self.profile,
@@ -255,7 +258,7 @@ class Plan:
 
     @property
     def disk(self) -> RealDisk:
-        """The disk for the cluster's files. It skips fsync if the cluster's data is temporary."""
+        """The file system interface for the cluster's files. It skips fsync if the cluster's data is temporary."""
         if not self.is_temporary:
             return RealDisk()
         from blumfeld.env.no_sync_disk import NoSyncDisk
@@ -272,9 +275,9 @@ class Plan:
         return os.path.relpath(self.guard, home) if self.guard.startswith(home + os.sep) else self.guard
 
     def save_in(self, data: str) -> None:
-        """Save the plan to `cluster.json` in the directory `data`.
+        """Save the cluster layout to `cluster.json` in the directory `data`.
 
-        Raises PlanError if one of the plan's nodes is running, and OSError if the file cannot be written.
+        Raises PlanError if one of the cluster's nodes is running, and OSError if the file cannot be written.
         """
         for node in self.nodes:
             lock = None if node.directory is None else os.path.join(node.directory, LOCK)
@@ -326,7 +329,7 @@ class Plan:
 def _added_node(nodes: tuple[NodePlan, ...], data: str, pick: Callable[[str, set[int]], int]) -> NodePlan:
     """Return the ID, ports and directory for a node that joins an existing cluster.
 
-    The node gets the next port number if that port is free.
+    The node's client port follows the ports of the existing nodes. If that port is in use, `pick` chooses a free one.
     """
     taken = {port for node in nodes for port in (node.port, node.controller_port)}
     node_id, host, port = max(node.id for node in nodes) + 1, nodes[0].host, nodes[0].port + len(nodes)
@@ -356,7 +359,10 @@ def is_log_directory(path: str) -> bool:
 
 
 def has_security_files(data: str | None) -> bool:
-    """Return whether the cluster in `data` was started with authentication or TLS, which then stays enabled."""
+    """Return whether the cluster in `data` was ever started with authentication or TLS.
+
+    Those settings are saved in `data`, so they stay enabled on later starts.
+    """
     return data is not None and os.path.exists(os.path.join(data, "guard", "nodes.json"))
 
 

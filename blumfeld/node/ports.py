@@ -1,9 +1,9 @@
 """Selection of free ports for listeners that are configured with port 0.
 
-Ports are chosen below the ephemeral range, so that no outgoing connection can take a broker's port while it restarts.
-A process also reserves its most recent ports by binding the UDP port with the same number, which the operating system
-releases when the process exits. That keeps concurrent Blumfeld processes, such as parallel tests, from choosing the
-port of a broker that has not bound it yet or is temporarily down.
+Ports are chosen below the ephemeral range, so that no outgoing connection can take a broker's port while it restarts. A
+process also reserves each TCP port that it has recently chosen, by binding the UDP port with the same number. The
+operating system releases the UDP port when the process exits. The reservation keeps concurrent Blumfeld processes, such
+as parallel tests, from choosing a broker's port while that broker is still starting or is temporarily down.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ def is_free(host: str, port: int) -> bool:
 
 
 def _claim(port: int) -> bool:
-    """Try to reserve `port` against other Blumfeld processes, and return whether that succeeded.
+    """Try to reserve `port` so that no other Blumfeld process chooses it, and return whether that succeeded.
 
     The reservation lasts until this process exits or has reserved `MAX_CLAIMS` newer ports.
     """

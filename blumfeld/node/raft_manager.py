@@ -57,7 +57,8 @@ async def create_raft(
     `host` is the host name to advertise for controller listeners that are bound to all interfaces.
 
     The replica's directory ID is that of the first entry of `log.dirs`, even if that directory is offline and the
-    metadata log is elsewhere. With another directory's ID, the quorum would not recognize the voter.
+    metadata log is elsewhere. The quorum identifies a voter by its node ID and directory ID, so it would not recognize
+    this node under another directory's ID.
     """
     directory = metadata_directory(config)
     given, listener_name = parse_voters(config), controllers_listener(config)[0]

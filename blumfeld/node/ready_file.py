@@ -12,8 +12,8 @@ The file is written atomically and removed on shutdown. It has these keys:
 - `registry`, with `up --registry`: the URL of the schema registry. If it requires basic authentication,
   `registry_credentials` is the path of a private file that contains `USER:PASSWORD`.
 
-Only a killed process leaves the file behind. The file is stale if no process has that `pid`, or if that process started
-after `ready_ms`. The next start removes it first.
+Only a killed process leaves the file behind. The file is stale if no process has the file's `pid`, or if the process
+with that `pid` started after `ready_ms`. The next start removes a stale file first.
 """
 
 from __future__ import annotations

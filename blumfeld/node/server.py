@@ -125,7 +125,7 @@ class Node:
 
     @property
     def port(self) -> int:
-        """The bound port of the first broker listener, or controller listener on a controller-only node."""
+        """The bound port of the first broker listener or, on a controller-only node, the first controller listener."""
         return self._controller_listeners[0].port if self.broker is None else self.broker.port
 
     @property
@@ -377,7 +377,7 @@ class Node:
         )
 
     def _register_controller(self, controller: QuorumController) -> ShutdownActions:
-        """Set up this controller's registration in the cluster metadata, and return the shutdown actions."""
+        """Set up this controller's registration in the cluster metadata, and return its shutdown callbacks."""
         if self._registration is None:
             return []
         registrar = ControllerRegistrar(self._channel, self._registration, is_active=lambda: controller.is_active)

@@ -1,7 +1,7 @@
 """Awaitable versions of the `Kafka` methods, as in `await kafka.aio.wait_until_consumed(group, topic)`.
 
-Each call runs in a thread, so a service on the same event loop keeps running. The methods work under asyncio and trio.
-They can be used with pytest-asyncio or anyio, but require neither plugin.
+Each call runs in a thread, so a service that shares the test's event loop keeps running. The methods work under asyncio
+and trio. They can be used with pytest-asyncio or anyio, but require neither plugin.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class Aio:
-    """A proxy that makes every method of a `Kafka` object awaitable, with the same arguments."""
+    """A proxy that makes every method of a `Kafka` object awaitable. The methods' arguments are unchanged."""
 
     def __init__(self, kafka: Kafka) -> None:
         self._kafka = kafka

@@ -1,7 +1,8 @@
 """Assertions about produced records and committed offsets, with failure messages that show the actual state.
 
-A service may be slightly late, so an assertion waits for missing records or commits. It fails immediately if there are
-too many records or the committed offset is too high. An assertion that records are absent watches for the whole period.
+The service under test may be slightly late, so an assertion waits for missing records or commits. An assertion fails
+immediately if there are too many records or the committed offset is too high. `assert_not_produced` watches the topic
+for its whole timeout.
 """
 
 from __future__ import annotations
@@ -160,7 +161,7 @@ def assert_committed(kafka: Kafka, group: str, topic: str, offset: int | None, p
 
 
 def assert_consumed(kafka: Kafka, group: str, topic: str, timeout_s: float) -> None:
-    """Assert that a group has committed all records of a topic, waiting up to `timeout_s` seconds.
+    """Assert that a group has committed offsets past all records of a topic, waiting up to `timeout_s` seconds.
 
     The assertion also fails if the topic is empty or has only aborted records.
     """

@@ -1,4 +1,6 @@
-"""Run chaos mode on several brokers and report its faults, for `pytest --kafka-chaos` and `blumfeld run --chaos`.
+"""Run chaos mode (seeded random fault injection) on several brokers, and report the injected faults.
+
+`pytest --kafka-chaos` and `blumfeld run --chaos` use this module.
 
 The brokers choose and inject the faults; see `control/chaos.py`. A broker keeps its list of faults in memory, so the
 list is collected before the broker is stopped.

@@ -1,7 +1,8 @@
 """The pytest hooks for `--kafka-chaos`, which `plugin.py` registers.
 
 Chaos mode is on during the body of each test, but not while fixtures are set up or torn down. A test's faults depend on
-the seed and the test's ID, so they are the same when the test runs alone or in another pytest-xdist worker.
+the seed and the test's ID. A test therefore gets the same faults whether it runs alone, with other tests or in any
+pytest-xdist worker.
 """
 
 from __future__ import annotations
@@ -49,7 +50,7 @@ def configure(config: pytest.Config, *, is_external: bool) -> None:
     """Register the pytest marks that opt out of chaos mode, and enable chaos mode if the user requested it.
 
     The user requests chaos mode with `--kafka-chaos` or `blumfeld run --chaos`. Raises `pytest.UsageError` if the seed
-    is invalid or the option is combined with an external cluster.
+    is invalid or chaos mode is combined with an external cluster.
     """
     for mark in _OPT_OUT_MARKS:
         config.addinivalue_line("markers", f"{mark}: Run this test without the faults of --kafka-chaos.")

@@ -38,7 +38,7 @@ class Clock:
     """The clock of all brokers in a cluster, available as `Cluster.clock`.
 
     `freeze` and `advance` return a context manager. The clock returns to real time at the end of the `with` block.
-    Without a `with` block, it does so at the end of the pytest test.
+    Without a `with` block, the clock returns to real time at the end of the pytest test.
     """
 
     def __init__(self, cluster: Cluster) -> None:

@@ -215,9 +215,10 @@ class Cluster:
 
     Args:
         brokers: The number of brokers.
-        data: The data directory. It also stores the profile, `config` and properties file for later starts. By default,
-            a single broker keeps its data in memory and several brokers use a temporary directory.
-        profile: `test`, `dev`, `durable` or `none`. The default is the profile stored in `data`, or `test`.
+        data: The data directory. Later starts reuse the profile, `config` and properties file path that are saved in
+            it. By default, a single broker keeps its data in memory and several brokers use a temporary directory.
+        profile: The set of config defaults to use: `test`, `dev`, `durable` or `none`. The default is the profile
+            stored in `data`, or `test`.
         config: Broker properties for all brokers. Values can be strings, numbers, booleans, lists or paths.
         port: The first broker's port, with the other brokers on the following ports. 0 picks free ports.
         timeout_s: How long the methods of `kafka` retry and wait, in seconds or as a timedelta.
@@ -366,7 +367,7 @@ class Cluster:
     def _set_up_security(
         self, data: str | None, user: str | Sequence[str] | None, sasl: str | None, *, tls: bool
     ) -> ClusterSecurity | None:
-        """Set up TLS and authentication from the arguments and the data directory.
+        """Set up TLS and authentication from the arguments and from the settings saved in the data directory.
 
         Return the cluster's security setup, or None if the cluster uses neither.
         """
@@ -411,9 +412,10 @@ class Cluster:
         )
 
     def _own_registry(self) -> SchemaRegistry | None:
-        """Return the cluster's schema registry if it was enabled in the constructor, or None otherwise.
+        """Return the schema registry for the `kafka` client, or None if the constructor did not enable a registry.
 
-        A registry that was started later is not returned, because `kafka` must not use it implicitly.
+        A registry that was only started by a later `start_registry` call is not returned, because the `kafka` client
+        must not use it implicitly.
         """
         return self._registry if self._uses_registry else None
 
@@ -467,7 +469,7 @@ class Cluster:
             self._registry.subjects()
 
     def _security(self) -> dict[str, str]:
-        """Return the security settings for the test kit's own client.
+        """Return the security settings for the cluster's `kafka` client.
 
         If the cluster was seeded with ACLs, the client authenticates as a superuser.
         """
@@ -607,9 +609,9 @@ class Cluster:
 
     @property
     def control_url(self) -> str:
-        """The URL of the cluster's control port, with which other programs inject faults and kill or restart brokers.
+        """The URL of the cluster's control port, an HTTP API that injects faults and kills or restarts brokers.
 
-        The port is opened on first use and stays the same until `stop`.
+        Other programs can call this API. The port is opened on first use, and the URL stays the same until `stop`.
         """
         if self._control_port is None:
             from blumfeld.testing.cluster_port import ClusterPort
@@ -668,7 +670,7 @@ class Cluster:
     def reset(self) -> None:
         """Delete all topics, groups, transactions, dynamic configs and quotas. Clients stay connected.
 
-        The schemas of the cluster's registry are deleted too, but their IDs are not used again.
+        The schemas in the cluster's schema registry are deleted too. Their IDs are not reused for new schemas.
 
         Raises:
             ControlError: If a broker is stopped or paused, or the cluster has no active controller.
@@ -764,7 +766,7 @@ class Cluster:
             one_way: Whether to block only the data that `one` sends to `other`.
 
         Returns:
-            A context manager that heals the partition.
+            A context manager that heals the network partition.
 
         Raises:
             ControlError: If either broker is stopped or paused.
@@ -780,7 +782,7 @@ class Cluster:
             broker: The node ID of the broker to isolate.
 
         Returns:
-            A context manager that heals the partition.
+            A context manager that heals the network partition.
 
         Raises:
             ControlError: If the broker is stopped, or any broker is paused.

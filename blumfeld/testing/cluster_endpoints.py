@@ -1,7 +1,8 @@
-"""The endpoints of the cluster's control port. They block, and run on worker threads.
+"""The endpoints of the cluster's control port. They are blocking functions that run on worker threads.
 
 Each broker also has its own control port. Most endpoints here forward the request to the endpoint of the same name on
-those ports. They take the same arguments, plus `broker` to select a single broker.
+each broker's port. A forwarding endpoint takes the arguments of the broker's endpoint, plus `broker` to select a single
+broker.
 
 Invariant: starts, stops, snapshots, resets and changes of chaos mode run one at a time.
 """
@@ -147,7 +148,7 @@ class ClusterEndpoints:
         return self.list_brokers()
 
     def start(self, *, broker: int | None = None) -> list[dict[str, Any]]:
-        """Start one stopped broker, or all of them. If a majority is then running, wait until those are ready."""
+        """Start one or all stopped brokers. If a majority then runs, wait until every running broker is ready."""
         with self._start_lock:
             if self._is_closed:
                 raise BadRequest("the cluster is shutting down")
@@ -174,7 +175,7 @@ class ClusterEndpoints:
         cluster_state.reset(self._all_controls())
 
     def save(self, *, name: str) -> None:
-        """Save a snapshot in the brokers' memory, replacing any of that name. All brokers must be running."""
+        """Save or overwrite the snapshot `name` in the brokers' memory. All brokers must be running."""
         cluster_state.save(self._all_controls(), name)
 
     def restore(self, *, name: str) -> None:
@@ -184,13 +185,13 @@ class ClusterEndpoints:
     # --- Chaos mode ---
 
     def start_chaos(self, *, seed: int) -> None:
-        """Start chaos mode: lost produce responses, retriable errors, leader moves and rebalances, chosen by a seed."""
+        """Start chaos mode, which randomly injects lost responses, retriable errors, leader moves and rebalances."""
         self._chaos = ChaosRun(seed)
         for broker in self._ready(None):
             self._chaos.add(broker, broker.id, _control(broker))
 
     def show_chaos(self) -> dict[str, Any] | None:
-        """Return the seed of chaos mode and the faults that it has injected, or null if it is off."""
+        """Return chaos mode's random seed and the faults injected so far, or null if chaos mode is off."""
         chaos = self._chaos
         return None if chaos is None else chaos.report()
 
@@ -210,7 +211,7 @@ class ClusterEndpoints:
         return [{"broker": broker_id, **entry} for broker_id, entries in responses for entry in entries or ()]
 
     def _call_all(self, name: str, node_id: int | None, arguments: dict[str, Any]) -> Any:
-        """Call all brokers and return the first response.
+        """Call an endpoint on one broker, or on all ready brokers, and return the first broker's response.
 
         A paused broker handles the request when it resumes.
         """
@@ -237,9 +238,10 @@ class ClusterEndpoints:
         return self._call_all(name, node_id, arguments)
 
     def _add_fault(self, name: str, node_id: int | None, arguments: dict[str, Any]) -> Any:
-        """Add a request fault with the same ID to the selected broker, or to all brokers that are ready.
+        """Add a request fault to the broker `node_id`, or to all ready brokers if `node_id` is None.
 
-        If any broker rejects the fault, it is removed from the others.
+        The fault has the same ID on every broker. If any broker rejects the fault, the fault is removed from the other
+        brokers.
         """
         arguments["id"] = arguments.get("id") or os.urandom(4).hex()
         added: list[tuple[Control, Any]] = []
@@ -267,7 +269,7 @@ class ClusterEndpoints:
     def _ready(self, node_id: int | None) -> list[ManagedBroker]:
         """Return the brokers that are ready, with the paused ones last.
 
-        If a broker is given, return only that broker.
+        If `node_id` is given, return only that broker, even if it is not ready.
         """
         found = [broker for broker in self._select(node_id) if node_id is not None or _read_ready(broker)]
         if not found:

@@ -1,7 +1,8 @@
-"""Choose the environment variables that test brokers inherit from the test process.
+"""Choose the environment variables that a test's brokers inherit from the test process.
 
-Variables that set a node's identity, listeners or data directories are meant for the application's own broker and are
-removed. Other broker variables apply as usual, except that an invalid value is ignored with a warning.
+Variables that set a node's identity, listeners or data directories are not inherited, because they are meant for the
+broker that the application uses outside of tests. Other broker variables apply as usual, except that an invalid value
+is ignored with a warning.
 """
 
 from __future__ import annotations

@@ -38,7 +38,7 @@ class Fault(UndoHandle):
 
     @property
     def times(self) -> int:
-        """The number of requests affected, which remains available after the fault is removed.
+        """The number of requests that this fault affected. It can still be read after the fault is removed.
 
         For a broker that has stopped, the total includes only the count that was last read from that broker.
         """
@@ -76,7 +76,7 @@ class Fault(UndoHandle):
 def add(cluster: Cluster, api: str | Sequence[str], broker: int | None, options: Mapping[str, Any]) -> Fault:
     """Add a request fault to one broker, or to all running brokers if `broker` is None.
 
-    If any broker rejects the fault, it is removed from the others and `ControlError` is raised.
+    If any broker rejects the fault, the fault is removed from the other brokers and `ControlError` is raised.
     """
     settings: dict[str, Any] = {"api": join_api_names(api)}
     for name, value in options.items():

@@ -59,8 +59,9 @@ class _SharedCluster:
     def reset(self) -> None:
         """Restore the shared cluster to its initial state from a snapshot.
 
-        If that fails, for example because a restarted broker lost the snapshot, the cluster is stopped and started
-        again with new data. If the user supplied the data directory, the test fails instead.
+        The restore can fail, for example because a restarted broker lost the snapshot. The cluster is then restarted
+        without its data. A data directory that the user supplied is never deleted, so in that case a failed restore
+        fails the test.
         """
         from blumfeld.testing.cluster_state import restore
         from blumfeld.testing.control_client import ControlError

@@ -118,7 +118,7 @@ class Kafka:
         self._loop.close()
 
     def with_timeout(self, *, timeout_s: Seconds) -> Kafka:
-        """Create a second client for the same cluster with a different timeout.
+        """Create a second client that connects to this client's cluster but has a different timeout.
 
         Args:
             timeout_s: The new client's time for retries and waits.
@@ -400,9 +400,9 @@ class Kafka:
         return (adjusted_time_ms(self._controlled) if self._controlled else None) or self._env.clock.time_ms()
 
     async def _track_creation(self, topic: str) -> None:
-        """Add a topic to `created_topics` if this client's first produce request to it will create it.
+        """Add a topic to `created_topics` if this client is about to auto-create the topic by producing to it.
 
-        Call this before the request is sent, because it checks whether the topic already exists.
+        This method checks whether the topic already exists, so call it before the produce request is sent.
         """
         if topic not in self._produced_to:
             if await self._is_unknown(topic):
@@ -588,7 +588,7 @@ class Kafka:
             times: The exact number of matching records. The default is at least one.
             read_committed: Whether to ignore the records of open and aborted transactions.
             timeout: How long to wait for missing records, in seconds or as a timedelta. The default is 5 seconds.
-                With `times=0`, the method watches for a matching record for this long, and by default checks only once.
+                With `times=0`, this is how long to watch for an unwanted record, and the default is a single check.
             quiet: How long to keep watching for late duplicates once `times` records match.
 
         Returns:
@@ -628,7 +628,7 @@ class Kafka:
 
         Args:
             topic: The topic's name. The topic must exist, so that a misspelled name cannot make the test pass.
-            value: The unwanted value, in the forms of `assert_produced`. By default any value matches.
+            value: The unwanted value, in any form that `assert_produced` accepts. By default any value matches.
             key: The unwanted key, in the same forms as `value`.
             headers: The headers of the unwanted record.
             read_committed: Whether to ignore the records of open and aborted transactions.
@@ -656,7 +656,7 @@ class Kafka:
             group: The group ID.
             topic: The topic's name.
             offset: The expected committed offset. By default, the group's offset must be past the partition's last
-                committed record.
+                record, ignoring transaction markers and aborted records.
             partition: The partition's index. Use `assert_consumed` to check all partitions.
             timeout: How long to wait for the commit, in seconds or as a timedelta.
 
@@ -672,9 +672,9 @@ class Kafka:
         return assert_committed(self, group, topic, offset, partition, arguments.seconds("timeout", timeout))
 
     def assert_consumed(self, group: str, topic: str, *, timeout: Seconds = ASSERTION_TIMEOUT_S) -> None:
-        """Assert that a group has committed all records in all partitions of a topic, waiting if necessary.
+        """Assert that a group has committed offsets past all records of a topic, waiting if necessary.
 
-        Transaction markers and aborted records are ignored.
+        All partitions are checked. Transaction markers and aborted records are ignored.
 
         Args:
             group: The group ID.
@@ -724,7 +724,7 @@ class Kafka:
         self._wait_for_status(lambda: waiting.assigned(self._cluster, group, members), description, timeout)
 
     def wait_until_consumed(self, group: str, topic: str, *, timeout: Seconds | None = None) -> None:
-        """Wait until a group has committed all records that a topic has at the time of the call.
+        """Wait until a group has committed offsets past all records that a topic has at the time of the call.
 
         The group does not have to commit past trailing transaction markers and aborted records.
 
@@ -848,7 +848,7 @@ class Kafka:
 def _blocked_loop_hint() -> str:
     """Return advice for the timeout message of a wait that blocked an event loop.
 
-    The result is an empty string unless the wait blocked the calling coroutine's loop.
+    The result is an empty string if no asyncio event loop is running on the calling thread.
     """
     try:
         asyncio.get_running_loop()

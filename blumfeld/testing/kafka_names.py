@@ -1,7 +1,7 @@
 """Register the fixtures under their short names, `kafka` and `kafka_*`, unless another plugin uses those names.
 
-The `blumfeld` and `blumfeld_*` names are always available. Overriding a short name in a conftest also affects the
-fixtures that depend on it, under either name.
+The `blumfeld` and `blumfeld_*` names are always available. If a conftest overrides a fixture under its short name, the
+fixtures that depend on it use the override too, whether a test requests them by their short or long names.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ PLUGIN: Final = "blumfeld-kafka-names"
 
 
 def register(config: pytest.Config, own_plugin: ModuleType) -> None:
-    """Add a short alias for each of the plugin's fixtures.
+    """Add a `kafka` or `kafka_*` alias for each of the plugin's `blumfeld` and `blumfeld_*` fixtures.
 
     An alias is skipped if another plugin has a fixture with that name.
     """
@@ -42,7 +42,8 @@ def is_own_fixture(name: str) -> bool:
 def fixture_value(request: pytest.FixtureRequest, long: str) -> Any:
     """Return a fixture's value.
 
-    If the fixture's short alias is registered, the lookup uses the alias, so that conftest overrides apply.
+    If the fixture has a registered `kafka` or `kafka_*` alias, the lookup uses the alias, so that conftest overrides
+    apply.
     """
     short = long.replace(LONG, SHORT, 1)
     has_alias = hasattr(request.config.pluginmanager.get_plugin(PLUGIN), short)

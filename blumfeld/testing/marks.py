@@ -16,7 +16,10 @@ RESET: Final = "reset"
 
 
 def cluster_arguments(item: pytest.Item) -> dict[str, Any] | None:
-    """Return the `Cluster` arguments from the test's closest `kafka` mark that sets some, or None if no mark does."""
+    """Return the `Cluster` arguments that a test's `kafka` marks specify, or None if they specify none.
+
+    If several marks specify arguments, only the mark closest to the test is used.
+    """
     for mark in _marks(item):
         if mark.args:  # reported only when the cluster is needed, because the mark may belong to another plugin
             return {POSITIONAL: mark.args}
@@ -26,7 +29,7 @@ def cluster_arguments(item: pytest.Item) -> dict[str, Any] | None:
 
 
 def cluster_key(arguments: dict[str, Any] | None) -> str:
-    """Return the key by which tests with the same `Cluster` arguments share a cluster.
+    """Return a key that identifies a test's `Cluster` arguments. Tests with equal keys share a cluster.
 
     The key is empty for tests that use the session's default broker.
     """

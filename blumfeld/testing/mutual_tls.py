@@ -21,8 +21,8 @@ _PREFIX: Final = "listener.name.clients."
 def set_up_mutual_tls(security: ClusterSecurity, plan: Plan) -> None:
     """Issue a client certificate and add its CA to the listener's trust store, if the listener requires mutual TLS.
 
-    If the broker properties name a PEM trust store file, its certificates stay trusted too. Any other configured trust
-    store is used unchanged, without the CA.
+    If the broker properties name a PEM trust store file, the listener trusts both the CA and that file's certificates.
+    If they configure any other kind of trust store, that trust store is used unchanged and the CA is not added.
     """
     given = {**environment_properties(os.environ), **parse_settings(plan.settings)}
     given |= {name.removeprefix(_PREFIX): value for name, value in given.items() if name.startswith(_PREFIX)}

@@ -130,10 +130,10 @@ def _seeds(text: str) -> list[int]:
 def pytest_load_initial_conftests(
     early_config: pytest.Config, parser: pytest.Parser, args: list[str]
 ) -> Iterator[None]:
-    """Add the `--kafka` options now that all other plugins have added theirs.
+    """Add the `--kafka` options after all other pytest plugins have added their options.
 
-    With `--seeds`, also restart pytest with a fixed PYTHONHASHSEED, because the iteration order of string sets is the
-    only thing that a simulation seed does not determine.
+    With `--seeds`, also restart pytest with a fixed PYTHONHASHSEED, because a simulation's seed determines everything
+    in a run except the iteration order of sets of strings.
     """
     _add_options(parser, kafka_names.SHORT)
     if chaos_plugin.separate_paths(args) or "--kafka" in args:  # parse again, to tell values from test paths
@@ -183,7 +183,7 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
 
 
 def _trim_traceback(error: BaseException) -> None:
-    """Trim the traceback of a test kit error, so that it ends at the line of the test that made the call."""
+    """Trim the traceback of an error from `blumfeld.testing`, so that it ends at the calling line in the test."""
     if type(error).__module__.partition(".")[0] != "blumfeld":
         return
     entry, last_user_frame = error.__traceback__, None
@@ -347,8 +347,8 @@ def blumfeld(request: pytest.FixtureRequest, _kafka_of_mark: Cluster | None) -> 
 def blumfeld_registry(request: pytest.FixtureRequest) -> Iterator[SchemaRegistry]:
     """A `SchemaRegistry` client. In a test that uses it, the `kafka` fixture encodes and decodes records with schemas.
 
-    The test's changes are undone afterwards, and schema IDs are not reused. In an existing registry given by
-    `--kafka-registry`, only the subjects that this fixture's `register` created are deleted.
+    The test's changes to the registry are undone afterwards, and schema IDs are not reused. If `--kafka-registry` names
+    an external registry, the cleanup only deletes the subjects that this client's `register` method created.
     """
     from blumfeld.launch import registry_environment as variables
     from blumfeld.testing.registry import SchemaRegistry

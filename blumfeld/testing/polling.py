@@ -1,4 +1,4 @@
-"""The polling loop behind the test kit's waits and assertions."""
+"""The polling loop that the waits and assertions of `blumfeld.testing` use."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ POLL_S: Final = 0.02
 def poll(condition: Callable[[], T], timeout_s: float) -> T:
     """Call `condition` until its result is true or the timeout expires, and return the last result.
 
-    The last call starts after the deadline. A condition that becomes true just before the deadline is therefore noticed
-    even if the calls are slow.
+    Before the function gives up, it makes one call that starts after the deadline. A condition that becomes true just
+    before the deadline is therefore noticed even if the calls are slow.
     """
     deadline = real_time.monotonic() + timeout_s
     while True:

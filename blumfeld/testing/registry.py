@@ -133,7 +133,7 @@ class SchemaRegistry:
         return self._client.versions(subject)
 
     def schema(self, subject: str, version: int | str = "latest") -> str:
-        """Return the text of one version of a subject."""
+        """Return the schema text of one version of a subject."""
         return self._client.version(subject, version).text
 
     def set_compatibility(self, level: str, subject: str | None = None) -> None:
@@ -189,7 +189,7 @@ class SchemaRegistry:
             self._created = None
 
     def _encode_messages(self, topic: str, messages: Sequence[Message | WireMessage]) -> list[Message | WireMessage]:
-        """Encode keys and values with the latest schemas of the topic, if it has any. Bytes and None are kept."""
+        """Encode keys and values with the topic's latest schemas, if it has any. Bytes and None are left unchanged."""
         encoders: dict[tuple[str, str], Encoder | None] = {}
 
         def encode(part: str, value: Any) -> Any:
@@ -247,9 +247,9 @@ class SchemaRegistry:
     def _as_stored(self, record: Consumed, part: str, expected: object) -> Decoded | None:
         """Encode and decode an expected value with a record's schema, so that it can be compared with the record.
 
-        The round trip changes the expected value as serialization changed the record's: it fills in defaults, rounds
-        floats and timestamps, and omits Protobuf zero values. Return None if the record has no known schema or the
-        value does not match it.
+        Serialization fills in defaults, rounds floats and timestamps, and omits Protobuf zero values. The round trip
+        applies those changes to the expected value too. Return None if the record has no known schema or the expected
+        value does not match the schema.
         """
         frame = read_frame(getattr(record, part), part, record.headers)
         loaded = None if frame is None else self._serde.load(frame.schema_id)
@@ -264,9 +264,9 @@ class SchemaRegistry:
 
 
 def _parsed(encoder: Encoder, value: object) -> object:
-    """Parse a text value as JSON.
+    """Parse `value` as JSON if it is text that the encoder's schema does not accept as a string.
 
-    Text that the schema accepts as a string is returned unchanged, and so are values of other types.
+    Any other value is returned unchanged.
     """
     return encoder.parse(value) if isinstance(value, str) and not encoder.accepts(value) else value
 

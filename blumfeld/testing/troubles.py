@@ -90,7 +90,7 @@ def delay(cluster: Cluster, one: int, other: int, seconds: Seconds) -> UndoHandl
 def hold_isr(cluster: Cluster, topic: str, partition: int, isr: Sequence[int]) -> UndoHandle:
     """Restrict a partition's ISR to the given brokers, and return a handle that lifts the restriction.
 
-    The excluded followers stop fetching first, so that they cannot rejoin after the leader removes them.
+    The excluded followers stop fetching first, so that they cannot rejoin the ISR after the leader removes them.
     """
     leader = cluster.kafka.leaders(topic)[partition]
     replicas = sorted(cluster.kafka.replicas(topic, partition), key=lambda broker: (broker == leader, broker in isr))
@@ -115,6 +115,6 @@ def move_leader(cluster: Cluster, topic: str, partition: int, to: int) -> UndoHa
 
 
 def active_controller(cluster: Cluster) -> int | None:
-    """Return the ID of the active controller that a majority of the brokers reports, or None."""
+    """Return the active controller's ID if a majority of the brokers agree on it, and otherwise None."""
     found = [item.control.call("node")["active_controller"] for item in running_brokers(cluster) if not item.is_paused]
     return next((item for item in found if item is not None and found.count(item) * 2 > len(cluster.brokers)), None)

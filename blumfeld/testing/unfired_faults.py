@@ -1,8 +1,8 @@
-"""Report the request faults that never fired, because a test with such a fault may pass without testing anything.
+"""Report injected faults that affected no request, because a test with such a fault may pass without testing anything.
 
 The plugin warns if such a fault was injected into the `kafka_broker` fixture's cluster while the test's `kafka` mark
-selects another cluster. Other faults that never fired are listed only in the terminal summary, so that they do not fail
-a suite that runs with `-W error`.
+selects another cluster. Other such faults are only listed in the terminal summary, so that they do not fail a suite
+that runs with `-W error`.
 """
 
 from __future__ import annotations
@@ -37,13 +37,13 @@ class UnfiredFaults:
 
     @pytest.hookimpl(trylast=True)
     def pytest_runtest_call(self, item: pytest.Item) -> None:
-        """Report the injected faults that never fired during a test that passed."""
+        """Check for injected faults that affected no request, after the body of a test has passed."""
         __tracebackhide__ = True
         self._check(item)
 
     @pytest.hookimpl(trylast=True)
     def pytest_runtest_teardown(self, item: pytest.Item) -> None:
-        """Report the request faults that never fired.
+        """Check for injected faults that affected no request, after a test's teardown.
 
         This covers the faults of a failed test and those of the fixtures that were just torn down.
         """
@@ -65,18 +65,18 @@ class UnfiredFaults:
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_makereport(self) -> Generator[None, Any, None]:
-        """Attach the newly found faults that never fired to the test's report."""
+        """Add to the test's report any newly found faults that affected no request."""
         outcome = yield
         if self._unreported and outcome.excinfo is None:
             setattr(outcome.get_result(), _REPORT_ATTRIBUTE, self._unreported)
             self._unreported = []
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        """Collect the faults that never fired from a test report. The terminal summary lists them later."""
+        """Read a test report's list of faults that affected no request, and keep it for the terminal summary."""
         self._summary += getattr(report, _REPORT_ATTRIBUTE, ())
 
     def pytest_terminal_summary(self, terminalreporter: Any) -> None:
-        """List the faults that never fired."""
+        """List the injected faults that affected no request."""
         if self._summary:
             terminalreporter.section("Kafka faults that never fired", yellow=True)
             for line in self._summary:

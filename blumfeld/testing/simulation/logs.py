@@ -66,7 +66,7 @@ class _EventLogHandler(logging.Handler):
             self._log_once(f"{record.levelname.lower()}: {text}")
 
     def _log_once(self, text: str) -> None:
-        """Add a warning to the event log unless the same host logged it recently."""
+        """Add a warning to the simulation's event log, at most once per `REPEAT_INTERVAL_S` for each host and text."""
         universe, logged_at = self._universe, self._logged_at
         key = "" if universe.current is None else universe.current.host.name, text
         if universe.now >= logged_at.get(key, 0.0) + REPEAT_INTERVAL_S:

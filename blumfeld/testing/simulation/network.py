@@ -93,7 +93,7 @@ class Network:
         return link
 
     def host_at(self, source: Host, address: str) -> Host | None:
-        """Return the host that has an address, or None. Loopback addresses resolve to `source`."""
+        """Return the host whose IP address is `address`, or None. Loopback addresses resolve to the host `source`."""
         if address.startswith("127."):
             return source
         return next((host for host in self._universe.hosts.values() if host.address == address), None)

@@ -1,4 +1,7 @@
-"""A handle for awaiting a task in another simulated process, which asyncio's own tasks do not allow."""
+"""A handle for awaiting a task in another simulated process.
+
+A plain asyncio task can only be awaited on its own event loop.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,7 @@ class ProcessEnded(Exception):
 
 
 class RemoteTask(Generic[T]):
-    """A coroutine running in one simulated process that any process can await, as returned by `Host.run`.
+    """A handle with which any simulated process can await a coroutine that `Host.run` started.
 
     Attributes:
         task: The underlying asyncio task, for use within the same process.

@@ -1,4 +1,4 @@
-"""A simulated listening socket. The kernel completes handshakes even while the process is paused."""
+"""A simulated listening socket. As with a real kernel, TCP handshakes complete even while the process is paused."""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ class Service:
         host: The host to run on.
         main: Creates the main coroutine for each new process.
         restart_after_s: The delay before restarting a process that failed or was killed, or None not to restart it.
-        give_up: Called with the exception of a failed process that is not restarted.
+        give_up: Called with the exception if a process fails and is not restarted.
     """
 
     def __init__(
@@ -72,7 +72,7 @@ class Service:
         universe.after(0.0, self._exit, self._process, restarts)
 
     def _exit(self, process: RemoteTask[None], restarts: bool) -> None:
-        """End the process with its remaining tasks and connections, and schedule a restart if requested."""
+        """End the service's process, including its tasks and connections, and schedule a restart if requested."""
         if self._process is process and self.host.loop is not None:
             self.host.kill()
             if restarts:

@@ -40,7 +40,7 @@ def simulated(
     exception of a failed run includes the event log and the command that reproduces the run.
 
     Args:
-        seeds: The seeds, or their number to use 0, 1, and so on. `pytest --seeds` overrides them.
+        seeds: The seeds to run, or a count N to run the seeds 0 to N-1. `pytest --seeds` overrides this argument.
         brokers: The number of brokers, which are ready when the test starts.
         config: Broker properties for all brokers.
         limit_s: The time limit of each run, in simulated seconds.

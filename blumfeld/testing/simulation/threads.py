@@ -1,7 +1,7 @@
 """Simulated threads: each work item runs atomically at a time that the seed decides.
 
-Its result is delivered after a further delay. A pool has the requested number of threads, so a single-thread pool runs
-its work in order. A blocking wait (`Future.result`, `Executor.shutdown`) runs the work immediately.
+A work item's result is delivered after a further delay. A pool has the requested number of threads, so a single-thread
+pool runs its work in order. A blocking wait (`Future.result`, `Executor.shutdown`) runs the work immediately.
 """
 
 from __future__ import annotations
