@@ -1,4 +1,4 @@
-"""Validates config values against the options table.
+"""Validates a config value against the type and the allowed values in the config's definition (`Option`).
 
 The error messages match Apache Kafka's, because clients display them and scripts search for them.
 """

@@ -65,7 +65,7 @@ class Decision(NamedTuple, Generic[_Response]):
 
 
 class ControllerState(NamedTuple):
-    """The controller state that a request handler reads to make one decision.
+    """The controller state that a request handler reads to process one request.
 
     Args:
         image: The metadata, including records that are appended but not yet committed.
@@ -74,7 +74,8 @@ class ControllerState(NamedTuple):
         entropy: The source of randomness for IDs and replica placement.
         context: The API version and client identity of the request.
         now: Monotonic time in seconds.
-        next_offset: The offset that the decision's first record will get. Broker epochs are derived from it.
+        next_offset: The offset that the first record returned by the handler will get. Broker epochs are derived from
+            this offset.
         time_ms: Wall-clock time, for timestamps in records and responses.
         mutation_quota: The client's quota for creating and deleting partitions, or None if it has none.
     """

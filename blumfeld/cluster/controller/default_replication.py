@@ -41,7 +41,11 @@ def is_defaulted(config: Config, name: str) -> bool:
 
 
 def factor_for(cluster: ClusterImage, minimum: int) -> int:
-    """Return the default replication factor of a new topic. Fenced brokers are counted too."""
+    """Return the default replication factor of a new topic.
+
+    It is the number of brokers that accept new replicas, including fenced brokers. That number is capped at three, and
+    then raised to `minimum` if it is lower.
+    """
     return max(minimum, min(FULL_FACTOR, len(usable_brokers(cluster))))
 
 
@@ -71,9 +75,10 @@ class ReplicationDefaults(NamedTuple):
     def targets(self, factor: int, voters: int) -> dict[str, str]:
         """Return the hidden topic config that makes the controller add replicas to a new topic later.
 
-        The result is empty unless more brokers are expected than `factor`, the topic's default replication factor. If
-        this controller is also a broker, one broker per voter is expected, up to three, because the other voters are
-        then probably brokers that have not registered yet.
+        `factor` is the topic's default replication factor. The result is empty unless the cluster is expected to grow
+        to more than `factor` brokers. If this controller is also a broker, the other quorum voters are probably brokers
+        too, even if they have not registered yet. The expected number of brokers is then the number of voters, up to
+        three.
         """
         expected = min(FULL_FACTOR, voters) if self.follows_brokers and self.is_broker else 0
         return {TARGET_FACTOR: str(expected)} if factor < expected else {}

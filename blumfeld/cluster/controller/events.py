@@ -6,7 +6,8 @@ DEBUG.
 
 Invariants
 - Each kind of partition event writes at most one line per second, with a few examples and the total.
-- Offline partitions are logged after the set of them has stopped changing. An unchanged line is not logged again.
+- Offline partitions are logged after the set of them has stopped changing. The message is not repeated if its text is
+  unchanged.
 - No timer runs while nothing is pending.
 """
 

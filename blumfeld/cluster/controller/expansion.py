@@ -45,8 +45,8 @@ class Expansion:
     def is_due(self, image: MetadataImage) -> bool:
         """Return whether the controller should check for topics that need more replicas.
 
-        A check is due if the brokers, the configs or the topics with a target replication factor have changed since the
-        last check.
+        A check is due if any of these has changed since the last check: the broker registrations, the dynamic configs,
+        or a topic that has a target replication factor.
         """
         if len(image.cluster.brokers) <= 1 or not self._with_targets(image.configs):
             return False
@@ -56,7 +56,7 @@ class Expansion:
     def expand(self, state: ControllerState) -> Decision[bool]:
         """Start reassignments that add replicas to the topics that are below their target replication factor.
 
-        The target is removed from the topics that have reached it.
+        The target is stored in a hidden topic config, which is deleted once the topic has enough replicas.
         """
         self._checked = self._inputs(state.image)
         records: list[Record] = []
@@ -130,8 +130,8 @@ def _added_replicas(state: ControllerState, topic: TopicImage, target: int) -> l
 def _choose_brokers(cluster: ClusterImage, replicas: Sequence[int], target: int, load: Counter[int]) -> list[int]:
     """Choose the brokers that receive a partition's additional replicas.
 
-    Brokers in racks that the partition does not use yet come first, and then the brokers with the lowest value in
-    `load`.
+    Brokers in racks that the partition does not use yet are preferred. Ties go to the broker with the lowest replica
+    count in `load`, which this function updates.
     """
     candidates = [b for b in cluster.brokers.values() if b.active and b.accepts_replicas and b.id not in replicas]
     racks = {cluster.brokers[replica].rack for replica in replicas if replica in cluster.brokers}
@@ -148,9 +148,9 @@ def _choose_brokers(cluster: ClusterImage, replicas: Sequence[int], target: int,
 def after_reassignment(
     state: ControllerState, name: str, index: int, replicas: Sequence[int] | None
 ) -> dict[str, Record]:
-    """Return the record that stops a topic's automatic replica expansion after a manual reassignment.
+    """Return the record that stops the controller from adding replicas to a topic that was reassigned manually.
 
-    The record is keyed by topic name. The result is empty if the topic has no target replication factor, or if the
+    The result maps the topic name to that record. It is empty if the topic has no target replication factor, or if the
     reassignment keeps the replication factor and does not replace an ongoing reassignment.
     """
     topic = state.image.topics.get(name)

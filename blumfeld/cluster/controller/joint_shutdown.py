@@ -1,7 +1,8 @@
 """Lets the last two brokers leave the ISR together when the whole cluster shuts down.
 
-If they left one after the other, the last one could commit records alone with `min.insync.replicas=1`. The loss of its
-disk would then need an unclean election. Leaving together makes both eligible leader replicas.
+If they left one after the other, the last one could commit records alone with `min.insync.replicas=1`. If its disk were
+then lost, the partition would need an unclean election. When the two brokers leave together, both of them become
+eligible leader replicas (ELR).
 
 Invariant: the first of the two brokers to request a shutdown keeps serving while it waits for the other, so the wait
 costs no availability.
@@ -33,8 +34,9 @@ The delay lets both stop together if the other broker is stopping too.
 def last_partner(state: ControllerState, broker: BrokerRegistration) -> BrokerRegistration | None:
     """Return the other active broker if `broker` is one of exactly two active brokers, and None otherwise.
 
-    The result is also None if `broker` is an Apache Kafka broker, which would repeat its shutdown request only after a
-    whole heartbeat interval.
+    The last two active brokers normally shut down together. A broker that runs Apache Kafka is excluded, so the result
+    is None for it. Such a broker repeats its shutdown request only once per heartbeat interval, so making it wait for
+    the other broker would delay its shutdown.
     """
     if not broker.active or state.sessions.log_ends(broker.id, broker.epoch) is None:
         return None
@@ -57,7 +59,7 @@ def should_wait_for_partner(state: ControllerState, session: BrokerSession) -> b
 
 
 def joint_updates(state: ControllerState, broker_ids: Collection[int]) -> list[Record]:
-    """Return the metadata records that remove the brokers from each ISR together, one record per partition.
+    """Return the metadata records that remove all the given brokers from each ISR in a single change.
 
     The number of records is limited; `reconcile_partitions` changes the remaining partitions.
     """

@@ -78,8 +78,8 @@ def validate_min_isr_change(
 def clear_elr_records(state: ControllerState, records: Sequence[Record]) -> list[Record]:
     """Return the records that clear the ELRs affected by the min.insync.replicas changes in `records`.
 
-    Leaderless partitions keep their ELR. Apache Kafka clears theirs too (ClearElrRecord), after which they need an
-    unclean election.
+    Leaderless partitions keep their ELR, so that they can still elect a leader cleanly. This differs from Apache Kafka,
+    whose ClearElrRecord also clears the ELR of leaderless partitions.
     """
     changed = [record for record in records if isinstance(record, ConfigRecord) and record.name == MIN_IN_SYNC]
     if not changed:

@@ -9,8 +9,9 @@ picks the first of:
    state.
 5. No leader (-1).
 
-Eligible leader replicas (ELR; KIP-966) are replicas that left the ISR when or after it fell below min.insync.replicas.
-No records have been committed since then, so they have every committed record unless their broker shut down uncleanly.
+Eligible leader replicas (ELR; KIP-966) are former ISR members whose removal left the ISR smaller than
+min.insync.replicas. Such a small ISR cannot commit records. An ELR member therefore has every committed record, unless
+its broker shut down uncleanly.
 
 The last known ELR lists the replicas that are now in neither the ISR nor the ELR, but held every committed record when
 they left. The list is cleared as soon as a live leader can commit without those replicas. It is not cleared while the
@@ -20,9 +21,9 @@ leader, the list begins with the last leader. Apache Kafka stores only the last 
 Invariants:
 - With ELR enabled, the ISR and the ELR are disjoint, the ELR is empty while the ISR is large enough, and the ISR may be
   empty. With ELR disabled, the ISR keeps its last member and the leader becomes -1.
-- The leader epoch increases whenever the record sets a leader, even the same one. Removing a replica increases the
-  leader epoch, because a removed replica must not continue in the old epoch. Shrinking the ISR does not increase it
-  (from metadata.version 12).
+- The leader epoch increases whenever the record sets a leader, even if the current leader is elected again. Removing a
+  replica increases the leader epoch, because a removed replica must not continue in the old epoch. Shrinking the ISR
+  does not increase it (from metadata.version 12).
 - The partition epoch increases with every change.
 - A reassignment completes in the first change that meets the conditions of `complete_reassignment`.
 """
@@ -184,7 +185,10 @@ def _elect(
 def _last_known(
     partition: PartitionRegistration, replicas: Sequence[int], isr: Sequence[int], eligible: Sequence[int]
 ) -> tuple[int, ...]:
-    """Return the last known ELR, extended by the replicas that leave the ISR or ELR in this change."""
+    """Return the partition's last known ELR after this change.
+
+    It lists the members of the previous ISR, ELR and last known ELR that are now in neither the ISR nor the ELR.
+    """
     known = dict.fromkeys((*partition.last_known_elr, *partition.isr, *partition.elr))
     return tuple([r for r in known if r not in isr and r not in eligible and r in replicas])
 

@@ -1,4 +1,4 @@
-"""Computes expensive controller decisions in a worker thread, so that they do not block the event loop.
+"""Runs expensive controller requests in a worker thread, so that they do not block the event loop.
 
 Creating a topic with thousands of partitions is an example. The request handler and the computation of its metadata
 delta are pure functions of an immutable metadata image, so they can run in any thread. The controller appends the
@@ -24,7 +24,7 @@ EXPENSIVE_PARTITION_COUNT: Final = 250
 
 
 class PrecomputedDecision(NamedTuple):
-    """A controller decision, together with its encoded records and the resulting metadata delta."""
+    """The result of a request handler, together with its encoded records and the metadata delta that they produce."""
 
     decision: Decision[Any]
     encoded: list[bytes]

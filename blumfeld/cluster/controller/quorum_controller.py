@@ -466,7 +466,8 @@ class QuorumController:
     def _schedule_timer(self) -> None:
         """Set the timer to fire when the next periodic task is due.
 
-        A timer that is already set to an earlier time is kept, because it is set again when it fires.
+        If the timer is already set to an earlier time, it is left unchanged. That is safe, because the timer is
+        rescheduled each time it fires.
         """
         term = self._term
         deadline = None if term is None else term.periodic.next_deadline(self._image)

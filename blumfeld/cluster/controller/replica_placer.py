@@ -59,9 +59,9 @@ class _Ring:
         self._used = 0
 
     def next(self, partition: int) -> int | None:
-        """Return the next broker for the partition.
+        """Return the broker for the partition's next replica, in round-robin order.
 
-        Return None if the partition has used every broker in the list.
+        Return None if every broker in this list has already been chosen for the partition.
         """
         if self._partition != partition:
             self._partition = partition

@@ -11,9 +11,9 @@ Invariants:
   still exist. The order in which the brokers start therefore does not matter.
 - If a replica that is not a candidate has a better log than every candidate, the candidates may have lost records. The
   election then waits for all replicas.
-- A killed broker cannot always detect that its log was shortened. If the best log belongs to a candidate that has just
-  started, the election therefore waits up to one session timeout for offline replicas, unless a second replica has the
-  same records.
+- A killed broker cannot always detect that its log was shortened. The election therefore waits up to one session
+  timeout for offline replicas if the best log belongs to a candidate that has just started. It does not wait if a
+  second replica has the same records as that candidate.
 - An automatic election needs evidence that the best log is complete. Either a candidate's log still exists, or a
   candidate's log was lost and the best log ends at the offset that this candidate recorded at its clean shutdown. A
   candidate's empty log counts as evidence only if no other replica has records.
@@ -127,9 +127,9 @@ def choose_automatically(
 
 
 def _is_unconfirmed(best: Replica, surviving: Sequence[Replica]) -> bool:
-    """Return whether the replica `best` may have lost records without the controller noticing.
+    """Return whether `best`, the replica with the most complete log, may have lost records unnoticed.
 
-    That is the case if its log is empty, or if no other surviving replica ends at the same offset and epoch.
+    That is the case if its log is empty, or if no other replica's log ends at the same offset and epoch.
     """
     if best.status is Status.UNKNOWN:
         return False
@@ -149,8 +149,9 @@ def choose_uncleanly(replicas: Sequence[Replica], candidates: Sequence[int]) -> 
 def _best(replicas: Sequence[Replica], candidates: Sequence[int]) -> Replica | None:
     """Return the replica with the most complete log among those on active brokers.
 
-    Return None if there is no such replica, or if a report that the comparison needs has not arrived. In a tie,
-    `candidates` are preferred. Remaining ties follow the replica order, which keeps leaders balanced.
+    Return None if there is no such replica, or if one of the brokers to compare has not reported its log end offset
+    yet. In a tie, the replicas in `candidates` are preferred, because they once held every committed record. Remaining
+    ties follow the replica order, which keeps leaders balanced.
     """
     active = [replica for replica in replicas if replica.status not in (Status.OFFLINE, Status.LOST)]
     if len(active) == 1:

@@ -452,8 +452,9 @@ class BrokerLifecycle:
     def _may_register_again(self) -> bool:
         """Return whether the broker may register again after the controller rejected its heartbeat.
 
-        It must not if another process has taken over its id. It also waits while the metadata still shows its own
-        registration, because a takeover cannot be ruled out yet.
+        The result is False if another process has taken over the broker id. It is also False while this broker's copy
+        of the metadata still shows its registration as valid. That copy is out of date, so a takeover cannot be ruled
+        out yet.
         """
         is_still_registered = (
             self._current_registration is not None and self._current_registration.epoch == self.broker_epoch
@@ -463,8 +464,8 @@ class BrokerLifecycle:
     async def _amend_registration(self) -> bool:
         """Send the broker's new listeners to the controller, and return whether it accepted them.
 
-        This runs only right after an accepted heartbeat. Otherwise a process that has been replaced could use the
-        request to take its broker id back.
+        The listeners are sent in a BrokerRegistration request, and only right after an accepted heartbeat. At any other
+        time, this process might have been replaced, and the request would take the broker id back from its successor.
         """
         listeners = self._listeners
         try:
@@ -483,7 +484,8 @@ class BrokerLifecycle:
     async def _register_again(self) -> float:
         """Register again to get a new broker epoch, and return the delay before the next heartbeat.
 
-        A failure is only logged, so that a running broker does not stop when the registration takes long.
+        A failure is logged instead of raised, so that a running broker does not stop if the registration times out or
+        is rejected.
         """
         try:
             await self._register()

@@ -188,7 +188,10 @@ class ControllerChannel:
         return producer_id if producer_id is not None else await self._producer_ids.next()
 
     def close(self) -> None:
-        """Close the connection. In-flight requests fail and are retried until they time out."""
+        """Close the current connection to the controller.
+
+        Requests that were in flight on that connection are retried until they time out.
+        """
         if self._client is not None:
             self._client.close()
 

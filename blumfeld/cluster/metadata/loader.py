@@ -91,9 +91,10 @@ class MetadataLoader:
             publisher(difference(EMPTY_IMAGE, self.image), self.image)
 
     def add_precomputed(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """Store the delta and image that the local controller computed for a batch that it appended.
+        """Store the metadata delta and image that result from a batch that the local controller has appended.
 
-        If the batch is committed on top of the same image, the loader publishes them without replaying the batch.
+        When the batch is committed, the loader publishes the stored delta and image instead of replaying the batch. It
+        does so only if the delta is based on the loader's current image.
         """
         self._precomputed.append((delta, image))
 

@@ -51,7 +51,10 @@ class SecurityImage(NamedTuple):
 
 
 class SecurityDelta:
-    """Changes to credentials, ACLs, tokens and quotas. They are rare, so the delta copies whole dictionaries."""
+    """The changes to credentials, ACLs, tokens and quotas.
+
+    Such changes are rare, so the delta copies whole dictionaries.
+    """
 
     __slots__ = ("acls", "quotas", "scram", "tokens")
 

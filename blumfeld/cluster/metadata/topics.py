@@ -275,8 +275,8 @@ class TopicsDelta:
     def replay_clear_elr(self, topic_name: str) -> None:
         """Clear the eligible leader replicas of a topic (KIP-966).
 
-        An empty topic name selects all topics. This increases the partition epoch of every partition that had an ELR or
-        a last known ELR.
+        An empty topic name selects all topics. The partition epoch increases for every partition that had an ELR or a
+        last known ELR.
         """
         names: Iterable[str] = [topic_name] if topic_name else [*self.image.ids, *self._new_ids]
         for name in names:

@@ -1,7 +1,7 @@
 """The Raft driver, which runs a replica of the metadata log with a real event loop, disk and network.
 
-The driver passes events to the pure Raft core through the event pump, executes the resulting effects, and delivers
-committed records to its listeners. It does not interpret the records. Typical use:
+The driver passes events to the Raft state machine (the core), executes the I/O actions (effects) that the core returns,
+and delivers committed records to the registered listeners. It does not interpret the records. Typical use:
 
     driver = RaftDriver(env, directory, node_id=…, directory_id=…, cluster_id=…, links=…, options=…)
     driver.register(listener)  # replays from the latest snapshot; allowed at any time
@@ -87,8 +87,8 @@ class RaftDriver:
     Args:
         directory: the path of `__cluster_metadata-0`, which is created if it is missing.
         listeners: the controller endpoints of this node, if it is a controller.
-        derived: inferred endpoints for the listeners that have no configured advertised host. A usable address in the
-            voter set takes precedence over them.
+        derived: inferred endpoints for the listeners that have no configured advertised host. An inferred endpoint is
+            used only if the voter set has no usable address for the listener.
         peer_listener: the name of the listener used to connect to controllers.
         bootstrap: the (host, port) pairs of the controllers used to discover the leader.
         static_voters: the voter set of a kraft.version 0 quorum. In other quorums, the set comes from the bootstrap
@@ -397,7 +397,7 @@ class RaftDriver:
         return descriptions
 
     def vote_restriction(self) -> str | None:
-        """Return a message that explains why this replica's voting is restricted.
+        """Return a message that explains how an empty or lost log restricts this replica's voting.
 
         Return None if the replica can vote freely.
         """
@@ -420,7 +420,8 @@ class RaftDriver:
     def controller_endpoint(self, node_id: int) -> tuple[str, int] | None:
         """Return the host and port of a controller.
 
-        The leader's advertised endpoints take precedence over the voter set.
+        The address comes from the voter set. For the current leader, the endpoints that it has advertised take
+        precedence.
         """
         core = self._core
         if core is None:

@@ -7,10 +7,10 @@ that lacks committed ones. Two rules prevent that:
   logs reach the floor, and does not become a candidate until its own log reaches it. If a replica discards a damaged
   log, the end of that log becomes its floor.
 - A replica with an empty log cannot know whether it is new or was wiped. It does not vote, even for itself, until it
-  has received a request from every other voter, and the end of the most up-to-date of their logs becomes its floor. If
-  it has seen only empty logs after `RaftOptions.blank_voter_wait_ms`, it assumes a new cluster, which needs only a
-  majority to start. Voters that keep their logs in memory always stop waiting at that time. A node that has partition
-  logs on disk is not new, so it waits without a time limit.
+  has received a request from every other voter. Its floor is then the most up-to-date log end among those voters. If
+  the replica has seen only empty logs after `RaftOptions.blank_voter_wait_ms`, it assumes a new cluster, which needs
+  only a majority to start. Voters that keep their logs in memory always stop waiting at that time. A node that has
+  partition logs on disk is not new, so it waits without a time limit.
 """
 
 from __future__ import annotations
@@ -31,7 +31,8 @@ class Eligibility:
     Args:
         floor: the end of the log that this replica lost, if that is known.
         is_blank: whether the log is empty and nothing is known about earlier acknowledgements.
-        always_gives_up: whether to stop waiting for silent voters even after seeing a log that is not empty.
+        always_gives_up: whether the wait for the other voters times out even if one of them has reported a log that is
+            not empty.
     """
 
     def __init__(self, floor: OffsetAndEpoch = START, *, is_blank: bool = False, always_gives_up: bool = False) -> None:
@@ -49,9 +50,9 @@ class Eligibility:
         return self.floor is START or in_log_order(end) >= in_log_order(self.floor)
 
     def note_own_log(self, end: OffsetAndEpoch) -> None:
-        """Lift the voting restrictions once this replica's log has caught up.
+        """Let this replica vote normally again if its log, which ends at `end`, has caught up.
 
-        The log must contain records, including any that the replica had lost.
+        The log has caught up if it is not empty and is at least as up to date as the log that the replica lost.
         """
         if end.offset > 0 and self.reaches_floor(end):
             self.floor, self.is_blank = START, False
@@ -65,7 +66,10 @@ class Eligibility:
         self.floor = max(self.floor, end, key=in_log_order)
 
     def awaited(self, other_voters: frozenset[int], now: float) -> frozenset[int]:
-        """Return the voters that this replica must hear from before it grants a vote."""
+        """Return the voters that have yet to report their log ends before this replica may vote.
+
+        Only a replica with an empty log waits for such reports.
+        """
         if not self.is_blank or (now >= self.give_up_at and (self._always_gives_up or self.floor == START)):
             return frozenset()
         return other_voters - self._heard

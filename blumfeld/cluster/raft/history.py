@@ -100,10 +100,10 @@ class HistoryChecker:
     async def check_quorum(self, voters: Collection[Endpoint], servers: Collection[Endpoint]) -> Verdict | None:
         """Compare this replica's log with that of the current leader, before the replica starts.
 
-        The other voters and the bootstrap servers are asked for their leader. The result is DIVERGED only if so many
-        voters report a leader with a diverged log that the rest could not form a majority. One voter that lost its disk
-        and formed its own quorum therefore cannot make the others discard their logs. Returns None if the check is
-        inconclusive.
+        Each of the other voters and bootstrap servers is asked which node leads, and that leader's log is compared with
+        the local log. The result is DIVERGED only if so many voters name a leader with a diverged log that the
+        remaining voters could not form a majority. One voter that lost its disk and formed its own quorum therefore
+        cannot make the others discard their logs. Returns None if the check is inconclusive.
         """
         tasks = {peer: asyncio.ensure_future(self._check_peer(peer)) for peer in dict.fromkeys((*voters, *servers))}
         tolerated = len(self._log.voters) - self._log.voters.majority
@@ -138,8 +138,8 @@ class HistoryChecker:
     async def _compare(self, leader: Endpoint, epoch: int) -> Verdict | None:
         """Fetch a batch from the leader and compare it with the local batch at the same offset.
 
-        The batch that follows a committed position is tried first. If that is inconclusive, the log's first batch is
-        compared.
+        The first attempt uses the batch at a recent offset below which the log is known to be committed. If that
+        comparison is inconclusive, the batch at offset 0 is compared.
         """
         for position in self._committed_position(epoch), START if self._log.start_offset == 0 else None:
             if position is None:

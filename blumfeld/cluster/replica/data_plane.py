@@ -110,9 +110,9 @@ class DataPlane:
         self._schedule_isr_check()
 
     async def wait_for_lost_replica_reports(self) -> None:
-        """Wait until the controller has acknowledged every replica that this broker reported as lost.
+        """Wait until the controller has acknowledged all of this broker's reports of lost replica logs.
 
-        Otherwise the controller could elect such a replica when it unfences the broker.
+        Without this wait, the controller could unfence the broker and elect a replica that has lost its log.
         """
         await self._directories.wait_for_lost_replica_reports()
 

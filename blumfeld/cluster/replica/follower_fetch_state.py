@@ -172,9 +172,10 @@ class FollowerFetchState:
 
     @property
     def expects_immediate_response(self) -> bool:
-        """Whether the last fetch request added partitions, so that a Blumfeld leader responds immediately.
+        """Whether the last fetch request added partitions to the fetch session.
 
-        An Apache Kafka leader may still wait for records.
+        A leader that runs Blumfeld responds to such a request immediately, whereas a leader that runs Apache Kafka may
+        wait for records.
         """
         return self._session.added_partitions
 
@@ -330,7 +331,7 @@ class FollowerFetchState:
             self._wait_for_throttle(self._states[partition], now)
 
     def _wait_for_throttle(self, state: _PartitionFetchState, now: float) -> bool:
-        """Delay a partition's next fetch if its replication throttle is exceeded, and return whether it is.
+        """Delay a partition's next fetch if its replication throttle is exceeded. Return whether it was delayed.
 
         The delay is at most one second at a time, because the throttle can be raised or removed.
         """
@@ -379,7 +380,8 @@ class FollowerFetchState:
     def _resume_after_truncation(self, partition: Partition, truncated: bool, now: float) -> bool:
         """Resume fetching a partition after a truncation attempt, with a backoff if the attempt failed.
 
-        Responses to earlier requests are ignored from now on. Return `truncated`.
+        The partition's data in responses to earlier requests is ignored from now on. `truncated` is whether the attempt
+        succeeded, and is returned unchanged.
         """
         self._states[partition].stale_request_number = self._session.request_number
         if truncated:

@@ -115,7 +115,7 @@ class Follower:
         """The number of consecutive fetches that repeated an offset at which the leader has records."""
 
     def start_epoch(self, leader_end_offset: int, now: float) -> None:
-        """Reset the lag timers of an ISR member when the same leader starts a new leader epoch."""
+        """Reset the lag timers of an ISR member when this broker remains the leader in a new leader epoch."""
         self.last_fetch_leader_end = leader_end_offset
         self.last_fetch = self.last_caught_up = now
 

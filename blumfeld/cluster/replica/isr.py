@@ -95,7 +95,10 @@ class Isr:
         """
 
     def on_brokers_changed(self, brokers: Iterable[int]) -> None:
-        """Allow previously rejected brokers to be proposed again, because their registration has changed."""
+        """Let the leader propose the given brokers for the ISR again, because their registrations have changed.
+
+        A broker that the controller rejected as ineligible is not proposed until then.
+        """
         if self.ineligible:
             self.ineligible = self.ineligible.difference(brokers)
         if self.proposal is not None:

@@ -172,8 +172,8 @@ class LeaderState:
     def mark_caught_up(self, end_offset: int) -> None:
         """Update the last caught-up time of the followers that had the whole log before an append.
 
-        `end_offset` is the log end offset before the append. The time is set to that of the last fetch from the
-        follower's broker.
+        `end_offset` is the log end offset before the append. A follower at that offset counts as caught up at the time
+        of its broker's most recent fetch request.
         """
         last_fetch = self.membership.last_fetch
         for follower in self.followers.values():

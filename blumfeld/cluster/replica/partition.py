@@ -301,9 +301,9 @@ class Partition:
     ) -> Verification | ErrorCode | None:
         """Start verifying that this partition is part of a producer's transaction (KIP-890).
 
-        Return the verification to pass to the append, an error code if this replica is not the leader or the producer
-        is fenced, or None if the transaction has already written to this partition. `bumped` is true if the producer's
-        epoch increases with each transaction.
+        Return a `Verification` to pass to `append_as_leader`. Return an error code instead if this replica is not the
+        leader or the producer is fenced. Return None if the transaction has already written to this partition and needs
+        no verification. `bumped` is true if the producer's epoch increases with each transaction.
         """
         if self.role is not _LEADER:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER
@@ -325,7 +325,7 @@ class Partition:
     def delete_records(self, offset: int) -> tuple[ErrorCode, int]:
         """Advance the log start offset to `offset`, or to the high watermark if `offset` is -1.
 
-        Return an error code and the offset that was used.
+        Return an error code and the requested offset, with -1 resolved to the high watermark.
         """
         if self.role is not _LEADER:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER, -1
@@ -341,8 +341,8 @@ class Partition:
     def check_epoch(self, current_leader_epoch: int, *, must_lead: bool) -> ErrorCode:
         """Validate the leader epoch in a client's request, and return an error code (KIP-320).
 
-        An epoch of -1 is not checked. An error is also returned if the log directory is offline or this replica does
-        not have the required role.
+        An epoch of -1 is not checked. An error is also returned if the log directory or the replica is offline, or if
+        `must_lead` is true and this replica is not the leader.
         """
         if self.log.log_dir.error is not None:
             return ErrorCode.KAFKA_STORAGE_ERROR
@@ -412,7 +412,7 @@ class Partition:
 
         If `now` is given, the follower's progress is recorded. This can advance the high watermark or propose an ISR
         change, so the caller must call `ReplicaManager.notify_waiters`. Pass None when completing a delayed fetch,
-        whose offset is no longer current.
+        because the fetch offset may no longer reflect the follower's progress.
         """
         error = self._check_follower(replica_id, broker_epoch, current_leader_epoch)
         if error is not _NONE:
@@ -521,9 +521,9 @@ class Partition:
         return result
 
     def _restart_at_straddling_batch(self, records: Records, leader_log_start: int) -> bool:
-        """Restart the local log at the first fetched batch if the log ends inside that batch.
+        """Discard the follower's log if its end offset lies inside the first fetched batch.
 
-        The existing local log is discarded. Return whether the log was restarted.
+        The log then restarts at the base offset of that batch. Return whether the log was restarted.
 
         This happens when DeleteRecords has moved the log start offset of either replica into a batch. No records are
         lost, because the local log is empty or lies entirely below the leader's log start offset.

@@ -6,8 +6,8 @@ One heap of deadlines and one timer serve all waiters.
 Invariants:
 - A waiter is completed exactly once: by the first result from its callback, by its deadline, or by cancellation.
 - At the deadline, the callback is called with `EXPIRED` and must return a result.
-- A completed waiter is removed from all its keys. The heap holds at most as many dead entries as live ones, plus
-  `_MAX_DEAD_ENTRIES`.
+- A completed waiter is removed from all its keys. Its heap entry is removed later: entries of completed waiters
+  outnumber those of pending waiters by at most `_MAX_DEAD_ENTRIES`.
 - While there are waiters, the timer is set, and no later than the earliest deadline.
 """
 
@@ -96,11 +96,12 @@ class Purgatory:
     ) -> asyncio.Future[Result]:
         """Add a delayed request to the purgatory, and return a future for its result.
 
-        The callback is not called now, because the caller has just tried. Cancelling the future removes the request.
+        `try_complete` is not called now, because the caller has just tried to complete the request itself. Cancelling
+        the future removes the request.
 
         Args:
-            keys: The keys to watch. `check(key)` calls the callback with that key.
-            timeout_ms: The time after which the callback is called with `EXPIRED`.
+            keys: The keys to watch. `check(key)` calls `try_complete` with that key.
+            timeout_ms: The time after which `try_complete` is called with `EXPIRED`.
             try_complete: The callback that returns the result, or None to keep waiting.
         """
         future: NotifyingFuture[Result] = NotifyingFuture()
@@ -134,9 +135,10 @@ class Purgatory:
                 self._fail(waiter, error)
 
     def check_soon(self, key: Hashable) -> None:
-        """Call `check` for `key` in one of the next event loop iterations, if a waiter watches the key now.
+        """Try to complete the delayed requests that watch `key`, but in a later event loop iteration.
 
-        The waiter then sees all changes of the current iteration at once.
+        The requests then see all changes of the current iteration at once. Nothing is scheduled if no request watches
+        the key now.
         """
         if key in self._waiters:
             self._due_keys[key] = None

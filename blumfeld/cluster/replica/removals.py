@@ -68,7 +68,8 @@ class RecordedRemovals:
         """Return whether the metadata log allows deleting this replica's log.
 
         That is the case if the metadata log recorded that the topic was deleted or the replica was reassigned to other
-        brokers. A log that has a leader epoch later than the reassignment must not be deleted.
+        brokers. A reassignment does not allow the deletion if the log contains a leader epoch that began after the
+        reassignment.
         """
         if stored.topic_id is None:
             return False

@@ -252,8 +252,8 @@ class ReplicaFetcher:
     def _process_fetch_steps(self, client: NodeClient, request_number: int, done: asyncio.Task[Any]) -> Iterator[None]:
         """Process a finished Fetch request, and then fetch again.
 
-        A response is applied, and a failure starts a backoff. This generator yields between partitions, so that a large
-        response does not block the event loop.
+        If the request succeeded, its response is applied. If it failed, the fetcher backs off. This generator yields
+        between partitions, so that a large response does not block the event loop.
         """
         now = self._env.clock.monotonic()
         try:
@@ -431,9 +431,9 @@ class ReplicaFetcherManager:
     def brokers_changed(self, broker_ids: Iterable[int]) -> None:
         """Resume the fetchers of the leaders whose registration has changed.
 
-        If this broker itself was fenced and then unfenced in the same broker epoch, all fetchers reconnect. After a
-        network outage, TCP retransmission backoff could otherwise stall the old connections, and acks=all produces, for
-        as long as the outage lasted.
+        If this broker itself was fenced and then unfenced in the same broker epoch, all fetchers reconnect. Such a
+        fencing suggests a network outage. After an outage, TCP retransmission backoff can stall the old connections for
+        as long again as the outage lasted, which would also block acks=all produce requests.
         """
         changed = set(broker_ids)
         own = self._membership.cluster.brokers.get(self._membership.node_id)

@@ -72,7 +72,9 @@ class ReplicaLogs:
     def open(
         self, topic: str, topic_id: bytes, index: int, registration: PartitionRegistration, overrides: Mapping[str, str]
     ) -> Log:
-        """Return the log of a replica, creating an empty one if no records are expected in it.
+        """Return the log of a replica.
+
+        A missing log is created empty, unless it may have held records that the partition still needs.
 
         Raises:
             StorageError: The replica has lost records, or its log directory is offline or missing.
@@ -95,7 +97,7 @@ class ReplicaLogs:
         return logs.create(topic, index, topic_id, overrides, directory_id=directory, holds_data=holds_data)
 
     def is_loss_accepted(self, registration: PartitionRegistration) -> bool:
-        """Return whether this replica was elected uncleanly, which accepts any loss of its records."""
+        """Return whether this replica became leader in an unclean election and may thus lead despite data loss."""
         return (
             registration.leader == self._node_id
             and registration.leader_recovery_state == RECOVERING
@@ -105,9 +107,9 @@ class ReplicaLogs:
     def _handle_loss(self, topic: str, index: int, registration: PartitionRegistration) -> None:
         """Handle a replica whose log has lost records.
 
-        If another replica leads and this one is not in the ISR or ELR, the log is set aside and replicated again. If
-        this is the only replica and its log lacks files but is otherwise undamaged, the loss is accepted. Otherwise the
-        replica cannot be opened.
+        If another replica leads and this one is not in the ISR or ELR, the log is renamed to a stray log and the
+        partition is replicated again from the leader. If this is the only replica and its log lacks files but is
+        otherwise undamaged, the replica continues without the lost records. Otherwise the replica cannot be opened.
         """
         logs, node_id = self._logs, self._node_id
         is_replicated = len(registration.replicas) > 1

@@ -12,7 +12,8 @@ Invariants:
   that may no longer apply.
 - `notify_waiters` is called after every change of a partition, except for ISR changes on a follower, which no request
   waits for.
-- A partition is fetched exactly while this broker follows it, it has a leader, and its log directory is online.
+- A partition is fetched if and only if it has a leader, the local replica is a follower, and the replica's log
+  directory is online.
 - There is no task or timer per partition, except for the task of a move between log directories.
 """
 
@@ -456,7 +457,7 @@ class ReplicaManager:
             self._log_dir_mover.wake(partition)
 
     def _report_found(self, partition: Partition) -> None:
-        """Report the log directory of an open replica that the metadata lists as lost."""
+        """Report a replica's log directory to the controller, to correct metadata that lists the log as lost."""
         if not partition.log.offline:
             self._report_directory(partition.topic_id, partition.index, self.logs.directory_of(partition.log))
 

@@ -87,7 +87,7 @@ def any_missing(
 def all_deleted(
     acls: Mapping[bytes, AccessControlEntryRecord], deleted: Sequence[DeleteAclsResponse.FilterResult.MatchingAcl]
 ) -> bool:
-    """Return whether all of the deleted ACLs are absent from `acls`."""
+    """Return whether `acls` contains none of the ACLs that a DeleteAcls response lists as deleted."""
     rules = {
         (a.resource_type, a.resource_name, a.pattern_type, a.principal, a.host, a.operation, a.permission_type)
         for a in deleted

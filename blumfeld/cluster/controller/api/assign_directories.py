@@ -73,7 +73,7 @@ def _assign(
     is_online = state.image.cluster.brokers[broker_id].has_online_directory(directory)
 
     def may_lead(replica: int, known: bytes) -> bool:
-        """Return whether a replica can become leader, using the new directory for the requesting broker's replica."""
+        """Return whether a replica can become leader once the requested directory assignment is applied."""
         return changes.may_lead(replica, directory if replica == broker_id else known)
 
     target = Target(directories={broker_id: directory})

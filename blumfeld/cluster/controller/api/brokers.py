@@ -1,8 +1,8 @@
 """Handles broker registration, heartbeats, fencing, controlled shutdown, unregistration and log directory failures.
 
-A registered broker starts as FENCED and moves between FENCED and UNFENCED. To stop, an unfenced broker goes through
-CONTROLLED_SHUTDOWN to SHUTDOWN_NOW, which fences it again. A broker that is fenced or leads no partition goes to
-SHUTDOWN_NOW directly.
+A registered broker starts as FENCED and moves between FENCED and UNFENCED. A broker that requests a shutdown moves to
+CONTROLLED_SHUTDOWN and then to SHUTDOWN_NOW, where it is fenced again. It skips CONTROLLED_SHUTDOWN if it is already
+fenced or leads no partition.
 
 Invariants:
 - A broker's epoch is the offset of its registration record (KIP-631). A request with any other epoch is rejected with
@@ -16,7 +16,7 @@ Invariants:
 - A new incarnation does not inherit the leaderships of the previous one. The registration record is written last, so a
   controller failure cannot leave a registered broker with stale leaderships.
 - A broker stores its epoch at a clean shutdown and sends it in its next registration. A broker that registers without
-  that epoch may have lost records, so it is removed from the eligible leader replicas (ELR) of every partition
+  its previous epoch may have lost records, so it is removed from the eligible leader replicas (ELR) of every partition
   (KIP-966).
 - A controlled shutdown completes when the broker leads no partition and every active broker has applied the leader
   changes. If the last two active brokers both shut down, they stop together instead (`joint_shutdown.py`).
@@ -170,8 +170,8 @@ def _validate_registration(state: ControllerState, request: BrokerRegistrationRe
 def _has_same_address_and_directories(existing: BrokerRegistration, request: BrokerRegistrationRequest) -> bool:
     """Return whether a registration request appears to come from a restart of the registered broker.
 
-    The request must have the same log directories and at least one identical listener. One is enough, because two
-    processes cannot share a port. The other listeners may use ephemeral ports that change at every start.
+    The request must have the same log directories and at least one identical listener. One listener is enough evidence,
+    because two processes cannot share a port. The other listeners may use ephemeral ports that change at every start.
     """
     addresses = {(listener.name, listener.host, listener.port) for listener in request.listeners}
     return (
@@ -356,11 +356,13 @@ def _directories_offline(state: ControllerState, broker: BrokerRegistration, off
 def fencing_records(state: ControllerState, broker: BrokerRegistration) -> list[Record]:
     """Return the records that fence a broker.
 
-    The records move the broker's leaderships, fence it, and then remove it from the remaining ISRs. The number of ISR
-    changes is limited; `reconcile_partitions` makes the rest.
+    The records first elect new leaders for the partitions that the broker leads, then fence the broker, and then remove
+    it from the other ISRs. Only a limited number of those ISRs are changed here; `reconcile_partitions` changes the
+    rest later.
 
-    The order matters because brokers may receive a long sequence of records in parts. A leader would add the broker
-    back to an ISR until it sees that the broker is fenced, whereas a fenced broker that is still in an ISR only lags.
+    The order matters because brokers may receive a long sequence of records in parts. If the ISR changes came before
+    the fencing, a partition leader could add the broker back to the ISR in between. With the fencing first, the broker
+    is merely a lagging ISR member for a short time.
     """
     led = partitions_where(state.image, _led_by(broker.id))
     others = partitions_where(state.image, lambda p: p.leader != broker.id and broker.id in p.isr)
@@ -378,9 +380,9 @@ def _led_by(broker_id: int) -> Callable[[PartitionRegistration], bool]:
 def fence_expired_broker(state: ControllerState, scan: PartitionScan) -> Decision[bool]:
     """Fence the broker whose heartbeat session expired first, if there is one.
 
-    The decision's `response` is True if this function should run again. Only one broker is fenced per call, so that the
-    next call sees the resulting metadata. If the broker leads many partitions, its leaderships are first moved over
-    several calls; `scan` keeps the position between them.
+    The result's `response` field is True if this function should run again. Only one broker is fenced per call, so that
+    the next call sees the resulting metadata. If the broker leads many partitions, they get new leaders in batches, one
+    batch per call, before the broker is fenced. `scan` records the progress between calls.
     """
     for broker_id in state.sessions.expired(state.now):
         session = state.sessions.get(broker_id)

@@ -139,7 +139,10 @@ def expire_delegation_token(
 
 
 def sweep_expired_tokens(state: ControllerState) -> Decision[bool]:
-    """Remove a batch of expired delegation tokens. The decision's `response` is True if more expired tokens remain."""
+    """Remove a batch of expired delegation tokens.
+
+    The result's `response` field is True if more expired tokens remain.
+    """
     expired = [token for token in state.image.security.tokens.values() if _has_expired(token, state.time_ms)]
     records: list[Record] = []
     for token in expired[: budgets.EXPIRED_TOKENS]:

@@ -3,7 +3,8 @@
 `cluster/controller/partition_change_builder.py` contains the election rules for a single partition.
 
 Invariants:
-- A broker that is being removed never becomes leader, even in an unclean election.
+- A broker that is being removed from the ISRs, for example because it is being fenced, never becomes leader, even in an
+  unclean election.
 - A broker that is being unfenced counts as active, although the metadata image does not show that yet.
 """
 
@@ -79,10 +80,10 @@ class PartitionScan:
     def next_batch(
         self, image: MetadataImage, scan_key: object, condition: Callable[[PartitionRegistration], bool], limit: int
     ) -> list[PartitionEntry]:
-        """Return the next batch of matching partitions.
+        """Return the next batch of at most `limit` partitions that satisfy `condition`.
 
-        A new scan starts if the previous one has finished or `scan_key` has changed. The caller must pass an equivalent
-        `condition` for as long as `scan_key` is unchanged.
+        `scan_key` identifies the scan. A new scan starts if the previous one has finished or the key has changed. The
+        caller must pass an equivalent `condition` for as long as `scan_key` is unchanged.
         """
         self._topics = image.topics.by_id
         if scan_key != self._scan_key or not self.has_more:
@@ -244,7 +245,7 @@ def leader_and_isr_updates(
     lost: bool = False,
     limit: int | None = None,
 ) -> list[Record]:
-    """Return the records that update leaders and ISRs after a broker is removed or unfenced.
+    """Return the records that update leaders and ISRs when a broker must leave the ISRs or is unfenced.
 
     `removed_broker` leaves the ISRs and loses its leaderships. If `lost` is true, that broker may have lost records, so
     it also leaves the eligible leader replicas (ELR). `unfenced_broker` can be elected for leaderless partitions. At
@@ -278,8 +279,8 @@ def updates_for_removed_broker(
 def updates_for_unfenced_broker(state: ControllerState, broker_id: int, failed: Collection[bytes]) -> list[Record]:
     """Return the records that elect leaders for leaderless partitions when a broker is unfenced.
 
-    Partitions whose replica is in one of the broker's `failed` directories are skipped. The number of records is
-    limited; `reconcile_partitions` makes the remaining changes.
+    A partition is skipped if the broker's replica of it is in one of the `failed` log directories. The number of
+    records is limited; `reconcile_partitions` makes the remaining changes.
     """
     leaderless = partitions_where(
         state.image, lambda partition: not partition.has_leader and partition.directory(broker_id) not in failed
@@ -366,8 +367,8 @@ def _recreate(cluster: ClusterImage, entry: PartitionEntry) -> PartitionChangeRe
     """Return the change that restarts a partition with an empty log after all of its logs were lost.
 
     A replica on an active broker is elected and assigned to a working log directory, where the broker creates the log.
-    Only an explicit unclean election does this, because a disk may just be unmounted. Return None if no replica is on
-    an active broker.
+    This happens only when an operator requests an unclean election, because logs that appear lost may be on a disk that
+    is merely unmounted. Return None if no replica is on an active broker.
     """
     partition = entry.partition
     broker = next((cluster.brokers[replica] for replica in partition.replicas if cluster.is_active(replica)), None)
@@ -396,8 +397,8 @@ def reconcile_partitions(state: ControllerState, scan: PartitionScan) -> Decisio
     """Update the leaders and ISRs of a batch of partitions to match the current broker states.
 
     Brokers that are fenced or shutting down lose their leaderships and leave the ISRs, and leaderless partitions get a
-    leader if a replica is active again. `scan` keeps the position between calls. The decision's `response` is True if
-    more work may remain.
+    leader if a replica is active again. `scan` records the progress between calls. The result's `response` field is
+    True if more work may remain.
 
     This function is needed because fencing, unfencing or shutting down a broker updates only a limited number of
     partitions immediately. Leaders cannot be relied on to shrink the remaining ISRs, because a follower of an idle
@@ -431,14 +432,17 @@ def reconcile_partitions(state: ControllerState, scan: PartitionScan) -> Decisio
 
 
 def balance_leaders(state: ControllerState) -> Decision[bool]:
-    """Elect the preferred leader for a batch of partitions. The decision's `response` is True if work may remain."""
+    """Run preferred leader elections for a batch of partitions.
+
+    The result's `response` field is True if more work may remain.
+    """
     return _elect_batch(state, lambda partition: not partition.has_preferred_leader, Election.PREFERRED)
 
 
 def elect_unclean_leaders(state: ControllerState) -> Decision[bool]:
     """Run unclean elections for a batch of leaderless partitions whose topics allow them.
 
-    The decision's `response` is True if more work may remain.
+    The result's `response` field is True if more work may remain.
     """
     return _elect_batch(state, lambda partition: not partition.has_leader, Election.UNCLEAN)
 

@@ -80,7 +80,10 @@ def validate_epoch(core: RaftCore, node_id: int, epoch: int) -> ErrorCode | None
 
 
 def matches_voter_key(core: RaftCore, voter: ReplicaKey | None) -> bool:
-    """Return whether a request's voter key matches this replica. Older versions have no key and always match."""
+    """Return whether a request's voter key (node id and directory id) identifies this replica.
+
+    Older request versions have no voter key, and the result is True for them.
+    """
     return voter is None or core.is_local(voter)
 
 

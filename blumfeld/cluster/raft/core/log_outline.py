@@ -66,9 +66,10 @@ class LogOutline:
         voters: VoterSet = NO_VOTERS,
         kraft_version: int = 0,
     ) -> None:
-        """Create the outline of a metadata log that has just been opened. All of its records count as flushed.
+        """Initialize the offsets, epochs and snapshots from a metadata log that has just been opened.
 
-        `voters` is the initial set from formatting or configuration. Later sets are added with `apply_control_batch`.
+        All records in the log count as flushed. `voters` is the initial voter set, from the bootstrap checkpoint or the
+        configuration. Later sets are added with `apply_control_batch`.
         """
         assert start_offset == 0 or any(snapshot.offset == start_offset for snapshot in snapshots)
         self.start_offset = start_offset
@@ -106,9 +107,9 @@ class LogOutline:
 
     @property
     def previous_voters(self) -> VoterSet:
-        """The previous voter set.
+        """The voter set that preceded the current one.
 
-        If the history has only one voter set, this is the current one.
+        If no earlier voter set is known, the current set is returned.
         """
         return self._history[-2 if len(self._history) > 1 else -1].voters
 
@@ -187,7 +188,7 @@ class LogOutline:
             self.apply_control_batch(batch)
 
     def flushed(self, generation: int, up_to: int) -> bool:
-        """Record that the log has been flushed up to the offset `up_to`, and return whether that is progress.
+        """Record that the log has been flushed up to `up_to`, and return whether the durable offset advanced.
 
         The flush is ignored if the log was truncated after the flush began.
         """
@@ -197,7 +198,7 @@ class LogOutline:
         return True
 
     def truncate(self, offset: int) -> None:
-        """Remove all records at and above `offset` from the outline."""
+        """Update the tracked offsets, epochs and voter sets for a truncation of the log at `offset`."""
         assert self.start_offset <= offset
         if offset >= self.end_offset:
             return

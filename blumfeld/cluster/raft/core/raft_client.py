@@ -68,7 +68,7 @@ class RaftCore:
         key: the node id and directory id of this replica.
         endpoints: the endpoints on which this replica serves its peers.
         listener: the name of the listener used to connect to peers. Defaults to that of the first endpoint.
-        log: the outline of the opened log.
+        log: the offsets, epochs, snapshots and voter sets of the opened log.
         persisted: the election state read from disk, or None on the first start.
         random: returns a uniform random number in [0, 1). It is the only source of randomness.
         bootstrap: the endpoints used to discover the leader while no voter is known or reachable.
@@ -203,7 +203,11 @@ class RaftCore:
 
     @property
     def awaited_voters(self) -> frozenset[int]:
-        """The voters that this replica must hear from before it votes, because its log is empty."""
+        """The voters that have yet to report their log ends before this replica may vote.
+
+        The set is empty unless this replica's log is empty. Such a replica may have lost its log, so it must first
+        learn how far the other voters' logs reach.
+        """
         return self.eligibility.awaited(self.log.voters.ids - {self.key.id}, self.now)
 
     def record_peer_log_end(self, node_id: int, end: OffsetAndEpoch) -> None:
@@ -264,7 +268,7 @@ class RaftCore:
         self._effects.append(LogWarning(text))
 
     def _finish(self) -> list[Effect]:
-        """Finish a step of the Raft state machine, and return the effects for the caller to execute.
+        """Finish a step of the Raft state machine, and return the I/O actions (effects) for the caller to execute.
 
         This checks the timeouts of the current role and queues the requests that are due. If the election state has
         changed, `PersistElection` is the first effect.
@@ -310,7 +314,7 @@ class RaftCore:
         self.send(voter.id, voter.id, self.pick_endpoint(voter.endpoints), request)
 
     def pick_endpoint(self, endpoints: tuple[Endpoint, ...]) -> Endpoint:
-        """Return the endpoint of the listener that is used to connect to peers.
+        """Return the entry of `endpoints` whose listener name is the one that this replica uses to reach peers.
 
         If no endpoint matches, return the first one.
         """
@@ -377,7 +381,8 @@ class RaftCore:
     def accept_leader(self, epoch: int, leader_id: int, endpoints: tuple[Endpoint, ...]) -> bool:
         """Accept `leader_id` as the leader of `epoch`, and become its follower if needed.
 
-        `epoch` must not be below the current epoch. Returns False if the claim contradicts the local election state.
+        `epoch` must not be below the current epoch. Returns False if the local election state shows that `leader_id`
+        cannot be the leader of that epoch.
         """
         role = self.role
         endpoints = endpoints or self._endpoints_of(leader_id)

@@ -64,7 +64,8 @@ def after_append(core: RaftCore, role: Leader) -> None:
 def request_flush(core: RaftCore) -> None:
     """Request a log flush if one is needed.
 
-    Nothing is requested if a flush is in progress, the log is already durable, or this replica can never vote.
+    Nothing is requested if a flush is in progress, the log is already durable, or this replica is an observer that
+    cannot become a voter.
     """
     log = core.log
     if not core.flushing and log.durable_offset < log.end_offset and core.may_vote:

@@ -35,7 +35,7 @@ NEVER = float("inf")
 
 @dataclass(slots=True)
 class VoteTally:
-    """The votes of one election or pre-vote round, counted against the voter set at its start."""
+    """The votes of one election or pre-vote round, counted against the voter set at the start of the round."""
 
     voters: VoterSet
     granted: set[int] = field(default_factory=set)
@@ -52,7 +52,7 @@ class VoteTally:
 
     @property
     def is_lost(self) -> bool:
-        """Whether too few voters remain to reach a majority."""
+        """Whether the election is lost, because too few voters can still grant their vote to form a majority."""
         lost_votes = len(self.rejected) + (len(self.unreachable) if self.rejected else 0)
         return len(self.voters) - lost_votes < self.voters.majority
 
@@ -156,7 +156,9 @@ class DelayedFetch:
 
 @dataclass(slots=True)
 class VoterChange:
-    """An addition or removal of a voter that is in progress. Its request receives exactly one response.
+    """An addition or removal of a voter that is in progress.
+
+    The AddRaftVoter or RemoveRaftVoter request that started the change receives exactly one response.
 
     `joining` is set while the leader waits for the new voter's ApiVersions response. `offset` is set once the new voter
     set has been appended.

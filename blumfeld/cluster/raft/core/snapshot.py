@@ -60,7 +60,7 @@ def on_clean(core: RaftCore, event: CleanLog) -> None:
 def on_fetch_snapshot_request(core: RaftCore, request: FetchSnapshotRequest, token: Any) -> None:
     """Respond to a FetchSnapshot request with a chunk of the requested snapshot.
 
-    The possible errors are those of Fetch, SNAPSHOT_NOT_FOUND and POSITION_OUT_OF_RANGE.
+    The possible errors are SNAPSHOT_NOT_FOUND, POSITION_OUT_OF_RANGE and all errors of a Fetch request.
     """
     error = replication.validate_leader_request(core, request.epoch, request.replica)
     leader_id, endpoints = core.known_leader

@@ -1,6 +1,7 @@
 """Voter set changes: both sides of AddRaftVoter, RemoveRaftVoter and UpdateRaftVoter (KIP-853).
 
-A leader whose own endpoints have changed writes them at the start of its epoch instead (`raft_client.py`).
+A leader does not send UpdateRaftVoter. If its own endpoints have changed, it writes them to the log at the start of its
+epoch (`raft_client.py`).
 
 Invariants:
 - A voter set takes effect when its record is appended, so a majority of the new set commits that record.
@@ -176,9 +177,10 @@ def on_upgrade(core: RaftCore, event: UpgradeKRaftVersion) -> None:
 
 
 def voters_for_upgrade(core: RaftCore, role: Leader) -> VoterSet | str:
-    """Build the voter set for a kraft.version upgrade from the reports that the static voters sent in this epoch.
+    """Build the voter set to write to the log when kraft.version is upgraded from 0 to 1.
 
-    Returns an error message instead if a voter has not reported yet or does not support the new version.
+    The set is built from the UpdateRaftVoter requests that the voters sent in this epoch. Returns an error message
+    instead if a voter has not sent one yet or does not support the new version.
     """
     reported = {**role.reported_voters, core.key.id: Voter(core.key, core.own_endpoints)}
     for voter_id in sorted(core.log.voters.ids):
@@ -243,7 +245,7 @@ def _check_change_allowed(core: RaftCore) -> _Rejection | None:
 def _is_caught_up(core: RaftCore, role: Leader, key: ReplicaKey) -> bool:
     """Return whether an observer counts as caught up with this leader.
 
-    It must have caught up at some point and must have fetched recently.
+    The observer must have reached the leader's log end offset at least once, and must have fetched recently.
     """
     progress = role.observers.get(key)
     max_idle_ms = core.options.check_quorum_timeout_ms
@@ -290,7 +292,7 @@ def poll_leader(core: RaftCore, role: Leader) -> bool:
 def complete_change(core: RaftCore, role: Leader, error: ErrorCode, message: str | None = None) -> None:
     """End the pending voter change, if there is one.
 
-    Its response is sent now, unless it was sent earlier.
+    The request that started the change gets its response now, unless it has already received one.
     """
     change, role.change = role.change, None
     if change is not None and not change.has_responded:
@@ -348,7 +350,10 @@ def on_update_voter_response(core: RaftCore, response: UpdateVoterResponse, in_f
 
 
 def on_change_voters_response(core: RaftCore, response: ChangeVotersResponse, in_flight: InFlight) -> bool:
-    """Handle an AddRaftVoter or RemoveRaftVoter response. A failed request is retried at the next periodic check."""
+    """Handle an AddRaftVoter or RemoveRaftVoter response.
+
+    A failed request is not retried here. `next_voter_request`, which runs periodically, builds it again.
+    """
     expected = (
         ErrorCode.NONE,
         ErrorCode.REQUEST_TIMED_OUT,

@@ -60,8 +60,8 @@ def clear(disk: Disk, directory: str, keep: Collection[str] = ()) -> None:
     """Delete the metadata log and snapshots in a directory, except for the files named in `keep`.
 
     An empty segment is left behind, so that the node does not format a new quorum. The marker files `flushed-offset`
-    and `superseded` (see `marks.py`) are removed last, so that a start after an interruption does not mistake the
-    remaining files for a complete log.
+    and `superseded` (see `marks.py`) are removed last, in case a crash interrupts the deletion. The restarted node then
+    does not mistake the remaining files for a complete log.
     """
     first = f"{0:020d}{LOG_SUFFIX}"
     last = (marks.FLUSHED, marks.SUPERSEDED)

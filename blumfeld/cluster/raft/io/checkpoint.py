@@ -186,7 +186,9 @@ def _read_batch(file: File, position: int) -> bytes:
 
 
 def scan_snapshots(disk: Disk, directory: str) -> dict[OffsetAndEpoch, SnapshotInfo]:
-    """Return the complete snapshots in `directory`, and remove partial and deleted snapshot files.
+    """Return the complete snapshots in `directory`.
+
+    Snapshot files that are partial or marked for deletion are removed.
 
     Only the latest snapshot and the bootstrap checkpoint are opened; the voter sets of the others are reported as None.
     Raises CorruptBatch or OSError.

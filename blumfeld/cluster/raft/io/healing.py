@@ -58,7 +58,10 @@ def discard_damaged_log(
 
 
 def _remove_outdated_backups(disk: Disk, directory: str, latest: str) -> None:
-    """Delete excess backups of damaged logs, keeping `latest` and those with the newest metadata."""
+    """Delete backups of damaged metadata logs until at most `MAX_DAMAGED_BACKUPS` remain.
+
+    The backup at the path `latest` is always kept. Of the others, those with the most up-to-date logs are kept.
+    """
     earlier = [p for p in backups.list_backups(disk, directory) if p.endswith(backups.DAMAGED) and p != latest]
     if len(earlier) >= MAX_DAMAGED_BACKUPS:
         earlier.sort(key=lambda path: marks.in_log_order(salvage(disk, path).end), reverse=True)

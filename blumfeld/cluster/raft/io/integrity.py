@@ -1,9 +1,10 @@
 """Checks the files of a metadata log before they are opened, without changing them.
 
-Opening a log truncates it at the first invalid batch. That is correct only for a write that a crash interrupted. This
-module tells the two cases apart by the `flushed-offset` file: an invalid batch below that offset is damage.
+Opening a log truncates it at the first invalid batch. That is correct if a crash interrupted the write of the batch,
+but not if the batch was damaged later. This module distinguishes the two cases by the offset in the `flushed-offset`
+file: an invalid batch below that offset is damage.
 
-A batch's CRC does not cover its base offset, length, leader epoch and magic byte. They are checked against the
+A batch's CRC does not cover its base offset, length, leader epoch and magic byte. These fields are checked against the
 neighbouring batches: offsets have no gaps, and only a control batch starts a new epoch.
 """
 

@@ -41,7 +41,7 @@ def encode(position: OffsetAndEpoch) -> bytes:
 def read(disk: Disk, directory: str, name: str) -> OffsetAndEpoch | None:
     """Read a log offset and epoch from a file.
 
-    Returns None if the file is missing, and `START` if it is empty or damaged.
+    Returns None if the file is missing, and `START` (offset 0, epoch 0) if the file is empty or damaged.
     """
     path = paths.join(directory, name)
     if not disk.exists(path):

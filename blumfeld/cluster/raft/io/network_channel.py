@@ -33,8 +33,8 @@ class PeerLinks(Protocol):
     async def send(self, host: str, port: int, request: Request, *, timeout_ms: float) -> Any:
         """Send `request` and return the decoded response.
 
-        Raises ProtocolError or `LinkError`. Its subclass `Refused` means that the peer's process is down, and
-        `UnsupportedByPeer` means that the peer is too old for the request.
+        Raises ProtocolError or `LinkError`. Two subclasses of `LinkError` give the cause: `Refused` means that the
+        peer's process is down, and `UnsupportedByPeer` means that the peer is too old for the request.
         """
         ...
 

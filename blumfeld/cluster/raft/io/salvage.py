@@ -47,8 +47,8 @@ class Salvaged:
 def salvage(disk: Disk, directory: str) -> Salvaged:
     """Read as much as possible from a damaged metadata directory, without changing it.
 
-    Reading starts from the newest snapshot that gives a result without losses, or from the newest one if none does.
-    Raises OSError.
+    Reading starts from the newest snapshot from which all metadata can be recovered. If every starting point loses some
+    metadata, the newest snapshot is used. Raises OSError.
     """
     if not disk.exists(directory):
         return Salvaged()

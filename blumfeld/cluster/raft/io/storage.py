@@ -197,8 +197,8 @@ class RaftStorage:
         """Replace the metadata log and older snapshots with a snapshot that was fetched from the leader.
 
         `install_snapshot` must have validated the snapshot. The snapshot file is first given the suffix `.fetched`, so
-        that the next startup can finish an interrupted reset. Otherwise a log that ends below a snapshot would look
-        damaged.
+        that the next startup can finish an interrupted reset. Without the suffix, that startup would find a log that
+        ends below the snapshot and treat the log as damaged.
         """
         self._disk.rename(self._path(id_) + checkpoint.PARTIAL, self._path(id_) + checkpoint.FETCHED)
         self._disk.sync_directory(self.directory)
@@ -263,7 +263,7 @@ class RaftStorage:
     def _position_at(self, offset: int) -> OffsetAndEpoch:
         """Return `offset` together with the epoch of the preceding record.
 
-        Return `START` if that record is no longer in the log, because a snapshot has replaced it.
+        Return `START` (offset 0, epoch 0) if that record is no longer in the log, because a snapshot has replaced it.
         """
         epochs = [epoch for epoch, start in tuple(self.log.epochs.entries) if start < offset]
         return OffsetAndEpoch(offset, epochs[-1]) if epochs else marks.START
@@ -336,10 +336,11 @@ class RaftStorage:
             self._disk.remove(partial)
 
     def retention_start(self, outline: LogOutline, now_ms: int) -> OffsetAndEpoch | None:
-        """Return the snapshot to which retention should advance the log start.
+        """Return the snapshot whose end offset should become the log start offset under the retention limits.
 
-        Return None if the log is within its retention limits. The oldest snapshot is dropped while it is too old or the
-        log and snapshots together are too large. The latest snapshot is always kept.
+        Return None if the log is within its retention limits. Snapshots are dropped, oldest first, until the oldest
+        remaining one is within the time limit and the log and snapshots together are within the size limit. The latest
+        snapshot is always kept.
         """
         options = self._options
         ids = outline.snapshots

@@ -43,7 +43,10 @@ def endpoints_of(named: list[Any]) -> tuple[Endpoint, ...]:
 
 
 def leader_endpoints(node_endpoints: list[Any], leader_id: int, listener: str) -> tuple[Endpoint, ...]:
-    """Return the leader's endpoint from a response, named after `listener`, the listener that received the request."""
+    """Return the leader's endpoint from the `node_endpoints` field of a response.
+
+    The field has no listener name, so the endpoint gets the name `listener`.
+    """
     return tuple(Endpoint(listener, node.host, node.port) for node in node_endpoints if node.node_id == leader_id)
 
 
