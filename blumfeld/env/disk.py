@@ -458,7 +458,7 @@ class RealDisk:
                 self.remove_tree(paths.join(path, entry.name))
             else:
                 system.remove(paths.join(path, entry.name))
-        os.rmdir(_native(path))
+        system.remove_directory(path)
 
     def rename(self, source: str, target: str) -> None:
         system.replace(source, target)

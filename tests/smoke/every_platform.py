@@ -151,6 +151,17 @@ def test_retention_compaction_and_deletion_survive_restarts(tmp_path):
         assert not re.search("ERROR|Traceback", cluster.logs)
 
 
+def test_a_directory_is_removed_after_another_handle_to_it_closes(tmp_path):
+    (tmp_path / "log").mkdir()
+    (tmp_path / "log" / "segment").touch()
+    with os.scandir(tmp_path / "log") as listing:  # Windows cannot remove a directory while it is being listed.
+        closing = threading.Timer(0.2, listing.close)
+        closing.start()
+        RealDisk().remove_tree(str(tmp_path / "log"))
+        closing.join()
+    assert not list(tmp_path.iterdir())
+
+
 def test_topics_that_differ_only_in_case(tmp_path):
     with Cluster(data=tmp_path / "data", timeout_s=TIMEOUT_S) as cluster:
         kafka = cluster.kafka

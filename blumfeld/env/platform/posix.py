@@ -42,6 +42,7 @@ pwrite = os.pwrite
 resize = os.ftruncate
 replace = os.replace
 remove = os.remove
+remove_directory = os.rmdir
 
 
 def native_path(path: str) -> str:

@@ -29,6 +29,7 @@ from blumfeld.env.platform.windows_files import open_shared as open_shared
 from blumfeld.env.platform.windows_files import pread as pread
 from blumfeld.env.platform.windows_files import pwrite as pwrite
 from blumfeld.env.platform.windows_files import remove as remove
+from blumfeld.env.platform.windows_files import remove_directory as remove_directory
 from blumfeld.env.platform.windows_files import replace as replace
 from blumfeld.env.platform.windows_files import resize as resize
 from blumfeld.env.platform.windows_files import sync_file as sync_file

@@ -147,6 +147,10 @@ def remove(path: str) -> None:
         _retry(os.remove, _move_aside_if_open(path) or path)
 
 
+def remove_directory(path: str) -> None:
+    _retry(os.rmdir, path)
+
+
 def replace(source: str, target: str) -> None:
     with _names_lock:
         if os.path.isdir(native_path(source)):

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
 _logger = logging.getLogger("blumfeld.storage.log_directory")
 
 DISK_FULL = (errno.ENOSPC, errno.EDQUOT)
+_DELETION_BACKOFF_MS = 60_000
 
 
 def full_disk_advice(path: str) -> str:
@@ -159,6 +160,10 @@ class LogDirectory:
                     self.disk.remove(path)
             except FileNotFoundError:
                 continue
+            except PermissionError as error:  # Windows raises this while another program has the file open.
+                _logger.warning("Cannot delete %s, retrying in %d s: %s", path, _DELETION_BACKOFF_MS // 1000, error)
+                self.schedule_deletion(path, now_ms + _DELETION_BACKOFF_MS)
+                return count
             except OSError as error:
                 self.fail(error, f"deleting {path}")
                 return count

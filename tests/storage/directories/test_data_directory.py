@@ -37,6 +37,23 @@ def two(disk: Disk, clock: ManualClock, tmp_path: Path) -> Iterator[LogManagerHa
     office.release()
 
 
+def test_deleted_log_that_another_program_holds_open_is_removed_later(
+    office: LogManagerHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def reject(disk: Disk, path: str) -> None:
+        raise PermissionError(errno.EACCES, "Sharing violation")
+
+    fill(office.manager.create("t", 0, ID_A), clock=office.clock)
+    with monkeypatch.context() as patch:
+        patch.setattr(type(office.disk), "remove_tree", reject)
+        office.manager.delete("t", 0)
+        office.advance(60_000)
+    assert office.manager.directories[0].error is None
+    assert any(name.endswith("-delete") for name in office.disk.list(office.roots[0]))
+    office.advance(60_000)
+    assert not any(name.endswith("-delete") for name in office.disk.list(office.roots[0]))
+
+
 def test_new_directory_gets_meta_properties(office: LogManagerHarness) -> None:
     office.open()
     properties = office.file("meta.properties")
