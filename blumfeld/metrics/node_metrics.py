@@ -26,10 +26,10 @@ BY_TOPIC: Final = (
     ("messagesin", "messages_in", "Number of records produced by clients."),
     ("bytesin", "bytes_in", "Bytes of records produced by clients."),
     ("bytesout", "bytes_out", "Bytes of records fetched by clients."),
-    ("totalproducerequests", "produces", "Number of produce requests, counted once per partition."),
-    ("totalfetchrequests", "fetches", "Number of client fetch responses, counted once per partition."),
-    ("failedproducerequests", "failed_produces", "Number of unexpected produce failures, counted once per partition."),
-    ("failedfetchrequests", "failed_fetches", "Number of unexpected fetch failures, counted once per partition."),
+    ("totalproducerequests", "produces", "Number of produce requests. Each partition in a request adds one."),
+    ("totalfetchrequests", "fetches", "Number of client fetch responses. Each partition in a response adds one."),
+    ("failedproducerequests", "failed_produces", "Number of partitions that failed unexpectedly in produce requests."),
+    ("failedfetchrequests", "failed_fetches", "Number of partitions that failed unexpectedly in fetch requests."),
 )
 """The per-topic metrics, as (part of the metric name, `Counts` attribute, help text) tuples."""
 

@@ -48,8 +48,8 @@ OPTIONS = (
         "blumfeld.tls.check.dates",
         Type.BOOLEAN,
         True,
-        "Whether a client rejects a server with an expired certificate. Disable it only to test how other "
-        "clients handle such a server.",
+        "Whether Blumfeld's own clients reject an expired server certificate. Disable it only in tests that give "
+        "a broker an expired certificate on purpose, so that the brokers and the test kit can still connect.",
     ),
     Option(
         "blumfeld.oauth.token",
