@@ -33,7 +33,7 @@ class ActiveFault(NamedTuple):
 
     A cluster fault is a link, disk or ISR fault. `ids` maps each node ID to the fault's ID on that node. `command`
     holds the CLI arguments that recreate the fault, and is empty if the CLI has no such command. `affected` is the
-    number of requests that a request fault has hit on all nodes.
+    number of requests that a request fault has affected, summed over all nodes.
     """
 
     ids: Mapping[int, str]
@@ -46,7 +46,8 @@ class ActiveFault(NamedTuple):
     def id(self) -> str:
         """The ID by which an HTML form refers to this fault.
 
-        It lists the fault's ID on every node, so it stays valid if the fault expires on some of the nodes.
+        The string lists the ID that each node assigned to the fault, so it still identifies the fault after the fault
+        has expired on some nodes.
         """
         return " ".join(f"{node}:{fault_id}" for node, fault_id in self.ids.items())
 

@@ -4,7 +4,7 @@ Invariants:
 - GET requests never change anything (see `page.py`), so links from other sites are allowed.
 - Scripts, frames and forms of other sites, including other ports of this host, are rejected.
 - Without a password, the Host header must be `localhost` or an IP address, which prevents DNS rebinding. With a
-  password any host name is allowed, because a rebound page has no session cookie.
+  password any host name is allowed, because a page that uses DNS rebinding has no session cookie.
 """
 
 from __future__ import annotations

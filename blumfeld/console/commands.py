@@ -1,4 +1,4 @@
-"""Build the CLI commands that pages show as the equivalent of their actions."""
+"""Build the CLI commands that the console displays as equivalents of the actions on its pages."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ def command(visit: Visit, *args: object) -> str:
     """Return a shell-quoted `blumfeld` command line that connects to the cluster as the console does.
 
     For example, `command(visit, "groups", "kitchen")` returns `blumfeld groups kitchen -b HOST:PORT`. If the console
-    has a client properties file, the command names the file, so that no credentials appear on the page. The same
-    applies to the schema registry's credentials file.
+    has a client properties file, the command names the file, so that no credentials appear on the page. Schema registry
+    credentials are also passed by file name.
     """
     file = visit.console.command_config
     options: tuple[str, ...] = ("--command-config", file) if file else ()

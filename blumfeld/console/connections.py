@@ -1,4 +1,4 @@
-"""Group the connections that brokers report into clients.
+"""Group the brokers' connections by the client that opened them.
 
 Connections belong to the same client if they have the same client ID, software, host and user. The input is the
 response of the control ports' `clients` endpoint. This module does no I/O.

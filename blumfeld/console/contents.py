@@ -115,7 +115,7 @@ def render_content(
 
 
 def schema_id(data: bytes) -> int | None:
-    """Return the schema ID from a schema registry prefix, or None if the data has no such prefix."""
+    """Return the schema ID that starts a key or value in Confluent's wire format, or None for other data."""
     if len(data) <= _PREFIX_BYTES or data[0]:
         return None
     return int.from_bytes(data[1:_PREFIX_BYTES], "big") or None

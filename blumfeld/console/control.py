@@ -1,4 +1,6 @@
-"""An asynchronous client for the control ports, which expose faults and state that the Kafka protocol does not.
+"""An asynchronous client for the nodes' control ports.
+
+A control port is an HTTP API that injects faults and reports state that the Kafka protocol does not expose.
 
 `await visit.controls.ask(1, "requests", api="produce")` returns the JSON response of node 1's `requests` endpoint. A
 `GET` on a control port lists its endpoints. Port addresses are looked up for every request, because a restarted broker
@@ -49,7 +51,7 @@ class Controls:
 
     Args:
         find: Returns the current control port URLs by node ID.
-        ready_files: The ready files that the URLs are read from.
+        ready_files: The files to which the nodes wrote these URLs at startup (`--ready-file`).
     """
 
     def __init__(self, find: Callable[[], Mapping[int, str]] = dict, ready_files: Sequence[str] = ()) -> None:

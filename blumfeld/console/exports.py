@@ -1,6 +1,7 @@
-"""Export records as CSV for spreadsheets, or as JSON lines for `blumfeld produce --json` and seed files.
+"""Export records as CSV or as JSON lines.
 
-This module does no I/O.
+CSV is for spreadsheets. JSON lines are valid input for `blumfeld produce --json` and for the seed files that preload a
+cluster. This module does no I/O.
 
 Invariants:
 - A line holds the complete record: byte for byte in JSON, and as text in CSV.

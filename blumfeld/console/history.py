@@ -1,8 +1,8 @@
-"""The lag history of all groups over the last hour, and the chart that a page draws from it.
+"""The lag history of all consumer groups over the last hour, and the chart of that history.
 
-Each group keeps at most `MAX_POINTS` samples, `STEP_S` seconds apart; the newest sample is overwritten until that
-interval has passed. A deleted group's history is dropped. Samples are taken only while a page is open, so a chart can
-have gaps. This module does no I/O.
+Each group keeps at most `MAX_POINTS` samples, `STEP_S` seconds apart. Each measurement overwrites the newest sample
+until that sample is `STEP_S` seconds newer than the previous one. A deleted group's history is dropped. Samples are
+taken only while a page is open, so a chart can have gaps. This module does no I/O.
 """
 
 from __future__ import annotations

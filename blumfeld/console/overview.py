@@ -1,10 +1,10 @@
 """A cached overview of the cluster's topics, brokers and groups, refreshed in the background for all browsers.
 
 The overview has three parts besides the metadata: offsets, sizes and groups. Each part is fetched in batches, and is
-then cached for ten times as long as the fetch took. Thousands of topics therefore cause little broker load, and none
-while no page is open. Metadata is fetched in every refresh, so a failed broker shows up promptly. Pages render the
-cached data immediately: a value is None until it has been fetched, and `gaps` lists the parts that could not be
-fetched.
+then cached for ten times as long as the fetch took. The load on the brokers therefore stays low even with thousands of
+topics. No refresh runs while no page is open. Metadata is fetched in every refresh, so a failed broker shows up
+promptly. Pages render the cached data immediately: a value is None until it has been fetched, and `gaps` lists the
+parts that could not be fetched.
 
 The overview has its own connections, so page requests never wait behind a refresh.
 
@@ -66,7 +66,11 @@ PartitionQuery: TypeAlias = Callable[[int, list[TopicPartitions]], AsyncIterator
 
 @dataclass(slots=True, eq=False)
 class Topic:
-    """A topic's summary. `leaders`, `starts` and `ends` are indexed by partition; -1 means no leader or unknown."""
+    """A topic's summary.
+
+    `leaders`, `starts` and `ends` hold each partition's leader ID, start offset and end offset. The value -1 means that
+    the partition has no leader or that the offset is unknown.
+    """
 
     name: str
     id: bytes
@@ -99,7 +103,7 @@ class Topic:
 
 @dataclass(slots=True, eq=False)
 class Broker:
-    """A broker's summary. A broker without a host is offline but still has replicas assigned."""
+    """A broker's summary. `host` is empty for an offline broker that still has replicas assigned to it."""
 
     id: int
     host: str = ""
@@ -277,7 +281,10 @@ class Overview:
     async def _query_leaders(
         self, fetch: PartitionQuery, store: Callable[[Topic, int, int], None]
     ) -> list[BaseException]:
-        """Query all online brokers concurrently about the partitions that they lead, and return the errors."""
+        """Call `fetch` concurrently for each online broker and the partitions that it leads.
+
+        Pass each partition's result to `store`, and return the exceptions of the calls that failed.
+        """
         topics = self.topics
 
         async def query_broker(broker: Broker) -> None:
@@ -365,7 +372,7 @@ class Overview:
 def _topic(found: MetadataResponse.Topic, before: Topic | None) -> Topic:
     """Build a topic's summary from its metadata.
 
-    The statistics are copied from the previous summary, `before`, if it has the same topic ID.
+    The statistics are copied from the previous summary, `before`, unless the topic ID has changed.
     """
     count = len(found.partitions)
     leaders = array("i", [-1]) * count

@@ -1,8 +1,8 @@
 """The `Page` class, with which a module in `pages/` registers its routes and its menu entry.
 
 A GET handler only reads. A POST handler makes changes and is rejected if the console is read-only. If a POST handler
-fails, the page given as `on` is rendered again with the submitted values and the error. `pages/group_changes.py` has
-examples of both.
+fails, the page that contains the form is rendered again with the submitted values and the error.
+`pages/group_changes.py` has examples of both kinds of handler.
 """
 
 from __future__ import annotations
@@ -100,7 +100,7 @@ def _console(request: Request) -> Console:
 
 
 async def _handle_get(handler: Handler, visit: Visit) -> Response:
-    """Run a GET handler. Render an error page if a cluster request fails or the input is invalid."""
+    """Run a GET handler. Render an error page if a Kafka request fails or the input is invalid."""
     overview = visit.overview
     try:
         if visit.is_authenticated:

@@ -1,9 +1,9 @@
 """A short-lived cache of broker responses, shared by all browsers.
 
-Concurrent lookups of the same key share one request, so ten browsers load the brokers no more than one. The cache owns
-the tasks of its in-flight requests.
+Concurrent lookups of the same key share one request, so ten browsers cause no more broker load than one browser. The
+cache owns the tasks of its in-flight requests.
 
-Invariant: after `invalidate`, no new lookup returns the result of a request that started earlier.
+Invariant: after `invalidate`, no new lookup returns the result of a request that started before the invalidation.
 """
 
 from __future__ import annotations

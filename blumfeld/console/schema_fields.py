@@ -1,4 +1,4 @@
-"""Convert between the JSON text in the produce form and keys or values encoded with a registry's schema.
+"""Convert schema-encoded record keys and values to and from the JSON text in the produce form.
 
 The functions block while they query the schema registry, so pages call them in a thread.
 """
@@ -38,10 +38,10 @@ def _original(serde: Serde, record: Consumed | None, part: str) -> _Original | N
 
 
 def initial_values(serde: Serde, topic: str, record: Consumed | None) -> dict[str, str]:
-    """Return the initial values of the produce form for a key or value that has a registry schema.
+    """Return the prefilled fields of the produce form for a record key or value that uses a registry schema.
 
     When a record is copied, its key and value are decoded to JSON. For a new record, schema encoding is preselected if
-    the topic has a subject. Raises ValueError if a registry lookup fails.
+    the registry has a subject for the topic. Raises ValueError if a registry lookup fails.
     """
     values: dict[str, str] = {}
     for part in PARTS:
@@ -56,8 +56,8 @@ def encode(serde: Serde, topic: str, part: str, text: str, record: Consumed | No
     """Encode a key or value with its schema, and return the bytes and an optional schema header.
 
     The header is returned only if it is needed to identify the schema. `record` is the record that the user is copying,
-    if any. If the user did not edit the text, the record's original bytes are returned. Edited text is encoded with the
-    record's schema if it is valid for that schema. In all other cases, the latest version of the topic's subject is
+    if any. If the user did not edit the text, the record's original bytes are returned. Edited text that is valid for
+    the record's schema is encoded with that schema. In all other cases, the latest version of the topic's subject is
     used. Raises ValueError if the text cannot be encoded.
     """
     original = _original(serde, record, part)

@@ -2,8 +2,8 @@
 
 Local schemas are entered in a form or read from a directory. Schema files are named like schema registry subjects:
 `orders-value.avsc` and `orders-key.avsc`, `orders-value.7.proto` for records written with schema ID 7, and
-`orders-value.shop.Order.proto` to select one of several messages. The data may or may not start with a schema registry
-prefix.
+`orders-value.shop.Order.proto` to select one of several messages. A key or value is decoded whether or not it starts
+with a schema ID in Confluent's wire format.
 
 Invariants:
 - Data that does not match its schema is shown undecoded, with an error message.
@@ -96,10 +96,11 @@ class Decoder:
         return bool(self._readers) or self._serde is not None
 
     def decode(self, part: str, data: bytes | None, headers: Headers = ()) -> DecodeResult | None:
-        """Decode a key or value with the first schema that fits. Return None if no schema applies.
+        """Decode a key or value with the first schema that matches the data.
 
         The schemas are tried in this order: a local schema with the record's schema ID, the registry's schema with that
-        ID, and the other local schemas.
+        ID, and the other local schemas. If all of them fail, the result holds the first error. Return None if there is
+        no schema to try.
         """
         if data is None or len(data) > MAX_JSON_BYTES:
             return None
@@ -114,7 +115,7 @@ class Decoder:
     async def load_missing(self) -> bool:
         """Fetch the registry schemas that earlier `decode` calls needed but did not find in the cache.
 
-        Return whether the caller must decode those records again.
+        Return whether the caller must repeat those `decode` calls.
         """
         missing, self._missing = list(self._missing), {}
         return bool(missing) and await run_in_daemon_thread(partial(self._fetch, missing), "registry")
@@ -248,7 +249,7 @@ class Schemas:
         return Decoder([(schema, await self._reader(schema)) for schema in self.for_topic(topic)], self.serde)
 
     async def _reader(self, schema: Schema) -> Reader | ValueError:
-        """Return a function that decodes data with the given schema, and cache it.
+        """Compile a schema into a decoding function, and cache and return that function.
 
         If the schema cannot be compiled, return the ValueError instead of raising it.
         """

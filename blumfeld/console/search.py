@@ -98,7 +98,10 @@ class Search:
 
     @property
     def exact(self) -> str:
-        """The search's start time as an absolute timestamp. Links use it so that a relative time does not shift."""
+        """The time from which the search reads records, as an absolute timestamp.
+
+        Links use this form, because a relative time such as `15 min` would select different records later.
+        """
         return texts.timestamp(self.time_ms)
 
     @property
@@ -197,7 +200,7 @@ def parse_time(text: str) -> int:
 
 
 def parse_positions(token: str) -> dict[int, int]:
-    """Parse the scan position in a URL, such as `0-1200_1-900`, into offsets by partition."""
+    """Parse a URL parameter of partition-offset pairs, such as `0-1200_1-900`, into offsets by partition."""
     found = {}
     for pair in filter(None, token.split("_")):
         partition, _, offset = pair.partition("-")
@@ -313,8 +316,8 @@ def size_of(record: Consumed) -> int:
 class Matcher(NamedTuple):
     """The callbacks with which a `Scan` filters records.
 
-    `is_wanted` tests a record, and is None if every record matches. `may_match` is a quick test on raw bytes, and is
-    None if the filter has no such test.
+    `is_wanted` tests a record, and is None if every record matches. `may_match` returns False if the raw bytes of a
+    record batch cannot contain a match, and is None if the filter has no such test.
     """
 
     is_wanted: Callable[[Record], bool] | None = None

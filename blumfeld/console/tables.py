@@ -1,8 +1,8 @@
 """Server-side search, sorting and pagination of tables, controlled by the query string.
 
-A URL such as `?q=order&sort=-lag&page=2` reproduces a view. A page with several tables prefixes the parameters with the
-table's name, as in `?groups.sort=lag`. Invalid parameters never fail: an unknown sort column is ignored, and the page
-number is clamped. This module does no I/O.
+A URL such as `?q=order&sort=-lag&page=2` reproduces a view. On a page with several tables, each parameter is prefixed
+with its table's name, as in `?groups.sort=lag`. Invalid parameters never cause an error: an unknown sort column is
+ignored, and the page number is clamped. This module does no I/O.
 """
 
 from __future__ import annotations

@@ -116,7 +116,7 @@ UNLIMITED: Final = (1 << 63) - 1
 def humanize_config(name: str, value: str | None) -> str:
     """Return a duration or size config value in readable units, such as `7 days` or `1 GiB`.
 
-    Return an empty string for other configs and for small values.
+    Return an empty string for other configs, and for values below one second or 64 KiB.
     """
     if value is None or not value.isdecimal() or len(value) > 19:
         return ""

@@ -1,10 +1,11 @@
-"""Background jobs that parse, match and compare schemas, which is too slow for the event loop.
+"""Background jobs that parse, match and compare schemas. This work is too slow to run on the event loop.
 
 The registry's read and write operations (`queries.py`, `decisions.py`) are synchronous, so each sees one consistent
 state. When an operation needs a job whose result is not known yet, `Results.get` raises `Pending`. The caller runs the
 job in a thread and calls the operation again.
 
-Invariant: a job holds all of its input and never reads the state, so its result stays valid when the state changes.
+Invariant: a job holds all of its input and never reads the registry's state, so its result stays valid when that state
+changes.
 """
 
 from __future__ import annotations
@@ -182,7 +183,7 @@ class Results:
         self._results: dict[Job[Any], Any] = {}
 
     def get(self, job: Job[T]) -> T:
-        """Return a job's result. Raises Pending if it has not run, and InvalidSchemaError if it failed."""
+        """Return a job's result. Raises Pending if the job has not run, and InvalidSchemaError if the job failed."""
         if job not in self._results:
             raise Pending(job)
         result: T | InvalidSchemaError = self._results[job]

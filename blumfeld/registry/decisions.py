@@ -1,10 +1,11 @@
-"""The operations that change the registry. Each returns the records to append and does not change the state.
+"""The schema registry's write operations.
 
-They do no I/O, and raise RegistryError, InvalidSchemaError or `analysis.Pending`.
+Each operation returns the records to append to the `_schemas` topic. The registry's state changes only when those
+records are applied. The operations do no I/O, and raise RegistryError, InvalidSchemaError or `analysis.Pending`.
 
 Invariants:
-- A new ID exceeds every ID that its context has used. A permanent delete therefore also appends a record of the
-  context's highest ID.
+- A new schema ID exceeds every ID ever used in its context (a namespace of subjects and IDs). A permanent delete
+  therefore also appends a record of the context's highest ID.
 - A version cannot be deleted until every version that references it has been deleted.
 """
 
@@ -43,7 +44,7 @@ def register(
     schema_id: int | None = None,
     number: int | None = None,
 ) -> Decision[Version]:
-    """Return the records that register a schema under a subject, and the resulting version.
+    """Return the `_schemas` records that register a schema under a subject, together with the resulting version.
 
     If the schema is already registered, return no records and the existing version. `schema_id` and `number` are the
     schema ID and version that the request asks for, if any.
@@ -124,7 +125,7 @@ def _registration_records(state: State, new: Version, matches: Sequence[Version]
 
 
 def delete_version(state: State, subject: str, number: int, *, permanent: bool) -> Decision[int]:
-    """Return the records that delete one version of a subject, and the number of that version.
+    """Return the `_schemas` records that delete one version of a subject, together with that version's number.
 
     The version is soft-deleted unless `permanent` is set. A permanent delete requires an earlier soft delete.
     """
@@ -141,7 +142,7 @@ def delete_version(state: State, subject: str, number: int, *, permanent: bool) 
 
 
 def delete_subject(state: State, subject: str, *, permanent: bool) -> Decision[list[int]]:
-    """Return the records that delete a subject, and the numbers of the deleted versions.
+    """Return the `_schemas` records that delete a subject, together with the numbers of the deleted versions.
 
     The subject is soft-deleted unless `permanent` is set. A permanent delete requires an earlier soft delete, and also
     removes the subject's config and mode.

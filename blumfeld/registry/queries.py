@@ -64,7 +64,7 @@ def by_id(state: State, schema_id: int, hint: str) -> Version:
     """Return a schema version that has the given schema ID. Raises RegistryError if there is none.
 
     The ID is looked up in the context of the subject `hint`. If that is the default context and the ID is not found
-    there, subjects with the same name in other contexts are searched too.
+    there, the search continues in the other contexts, but only under the subject name in `hint`.
     """
     context, name = split(hint)
     found = state.by_id.first((context, schema_id))
@@ -108,8 +108,8 @@ def referrers(state: State, target: Version) -> list[Version]:
 def formatted(state: State, results: Results, found: Sequence[Version], format_name: str) -> Sequence[Version]:
     """Return schema versions with their texts in the format that the request asks for.
 
-    The format `serialized` converts Protobuf schemas to base64 descriptors. All other schemas and formats are
-    unchanged.
+    The format `serialized` converts Protobuf schemas to base64 descriptors. Avro and JSON schemas are never converted,
+    and any other format leaves all texts unchanged.
     """
     if format_name.lower() != "serialized":
         return found
@@ -140,7 +140,7 @@ def is_normalized(state: State, candidate: Candidate) -> bool:
 
 
 def identify(state: State, results: Results, candidate: Candidate) -> tuple[Content, list[Version]]:
-    """Return a submitted schema's canonical form and the matching versions of its subject.
+    """Return a submitted schema's canonical form, and the versions of the subject that already hold that schema.
 
     Soft-deleted versions are included.
     """
@@ -166,7 +166,7 @@ def identify(state: State, results: Results, candidate: Candidate) -> tuple[Cont
 def check_compatibility(state: State, results: Results, candidate: Candidate, number: int | None) -> list[str]:
     """Return the incompatibilities of a submitted schema with the version `number` of its subject.
 
-    If `number` is None, check the schema against the subject's versions as registering it would.
+    If `number` is None, check the schema against the same versions that a registration would check.
     """
     subject = candidate.subject
     earlier = state.versions(subject)

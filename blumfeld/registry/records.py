@@ -98,7 +98,7 @@ def context_record(context: str) -> Record:
 def highest_id_record(context: str, highest_id: int) -> Record:
     """Return a record that stores a context's highest schema ID.
 
-    It preserves the ID after compaction has removed the schema that had it.
+    The record prevents reuse of that ID after the schema has been deleted and compacted away.
     """
     return Record(Key(NOOP, qualify(HIGHEST_ID_SUBJECT, context)).encode(), _encode({"highestId": highest_id}))
 

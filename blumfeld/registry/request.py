@@ -69,13 +69,13 @@ class ApiRequest:
         return qualify(self.path.get("subject", ""), self.context or DEFAULT_CONTEXT)
 
     def target(self, state: State) -> str:
-        """Return the subject in the URL path. If that subject is configured as an alias, return its target."""
+        """Return the subject in the URL path. If it is an alias, return the subject that it refers to."""
         alias = state.configs.get(self.subject, {}).get("alias")
         return qualify(alias, self.context or DEFAULT_CONTEXT) if alias else self.subject
 
     @property
     def subject_hint(self) -> str:
-        """The `subject` query parameter, qualified with its context. It selects where a schema ID is looked up."""
+        """The `subject` query parameter, qualified with its context. It selects the context for an ID lookup."""
         return qualify(self.text("subject"), self.context or DEFAULT_CONTEXT)
 
     @property

@@ -1,7 +1,8 @@
-"""The routes of the REST API. Each handler is a pure function of the request, the state and the job results.
+"""The routes of the REST API.
 
-A handler returns the JSON value of the response. A handler that changes the registry returns a `Decision`, which holds
-that value and the records to append.
+Each handler is a pure function of the request, the registry's state and the results of schema parsing jobs. A handler
+returns the JSON value of the response. A handler that changes the registry returns a `Decision`, which holds that value
+and the records to append.
 """
 
 from __future__ import annotations

@@ -4,7 +4,8 @@ Invariants:
 - A change is acknowledged only after it is committed to the topic and applied.
 - An error such as "not found" is based on a state that was current when the request arrived. A successful read may use
   an older state while the cluster is unavailable, so that serializers keep working.
-- No lock that other subjects need is held while a schema is parsed. Large jobs have their own thread.
+- No lock that other subjects need is held while a schema is parsed. Large parsing jobs run in a separate thread, so
+  that they do not delay small ones.
 """
 
 from __future__ import annotations
@@ -76,8 +77,9 @@ class Registry:
     async def read(self, query: Callable[[State, Results], T], *, cached: bool = False) -> T:
         """Catch up with the schemas topic, then run a read-only query and return its result.
 
-        If the topic cannot be read in time, a successful result may come from the state in memory. With `cached`, the
-        topic is not read first if that state is at most `CACHED_MAX_AGE_S` seconds old.
+        If the topic cannot be read in time, the query may run on the possibly stale state in memory, but its result is
+        used only if it succeeds. With `cached`, catching up is skipped if the state in memory is at most
+        `CACHED_MAX_AGE_S` seconds old.
         """
         async with self._request():
             return await self._read(query, Results(), cached=cached)

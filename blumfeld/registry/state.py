@@ -50,8 +50,8 @@ class State:
 
     Args:
         default_level: The compatibility level that applies if no config sets one.
-        highest_ids: The highest ID of each context in an earlier state. Clients cache IDs, so the IDs stay used even
-            if the topic was deleted or rewound.
+        highest_ids: The highest schema ID of each context before the state was rebuilt. Clients cache IDs, so an ID
+            must not be reused even if the `_schemas` topic was deleted or truncated.
     """
 
     def __init__(self, default_level: str = "BACKWARD", highest_ids: Mapping[str, int] | None = None) -> None:

@@ -3,16 +3,17 @@
 Kafka has no conditional append, but its idempotence check provides one. Each batch uses sequence number 0 and a
 producer ID that is derived from the expected offset. Registry instances that have read the topic up to the same offset
 therefore use the same producer ID. The leader appends the first of their batches, and drops or rejects the others. Each
-instance then reads the topic to learn whether its own batch was appended. There is no leader election and no
-transaction, so the topic has no aborted records, and a killed instance blocks no other.
+instance then reads the topic to learn whether its own batch was appended. The registry instances elect no primary and
+use no transactions, so the topic has no aborted records, and a killed instance does not block the others.
 
 Invariants:
 - The state contains only committed records that were read from the topic, including this instance's own.
 - The state is rebuilt when the topic ID or the leader epoch changes, because the log may have been replaced or
   truncated. It is also rebuilt after a gap in the offsets, because compaction may have removed unread tombstones.
-- An append starts with a successful read. The leader discards a producer ID after `producer.id.expiration.ms`, and
-  would then accept a batch from an instance whose state is older than that.
-- The store sends requests only on behalf of a caller. An idle registry does not trigger the faults that a test injects.
+- Every append first reads the topic to its end. The leader discards a producer ID after `producer.id.expiration.ms`, so
+  it would accept a conflicting batch from an instance that has not read the topic for that long.
+- The store sends requests only on behalf of a caller. An idle registry therefore does not trigger the faults that a
+  test injects into the broker.
 """
 
 from __future__ import annotations
@@ -93,7 +94,7 @@ class Store:
     """The reader and writer of the schemas topic for one registry instance.
 
     Args:
-        replication_factor: The replication factor of a new topic. It is reduced to the number of brokers.
+        replication_factor: The replication factor with which the topic is created, capped at the number of brokers.
         default_level: The compatibility level that applies if no config sets one.
     """
 
@@ -144,10 +145,10 @@ class Store:
             await asyncio.shield(self._reader)
 
     async def append(self, records: Sequence[Record]) -> bool:
-        """Append records atomically, directly after the records of the current state. Calls must not overlap.
+        """Append records atomically, provided that the topic has not grown since this instance last read it.
 
-        Return True once they are committed and applied, or False if another instance appended first. After an
-        exception or a cancellation, the records may still be appended.
+        Calls must not overlap. Return True once the records are committed and applied, or False if another instance
+        appended first. After an exception or a cancellation, the records may still be appended.
         """
         assert self._leader is not None, "the caller has caught up"
         topic_id, offset, state = self._leader.topic_id, self._position, self.state

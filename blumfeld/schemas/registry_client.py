@@ -3,7 +3,7 @@
 Invariants:
 - Credentials are sent only to the configured URLs, and never appear in `url` or in an error message. A redirect to
   another scheme, host or port is not followed.
-- A request to one URL ends within the timeout, however slowly the response arrives, and reads a bounded response.
+- A request to one URL ends within the timeout, however slowly the response arrives. The response size is limited.
 - A loopback address is never reached through a proxy.
 - The client has no mutable state, so threads can share it.
 """

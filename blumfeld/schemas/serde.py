@@ -74,7 +74,7 @@ class Encoder:
     def parse(self, text: str) -> Any:
         """Parse JSON text into a value that this encoder can serialize.
 
-        If the schema accepts the raw text as a string but not its parsed value, the text is returned unchanged. String
+        The text is returned unchanged if the schema accepts it as a string and rejects the result of parsing it. String
         values therefore need no quotes.
         """
         try:
@@ -151,8 +151,8 @@ class Serde:
     ) -> Decoded | None:
         """Decode a key or value to Python values or, with `as_json`, to their JSON form.
 
-        Return None if the data is not in the wire format. That includes an unknown schema ID, because other binary data
-        can start with a zero byte too.
+        Return None if the data is not in Confluent's wire format. Also return None if the schema ID is unknown, because
+        other binary data can start with that format's magic byte, 0.
         """
         frame = read_frame(data, part, headers)
         loaded = None if frame is None else self.load(frame.schema_id)

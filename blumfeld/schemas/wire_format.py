@@ -1,7 +1,8 @@
 """Confluent's wire format, which identifies the schema of a record's key or value.
 
-The data starts with a zero byte and a four-byte schema ID. Alternatively, a header holds that prefix, or the byte 1 and
-a 16-byte GUID. For Protobuf, the indexes of the message type follow the ID or GUID.
+The data starts with a zero byte and a four-byte schema ID. Alternatively, a record header identifies the schema. The
+header holds either those five bytes, or the byte 1 followed by a 16-byte GUID. For Protobuf, the indexes of the message
+type follow the ID or GUID.
 """
 
 from __future__ import annotations

@@ -37,7 +37,7 @@ class PatternType(IntEnum):
 
 
 class Operation(IntEnum):
-    """An ACL operation. Each value is also its bit position in the authorized operations field of responses."""
+    """An ACL operation. Its numeric code is also its bit position in a response's authorized operations field."""
 
     UNKNOWN = 0
     ANY = 1
@@ -164,7 +164,7 @@ A DENY ACL does not deny the implied operation.
 
 
 def operation_masks(acl: Acl) -> tuple[int, int]:
-    """Return the bit masks of the operations that an ACL allows and denies."""
+    """Return two bit masks: the operations that an ACL allows, and the operations that it denies."""
     bits = -1 if acl.operation == Operation.ALL else 1 << acl.operation
     if acl.permission_type != Permission.ALLOW:
         return 0, bits
@@ -173,7 +173,7 @@ def operation_masks(acl: Acl) -> tuple[int, int]:
 
 
 class AclFilter(NamedTuple):
-    """A filter that selects ACLs. None matches any name, principal or host.
+    """A filter that selects ACLs. A resource name, principal or host that is set to `None` matches any value.
 
     With the MATCH pattern type, `resource_name` also selects the prefixed and wildcard ACLs that apply to that
     resource.

@@ -102,7 +102,7 @@ class _ResourceTypeIndex:
 
 
 class AclIndex:
-    """An index of ACLs with a decision cache, shared by all clients to which the same ACLs apply.
+    """An ACL index that caches authorization decisions. Clients to which the same ACLs apply share one index.
 
     Args:
         acls: The ACLs that apply to those clients.
@@ -161,7 +161,7 @@ class AclIndex:
     def allows_all(self, operation: int, resource_type: int) -> bool:
         """Return whether an operation is allowed on every resource of a type.
 
-        The check is conservative: it may return False even if every existing resource is allowed.
+        The check is conservative: it may return False even if the operation is allowed on every existing resource.
         """
         if self._all is not None and resource_type not in self._all._by_type:
             return True

@@ -1,7 +1,7 @@
 """Client-side security settings for connecting to a listener: TLS, SASL, both or neither.
 
-Commands and inter-node connections use the same properties: `security.protocol`, `sasl.mechanism`, `sasl.jaas.config`
-and `ssl.*`.
+CLI commands and inter-node connections are both configured with these properties: `security.protocol`,
+`sasl.mechanism`, `sasl.jaas.config` and `ssl.*`.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class ClientSecurity(NamedTuple):
 class ClientSecurityProvider(Protocol):
     """A source of client security settings that can change at run time.
 
-    Connections between nodes use one, because their credentials can change.
+    Connections between nodes use such a source, because a node's credentials can change.
     """
 
     def current(self) -> ClientSecurity:

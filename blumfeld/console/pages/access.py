@@ -41,7 +41,10 @@ class Unavailable(NamedTuple):
 
 
 async def load_if_available(visit: Visit, key: Hashable, load: Callable[[], Awaitable[T]]) -> T | Unavailable:
-    """Return the cached result of `load`, or `Unavailable` if the feature is disabled or access is denied."""
+    """Load the data of a security feature, such as ACLs, by calling `load`, and cache the result.
+
+    Return `Unavailable` if the cluster has that feature disabled or denies access to it.
+    """
     try:
         return await visit.cached(key, load)
     except RequestFailed as error:

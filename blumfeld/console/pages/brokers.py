@@ -1,4 +1,4 @@
-"""Pages for the brokers with their disk usage, the controller quorum, and a single broker's configs."""
+"""Pages that show the brokers and their disk usage, the controller quorum, and each broker's configs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Pages that list the configs of topics and brokers with their sources, and change a single config."""
+"""Pages that list topic and broker configs, show the source of each value, and change a single config."""
 
 from __future__ import annotations
 

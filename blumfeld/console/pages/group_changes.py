@@ -1,4 +1,7 @@
-"""Pages that reset a group's offsets, delete its offsets or delete the group, after a preview or confirmation."""
+"""Pages that reset a group's offsets, delete its offsets or delete the group.
+
+Each change is applied only after a preview or a confirmation.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The page that lists groups of all types with their member counts and lag."""
+"""The page that lists groups of all types, and shows each group's member count and lag."""
 
 from __future__ import annotations
 

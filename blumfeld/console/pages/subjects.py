@@ -70,7 +70,10 @@ def _subject_url(name: str, **query: object) -> str:
 
 
 def _topic_of(visit: Visit, subject: str) -> str | None:
-    """Return the topic of a subject named `TOPIC-key` or `TOPIC-value`, or None if there is none."""
+    """Return the topic of a subject named `TOPIC-key` or `TOPIC-value`.
+
+    Return None if the subject's name has another form or the topic does not exist.
+    """
     topic, _, part = subject.rpartition("-")
     return topic if part in ("key", "value") and topic in visit.overview.topics else None
 

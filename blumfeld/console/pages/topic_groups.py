@@ -1,4 +1,4 @@
-"""The page that lists the groups that consume a topic, with their lag."""
+"""The page that lists a topic's consumer groups and their lag."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Pages that list transactions, show the groups that they block, find hanging transactions and abort them."""
+"""Pages that list and abort transactions, find hanging ones, and show the consumer groups that each one blocks."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def transaction_url(name: str) -> str:
 
 
 async def _requested_transaction(visit: Visit) -> tuple[Transaction, list[BlockedPartition]]:
-    """Load the transaction that the URL's query parameters select, and the partitions that it blocks.
+    """Load the transaction that the URL selects, and the partitions in which it blocks read_committed consumers.
 
     The parameter `id` is the transactional ID. If `topic` and `partition` are given too, only the hanging transactions
     of that partition are searched.

@@ -1,7 +1,7 @@
 """Check the compatibility of two Avro schemas with the schema resolution rules of the Avro specification.
 
-Invariant: each pair of named types is compared once, and a union branch is chosen by its kind and name as a decoder
-chooses it. The comparison therefore never backtracks, and it ends for recursive types.
+Invariant: each pair of named types is compared once, and a union branch is chosen by its kind and name, as in an Avro
+decoder. The comparison therefore never backtracks, and it terminates even for recursive types.
 """
 
 from __future__ import annotations
@@ -47,7 +47,8 @@ def compare(reader: Type, writer: Type) -> Iterator[str]:
 def _candidates(reader: Type, budget: Budget) -> dict[tuple[str, str], Type]:
     """Build a lookup table of the types that an Avro reader accepts.
 
-    It contains the reader's type, or each branch if that type is a union. `_keys` returns the keys to look up.
+    The table contains the reader's type, or each branch if that type is a union. `_keys` returns the keys under which
+    to look up a writer's type.
     """
     found: dict[tuple[str, str], Type] = {}
     for branch in reader.children if reader.kind == "union" else [reader]:

@@ -1,7 +1,8 @@
 """Parsing and validation of Avro schemas, according to the Avro 1.12 specification.
 
 The `avro` library is not used because it accepts invalid defaults and field names, and prints schemas differently from
-the Java library, whose text determines a schema's GUID. The tests check the results against fastavro.
+the Java library. The printed text must match Java's, because a schema's GUID is computed from it. The tests check this
+parser against fastavro.
 """
 
 from __future__ import annotations
@@ -174,7 +175,7 @@ def _aliases(node: dict[str, Any], owner: str) -> list[str]:
 def _signature(named: Type) -> object:
     """Return the attributes of a named Avro type that determine its binary encoding.
 
-    Other named types that it contains are represented only by their names.
+    Nested named types are represented only by their names.
     """
 
     def outline(item: Type) -> object:

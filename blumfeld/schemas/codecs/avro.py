@@ -1,7 +1,7 @@
 """The Avro codec.
 
-In the JSON form, a union is its plain value, bytes are a string of the code points 0 to 255, a decimal is a string, and
-dates and times are ISO 8601 strings.
+When a value is represented as JSON, a union value has no wrapper that names its branch, bytes are a string of the code
+points 0 to 255, a decimal is a string, and dates and times are ISO 8601 strings.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Avro serialization of Python values and their JSON form, with errors that name the field.
+"""Serialize Python values, or their JSON representation, as Avro. Errors name the invalid field.
 
-fastavro's writer is not used, because it accepts no JSON form of bytes and logical types, and therefore cannot choose
-the union branch for them.
+fastavro's writer is not used, because it does not accept the JSON representation of bytes or logical types, and
+therefore cannot choose a union branch for such values.
 """
 
 from __future__ import annotations

@@ -21,7 +21,8 @@ _CODECS: Final = {
 class Codec(ABC):
     """A codec for one schema. Its methods raise ValueError for data that does not match the schema.
 
-    `message` is the name of a Protobuf message type, or empty for the first one. Other formats ignore it.
+    A method's `message` argument names a Protobuf message type, or is empty for the schema's first message type. Avro
+    and JSON codecs ignore this argument when they encode or decode.
     """
 
     schema_type: ClassVar[str]
@@ -37,7 +38,7 @@ class Codec(ABC):
     def write_message_type(self, message: str) -> bytes:
         """Return the Protobuf message indexes that follow the schema ID in Confluent's wire format.
 
-        Other formats return empty bytes, and raise ValueError if `message` is not empty.
+        Avro and JSON codecs return empty bytes, and raise ValueError if `message` is not empty.
         """
         if message:
             raise ValueError(f"Cannot select the message {message}: only Protobuf schemas have message types.")
@@ -46,7 +47,7 @@ class Codec(ABC):
     def read_message_type(self, body: bytes) -> tuple[str, bytes]:
         """Split the bytes after the schema ID into a Protobuf message name and the payload.
 
-        Other formats return an empty name and the unchanged bytes.
+        Avro and JSON codecs return an empty name and the unchanged bytes.
         """
         return "", body
 

@@ -1,4 +1,7 @@
-"""The JSON Schema codec. It validates values when it encodes them, and resolves `$ref` only within the references."""
+"""The JSON Schema codec, which validates values when it encodes them.
+
+A `$ref` resolves only within the schema and the referenced schemas that the caller supplies.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """The Protobuf codec.
 
-The JSON form is Protobuf's JSON mapping with the field names of the `.proto` file. The Python form differs from it in
-that 64-bit integers are `int` and bytes are `bytes`.
+A message is represented either as JSON or as Python values. The JSON form is Protobuf's JSON mapping with the field
+names of the `.proto` file. The Python form is the same, except that 64-bit integers are `int` and bytes are `bytes`.
 """
 
 from __future__ import annotations

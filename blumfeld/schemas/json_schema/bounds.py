@@ -27,7 +27,10 @@ def compare_types(reader: Node, written: Written) -> Iterator[str]:
 
 
 def compare_bounds(reader: Node, written: Written, budget: Budget) -> Iterator[str]:
-    """Yield the reader's enum, range, size, pattern and uniqueness rules that the writer can violate."""
+    """Yield the constraints of the reader's schema that a value of the writer's schema can violate.
+
+    The constraints checked are enums, ranges, sizes, patterns and uniqueness.
+    """
     if "enum" in reader.values:
         yield from _compare_enum(reader, written)
     for keyword in (*_number_keywords(reader, written), *_other_keywords(reader, written, budget)):

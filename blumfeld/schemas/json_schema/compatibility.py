@@ -1,9 +1,10 @@
 """Check JSON Schema compatibility: the reader's schema must accept every value that the writer's accepts.
 
 Invariants:
-- A change is compatible only if these rules prove it, apart from the exceptions that
+- A schema change is accepted only if this module can prove that it is compatible, apart from the exceptions that
   docs/reference/schema-compatibility.md lists.
-- All work is deducted from one budget, because references and combinators can make it exponential.
+- Every step of a comparison counts towards one limit (`Budget`), because references and combinators can make the number
+  of steps exponential.
 """
 
 from __future__ import annotations
@@ -120,8 +121,8 @@ class _Comparison:
     def _alternatives(self, branches: list[Node], written: Written) -> list[_Problem]:
         """Compare the writer's schema with the alternative branches of the reader's schema.
 
-        Return an empty list if one branch accepts all written values. Otherwise return the problems of the branch that
-        has the fewest, ignoring branches that reject the value's type.
+        Return an empty list if one branch accepts every value that the writer's schema allows. Otherwise return the
+        shortest list of incompatibilities of any branch, ignoring branches that reject the value's type.
         """
         if any(self._is_unchanged(branch, written) for branch in branches):
             return []

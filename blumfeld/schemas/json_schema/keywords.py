@@ -1,7 +1,8 @@
 """The keywords of each JSON Schema draft, and the values that they accept.
 
-The `jsonschema` library is not used to validate schemas because its time is not bounded (it compares the members of an
-`enum` pairwise), and because it does not resolve references. The tests check the results against it.
+The `jsonschema` library is not used to validate schemas because its running time is not bounded (it compares the
+members of an `enum` pairwise), and because it does not resolve references. The tests check this module against that
+library.
 """
 
 from __future__ import annotations

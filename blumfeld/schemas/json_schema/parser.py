@@ -98,7 +98,7 @@ class _Parser:
         return node
 
     def _register(self, schema: dict[str, Any], keywords: dict[str, Any], node: Node, scope: _Scope) -> _Scope:
-        """Record the identifier and the anchors of a subschema, and return the scope of its keywords."""
+        """Record a subschema's `$id` and anchors, and return the scope (base URI and draft) for its keywords."""
         uri, _, fragment = keywords.get("$id", keywords.get("id", "")).partition("#")
         if uri:
             scope = scope._replace(root=schema, uri=_join(scope.uri, uri))
@@ -189,8 +189,8 @@ def _in_place_children(node: Node) -> list[Node]:
 def _replace_unevaluated(node: Node) -> None:
     """Replace `unevaluatedProperties` with `additionalProperties`, and `unevaluatedItems` with `items`.
 
-    The replacement keeps the meaning only if the schema has no keywords such as `allOf`. The caller must check that it
-    has none.
+    The replacement keeps the meaning only if the schema has no in-place applicators, which are keywords such as `allOf`
+    that apply a subschema to the same value. The caller must check this.
     """
     if "unevaluatedProperties" in node.single:
         node.single.setdefault("additionalProperties", node.single.pop("unevaluatedProperties"))

@@ -1,4 +1,4 @@
-"""Evaluation of the regular expressions in JSON schemas, restricted to those that cannot backtrack for long."""
+"""Evaluate the regular expressions in JSON schemas, except those that could cause excessive backtracking."""
 
 from __future__ import annotations
 

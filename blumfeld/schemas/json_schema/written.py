@@ -1,8 +1,8 @@
 """The constraints that a writer's JSON schema guarantees for one value.
 
-Invariant: every constraint that this module reports holds for all values that the writer's schema accepts. A keyword
-that this module ignores only makes the set of values look larger, which can reject a compatible change but never accept
-an incompatible one.
+Invariant: every constraint that this module reports holds for all values that the writer's schema accepts. Ignoring a
+keyword only overestimates that set of values. The compatibility check may then reject a compatible change, but never
+accepts an incompatible one.
 """
 
 from __future__ import annotations
@@ -58,10 +58,10 @@ class Written:
         return None if self.enum is None else [item for item in self.enum.values() if type_of(item) in types]
 
     def alternatives(self) -> list[Node]:
-        """Return the branches of the first unresolved `anyOf` or `oneOf`.
+        """Return the branches of the writer's first `anyOf` or `oneOf` for which no branch has been chosen yet.
 
-        A keyword is resolved if one of its branches is already among the subschemas that the value must satisfy. Return
-        an empty list if all such keywords are resolved.
+        A branch has been chosen if it is among the subschemas that the value must satisfy. Return an empty list if no
+        such `anyOf` or `oneOf` remains.
         """
         unions = (node.lists.get(keyword) for node in self.nodes for keyword in ("anyOf", "oneOf"))
         return next((branches for branches in unions if branches and self._members.isdisjoint(branches)), [])
@@ -93,8 +93,8 @@ class Written:
     def undeclared_properties(self, except_patterns: Iterable[str] = ()) -> list[list[Node]]:
         """Return the constraints on an object property that the writer's schema does not name in `properties`.
 
-        The property's value satisfies all subschemas of at least one inner list. The `patternProperties` in
-        `except_patterns` are left out.
+        The result is a list of alternatives, each of which is a list of subschemas. The property's value satisfies all
+        subschemas of at least one alternative. The `patternProperties` in `except_patterns` are left out.
         """
         self._budget.spend(self.size)
         limiting = [node for node in self.nodes if "additionalProperties" in node.single]

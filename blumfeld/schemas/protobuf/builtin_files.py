@@ -1,4 +1,7 @@
-"""The files that a Protobuf schema may import without a reference, because clients do not register them."""
+"""The built-in Protobuf files, such as `google/protobuf/timestamp.proto`.
+
+Clients do not register these files, so a schema may import them without declaring a schema reference.
+"""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ MAX_ENUM_NUMBER: Final = (1 << 31) - 1
 
 
 def join(scope: str, name: str) -> str:
-    """Join a Protobuf scope and a name with a dot. Raises `InvalidSchemaError` if it is too long."""
+    """Join a Protobuf scope and a name with a dot. Raises `InvalidSchemaError` if the result is too long."""
     full_name = f"{scope}.{name}" if scope else name
     if len(full_name) > MAX_NAME_CHARS:
         raise InvalidSchemaError(f"The name {full_name[:50]}... exceeds the limit of {MAX_NAME_CHARS} characters.")

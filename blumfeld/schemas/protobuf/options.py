@@ -1,4 +1,4 @@
-"""Reading, setting and printing Protobuf options. The protobuf library's text format handles their values."""
+"""Reading, setting and printing Protobuf options. Option values are parsed and printed in Protobuf's text format."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """A parser from the text of a .proto file to a `FileDescriptorProto` whose type names are not yet resolved.
 
 protoc is not used because it reads imports from the file system, rejects the map entries that Java clients send, and
-reports errors only on the process's stderr. As a child process it takes 120 ms per schema, on every lookup. The tests
-compare this parser's descriptors with protoc's.
+reports errors only on the process's stderr. Running protoc as a child process would also add 120 ms per schema to every
+registry lookup. The tests compare this parser's descriptors with protoc's.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Conversion of a compiled Protobuf file to canonical text.
 
-Invariant: compiling the text gives every declared message its original index, because records identify their message by
-index. The implicit entry message of a map field also occupies an index, so the text keeps the relative order of nested
-messages and map fields.
+Invariant: the printed text must give every declared message its original index (its position in the file or in the
+enclosing message), because Kafka records identify their message type by index. The implicit entry message of a map
+field also occupies an index, so the text keeps the relative order of nested messages and map fields.
 """
 
 from __future__ import annotations
@@ -161,8 +161,8 @@ class _Printer:
     def _counted(self, text: str) -> str:
         """Count `text` towards the size limit of the printed schema, and return `text` unchanged.
 
-        Fully qualified names can be far longer than the original names. Raises `InvalidSchemaError` if the limit is
-        exceeded.
+        The printed schema can be far larger than its source, because type names may be printed fully qualified. Raises
+        `InvalidSchemaError` if the limit is exceeded.
         """
         self._name_chars += len(text)
         if self._name_chars > MAX_SCHEMA_CHARS:

@@ -48,7 +48,8 @@ class Tokens:
     def error(self, message: str, position: int | None = None) -> InvalidSchemaError:
         """Create a syntax error whose message includes a line number.
 
-        The line is that of the character `position`, or of the next token if no position is given.
+        The message names the line that contains the character offset `position`, or by default the line of the next
+        token.
         """
         line = self._text.count("\n", 0, self.peek().start if position is None else position) + 1
         return InvalidSchemaError(f"Invalid Protobuf file: line {line}: {message}")

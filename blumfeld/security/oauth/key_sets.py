@@ -1,13 +1,13 @@
 """Load a token issuer's JSON Web Key Set (RFC 7517) from a file or URL, and verify token signatures.
 
-As in Apache Kafka, the last good keys stay in use if a reload fails. A file is reloaded when it changes. A URL is
-fetched once at startup. It is fetched again only during an authentication, if
+As in Apache Kafka, the previously loaded keys stay in use if a reload fails. A file is reloaded when it changes. A URL
+is fetched once at startup. It is fetched again only while a client authenticates, and only if
 `sasl.oauthbearer.jwks.endpoint.refresh.ms` has elapsed or the token names an unknown key.
 
 Invariants:
 - At most one request to the URL is in flight, and failures are retried with exponential backoff.
-- Each of the last `MAX_MISSING_KEYS` unknown key IDs triggers at most one fetch per minute. Across all key IDs,
-  successful fetches are at least the initial backoff apart.
+- Each of the last `MAX_MISSING_KEYS` unknown key IDs triggers at most one fetch per minute. After a successful fetch,
+  no key ID triggers another one for `sasl.oauthbearer.jwks.endpoint.retry.backoff.ms`.
 - Only public-key signatures are accepted, never `none` or shared secrets.
 """
 
@@ -60,7 +60,7 @@ class KeySet(Protocol):
     """A source of public keys for verifying token signatures."""
 
     async def find(self, selector: KeySelector) -> PyJWK:
-        """Return the key for a signature. Raise InvalidTokenError if there is none."""
+        """Return the public key for a token's algorithm and key ID. Raise InvalidTokenError if there is none."""
         ...
 
 

@@ -1,8 +1,8 @@
 """Client-side sources of OAuth bearer tokens.
 
-A token comes from a fixed value, a file or an OAuth token endpoint, or is generated locally without a signature. All
-connections of a client share a token from an endpoint until most of its lifetime has passed. Both Apache Kafka's
-properties and the older OAuthBearerLoginModule options are supported.
+A token comes from a fixed value, a file or an OAuth token endpoint, or is generated locally without a signature. A
+client reuses a token from an endpoint for all connections, until most of the token's lifetime has passed. Both Apache
+Kafka's properties and the older OAuthBearerLoginModule options are supported.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Find the quota that applies to a user and client ID.
 
 As in Apache Kafka, the eight combinations of user, client ID and their defaults are searched from the most to the least
-specific. Clients that resolve to the same `QuotaKey` share one allowance.
+specific. Clients whose lookups return the same `QuotaKey` share one quota.
 """
 
 from __future__ import annotations

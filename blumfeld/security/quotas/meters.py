@@ -1,4 +1,4 @@
-"""Usage meters for quotas, one per quota key.
+"""Usage meters for quotas. Clients that share a quota share one meter.
 
 Idle meters are evicted whenever a new meter is created. A meter can therefore be removed one quota window after its
 last use (Apache Kafka waits an hour), and short-lived client IDs do not accumulate.

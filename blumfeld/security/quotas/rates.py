@@ -26,8 +26,8 @@ class Window(NamedTuple):
 class Rate:
     """A per-second rate over a sliding window.
 
-    Invariant: an expired sample is reset in place, and its start time becomes the time of the reset. One extra sample
-    is kept because a sample that overlaps the start of the window still counts.
+    Invariant: an expired sample is reset in place, and its start time becomes the time of the reset. The rate keeps
+    `quota.window.num` + 1 samples, because a sample that overlaps the start of the window still counts.
     """
 
     __slots__ = ("_current", "_samples", "_window")
@@ -69,8 +69,8 @@ class Rate:
     def _effective_window_ms(self, elapsed_ms: int) -> int:
         """Return the length in milliseconds of the period over which the rate is computed.
 
-        The period is never shorter than the window minus one sample, so a new client can use that much quota in one
-        burst.
+        The period is never shorter than the window minus one sample, so a new client can use the quota of that whole
+        period in one burst.
         """
         missing = self._window.samples - 1 - elapsed_ms // self._window.sample_ms
         return max(elapsed_ms + max(missing, 0) * self._window.sample_ms, 1)
@@ -99,7 +99,10 @@ class SimpleRate(Rate):
 
 
 class TokenBucket:
-    """A token bucket whose capacity is one window's allowance. Clients are throttled while its balance is negative."""
+    """A token bucket whose capacity is the quota's rate multiplied by the length of the quota window.
+
+    Clients are throttled while the bucket's balance is negative.
+    """
 
     __slots__ = ("_at_ms", "_tokens", "_window")
 

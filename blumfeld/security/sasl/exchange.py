@@ -27,7 +27,7 @@ class Step(NamedTuple):
 
     Attributes:
         principal: The authenticated principal, set when the exchange is complete.
-        expires_at_ms: The expiry time of the credential in epoch milliseconds, if any. The session ends then.
+        expires_at_ms: The time at which the credential expires and the session ends, in epoch milliseconds, if any.
         failure_reason: The reason to log if the reply is a rejection. Some mechanisms send an error reply first and
             fail on the next token.
     """

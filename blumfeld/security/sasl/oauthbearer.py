@@ -1,13 +1,14 @@
 """The SASL/OAUTHBEARER mechanism (RFC 7628, KIP-255, KIP-768).
 
-The client sends one message that contains a bearer token, in which ^A is the byte 0x01:
+The client sends one message that contains a bearer token. Below, ^A stands for the byte 0x01:
 
     n,[a=authzid],^Aauth=Bearer TOKEN^A[name=value^A …]^A
 
 The server answers an invalid token with a JSON error, and authentication fails once the client replies with ^A.
 
 A listener needs either a key set (`sasl.oauthbearer.jwks.endpoint.url`) or explicit configuration for unsecured tokens.
-Kafka's Java class names, including older ones, are recognized but never loaded.
+The configuration may name Kafka's Java classes, by their current or older names. These names are recognized, but no
+class is loaded.
 """
 
 from __future__ import annotations

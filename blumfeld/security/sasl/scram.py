@@ -136,8 +136,8 @@ def serve(context: SaslServerContext) -> Callable[[], ServerExchange]:
 class ScramServer:
     """The server side of a SCRAM exchange.
 
-    `secret` seeds the fake salts of unknown users. `by_token` returns a delegation token's credential, or the reason
-    why there is none.
+    `secret` seeds the fake salts of unknown users. `by_token` returns a delegation token's credential, or a string that
+    explains why the token cannot be used.
     """
 
     def __init__(

@@ -1,7 +1,7 @@
 """SCRAM credentials for delegation tokens (KIP-48).
 
-The token ID is the username and the base64-encoded HMAC is the password. A credential is derived on first use, in a
-worker thread because that takes milliseconds, and is cached while its token exists.
+The token ID is the username and the base64-encoded HMAC is the password. A credential is derived on first use and is
+cached while its token exists. The derivation takes milliseconds, so it runs in a worker thread.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Build OpenSSL contexts for listeners and clients from `ssl.*` properties.
 
 The configuration is either a listener's (`Config.for_listener`) or a client's. A setting that cannot be applied raises
-ConfigError, with one exception: before Python 3.15, listing any TLS 1.3 suite in `ssl.cipher.suites` enables OpenSSL's
-default TLS 1.3 suites.
+ConfigError, with one exception: before Python 3.15, TLS 1.3 suites cannot be selected individually, so listing any of
+them in `ssl.cipher.suites` enables all of OpenSSL's default TLS 1.3 suites.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """A listener's TLS state: its context, certificate and principal mapping.
 
-The state is a snapshot of the store files; a reload creates a new object. Creating one reads files and is
-CPU-intensive, so a running broker does it in a worker thread.
+The state is a snapshot of the store files; a reload creates a new object. The constructor reads files and is
+CPU-intensive, so a running broker calls it in a worker thread.
 """
 
 from __future__ import annotations

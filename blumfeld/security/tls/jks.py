@@ -3,7 +3,8 @@
 A store is a list of entries followed by a password-based digest. Each private key is encrypted with Sun's proprietary
 SHA-1 stream cipher. Current versions of keytool write PKCS12 instead, whatever the file extension.
 
-Invariant: every decrypted key is checked against its checksum. The store's integrity is checked only with a password.
+Invariant: every decrypted key is checked against its checksum. The store's integrity is checked only if the store
+password is given.
 """
 
 from __future__ import annotations

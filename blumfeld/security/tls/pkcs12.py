@@ -1,8 +1,9 @@
 """Find the certificates that Java would trust in a PKCS12 store that also holds a private key.
 
 Java trusts the certificate of each key entry and each certificate marked as trusted, but not the issuers that merely
-complete a key's chain. Only bag attributes (RFC 7292) distinguish these, and `cryptography` does not expose them. The
-caller has already verified the password and the integrity of the store with that package.
+complete a key's chain. Only the bag attributes (RFC 7292) show which certificates are trusted, and the `cryptography`
+package does not expose those attributes. The caller has already used that package to verify the store's password and
+integrity.
 """
 
 from __future__ import annotations

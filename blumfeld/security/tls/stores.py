@@ -1,8 +1,8 @@
 """Load the configured key store and trust store from PEM, PKCS12 or JKS.
 
 The allowed combinations of properties follow Apache Kafka. The format is detected from the contents;
-`ssl.keystore.type` only has to be right about whether the store is PEM. The `cryptography` package is imported only for
-PKCS12.
+`ssl.keystore.type` must be PEM for a PEM store, but the types JKS and PKCS12 are interchangeable. The `cryptography`
+package is imported only for PKCS12.
 
 Invariant: error messages never contain a key or a password.
 """
@@ -349,7 +349,7 @@ def _pkcs12(data: bytes, password: str | None) -> tuple[PrivateKeyTypes | None, 
 
 
 def _build_chain(leaf: bytes, others: list[bytes]) -> tuple[bytes, ...]:
-    """Order certificates into a chain that starts with the leaf, each followed by its issuer."""
+    """Build a certificate chain that starts with the leaf, and in which each certificate is followed by its issuer."""
     by_subject = {read_certificate(other).subject: other for other in others}
     chain, last = [leaf], read_certificate(leaf)
     while (issuer := by_subject.pop(last.issuer, None)) is not None:
