@@ -172,9 +172,9 @@ class ClusterClient:
             await asyncio.sleep(backoff.delay_s)
 
     def patience_s(self, error: ClientError | LinkError) -> float:
-        """Return the retry timeout in seconds that applies to `error`, or 0 if it is not retriable.
+        """Return how many seconds a call may keep retrying on `error`, or 0 if the error is not retriable.
 
-        The timeout is measured from the first attempt.
+        The time is measured from the call's first attempt.
         """
         if isinstance(error, _AUTHENTICATION_ERRORS) or isinstance(error.__cause__, _AUTHENTICATION_ERRORS):
             return 0.0
@@ -187,7 +187,7 @@ class ClusterClient:
     async def any_broker(self, request: Request) -> Any:
         """Send a request to any reachable broker and return the response.
 
-        Brokers are tried one at a time, starting with the one that responded last.
+        Brokers are tried one at a time, starting with the one that responded most recently.
 
         Raises:
             NoBroker: No broker could be reached.
@@ -210,7 +210,7 @@ class ClusterClient:
         raise NoBroker(f"no broker could be reached: {last_error}") from last_error
 
     async def supports(self, request_class: type[Request], version: int) -> bool:
-        """Return whether the broker that responded last supports this version of a request."""
+        """Return whether a request version is supported by the broker that most recently responded to this client."""
         if not self._last_responder:
             await self.metadata([])
         try:
@@ -249,7 +249,7 @@ class ClusterClient:
         return connection
 
     def connection_to(self, node_id: int) -> NodeClient:
-        """Return a dedicated connection to a broker, which the caller must close.
+        """Return a dedicated connection to a broker. The caller must close the connection.
 
         Use it to send slow requests that would delay others on the shared connection.
         """
@@ -309,7 +309,10 @@ class ClusterClient:
         replication_factor: int = -1,
         configs: dict[str, str] | None = None,
     ) -> None:
-        """Create a topic and wait until its partitions have leaders. A value of -1 selects the cluster's default."""
+        """Create a topic and wait until its partitions have leaders.
+
+        For `partitions` and `replication_factor`, -1 selects the cluster's default.
+        """
         config_type = CreateTopicsRequest.Topic.Config
         topic = CreateTopicsRequest.Topic(
             name=name,

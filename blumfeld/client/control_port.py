@@ -1,4 +1,4 @@
-"""The URLs, response decoding and errors of the control port.
+"""The URLs, response decoding and errors of the control port, the HTTP interface through which tests control a node.
 
 The blocking control port client and the console's asynchronous one share this code.
 """

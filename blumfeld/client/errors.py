@@ -1,7 +1,8 @@
 """The exceptions that the client raises.
 
 - ClientError: the base class.
-- RequestFailed: the broker returned an error code. Its subclass Rebalanced reports a commit after a rebalance.
+- RequestFailed: the broker returned an error code. Its subclass Rebalanced reports an offset commit that failed because
+  the group has rebalanced.
 - CorruptRecords: a fetched batch is damaged.
 - NoKafka: the server does not speak the Kafka protocol.
 - NoBroker: no suitable broker could be reached. Its subclass OutOfReach reports an unreachable advertised address.

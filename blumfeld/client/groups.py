@@ -52,7 +52,10 @@ class Lag:
 
 @dataclass(frozen=True, slots=True)
 class Members:
-    """The state of a group and, by member ID, whether each member has received its assignment."""
+    """The state and members of a group.
+
+    `assigned` maps each member ID to whether that member has received its assignment.
+    """
 
     state: str
     assigned: Mapping[str, bool]

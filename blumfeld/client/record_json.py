@@ -1,8 +1,8 @@
 """The JSON form of a record, which `consume --json` writes and `produce --json` reads.
 
 `key`, `value` and `headers` hold text. Extra fields make the format lossless: `key_base64` and `value_base64` hold data
-that is not UTF-8, and `header_list` is added if a header name repeats or a header value is not UTF-8. When present, the
-extra fields are used for reading.
+that is not UTF-8, and `header_list` is added if a header name repeats or a header value is not UTF-8. When a record is
+parsed, these extra fields take precedence over the text fields.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""The group conditions that tests wait for. Each function checks once; the caller retries until its timeout."""
+"""Checks for the consumer group conditions that tests wait for.
+
+Each function checks its condition once. The caller repeats the check until the condition holds or a timeout expires.
+"""
 
 from __future__ import annotations
 
@@ -55,8 +58,9 @@ async def consumed(cluster: ClusterClient, group: str, topic: str, ends: Mapping
 async def is_past_last_record(cluster: ClusterClient, topic: str, partition: int, position: int, end: int) -> bool:
     """Return whether only transaction markers and aborted records lie between `position` and `end`.
 
-    A consumer that commits the offset after its last record never reaches the end offset of a transactional topic. The
-    records of an open transaction, and records that were deleted before they were consumed, count as not consumed.
+    Comparing the two offsets is not enough: in a transactional topic, a marker follows the last record, so a consumer's
+    committed offset can stay below the end offset. The result is False if the range includes an open transaction, or
+    records that have been deleted.
     """
     if position >= end:
         return True

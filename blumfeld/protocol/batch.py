@@ -108,7 +108,7 @@ class RecordBatch:
     length: int
     """The size of the whole batch in bytes, including the 12-byte offset and length prefix."""
     base_timestamp: int
-    """The timestamp of the first record in milliseconds, or the delete horizon if that flag is set."""
+    """The timestamp of the first record in milliseconds, or the delete horizon if the batch has one."""
 
     def __init__(self, buffer: Buffer, position: int = 0) -> None:
         """Parse the header. Raises CorruptBatch unless a complete batch with magic 2 starts at `position`."""
@@ -173,7 +173,7 @@ class RecordBatch:
 
     @property
     def codec(self) -> int:
-        """The compression codec id from the attributes, which may not be a valid `compression.Codec`."""
+        """The compression codec ID from the batch's attributes. It is not checked against `compression.Codec`."""
         return self.attributes & CODEC_MASK
 
     @property
@@ -196,7 +196,10 @@ class RecordBatch:
 
     @property
     def delete_horizon(self) -> int | None:
-        """The time in milliseconds after which compaction may remove the batch's tombstones or markers (KIP-534)."""
+        """The time (Unix ms) after which compaction may remove the batch's tombstones or transaction markers.
+
+        This is None if the batch has no delete horizon (KIP-534).
+        """
         return self.base_timestamp if self.attributes & DELETE_HORIZON_FLAG else None
 
     def is_valid_crc(self) -> bool:
@@ -207,7 +210,8 @@ class RecordBatch:
 def iterate_batches(buffer: Buffer, position: int = 0, *, torn_tail: bool = False) -> Iterator[RecordBatch]:
     """Yield the record batches in `buffer`, starting at `position`. Raises CorruptBatch for an invalid batch.
 
-    With `torn_tail`, an incomplete last batch ends the iteration instead, because a fetch response may end mid-batch.
+    If `torn_tail` is true, an incomplete last batch ends the iteration without an error. Use this for a fetch response,
+    which may end in the middle of a batch.
     """
     end = len(buffer)
     while position < end:
@@ -236,13 +240,19 @@ def set_offset_and_epoch(
 
 
 def set_append_time(buffer: bytearray | memoryview, timestamp_ms: int, position: int = 0) -> None:
-    """Set the batch at `position` to LogAppendTime with the given timestamp, and update its CRC."""
+    """Store `timestamp_ms` as the append time of the batch at `position`.
+
+    The batch's timestamp type becomes LogAppendTime, and its CRC is updated.
+    """
     attributes = RecordBatch(buffer, position).attributes | APPEND_TIME_FLAG
     _set_times(buffer, attributes, timestamp_ms, position)
 
 
 def set_max_timestamp(buffer: bytearray | memoryview, timestamp_ms: int, position: int = 0) -> None:
-    """Set the batch at `position` to CreateTime with the given maximum timestamp, and update its CRC."""
+    """Store `timestamp_ms` as the maximum timestamp of the batch at `position`.
+
+    The batch's timestamp type becomes CreateTime, and its CRC is updated.
+    """
     attributes = RecordBatch(buffer, position).attributes & ~APPEND_TIME_FLAG
     _set_times(buffer, attributes, timestamp_ms, position)
 

@@ -4,7 +4,7 @@
 version of a message is first used, only from the schema and never from input. `schema.Message` caches the functions.
 
 Invariants:
-- Adjacent fixed-width fields, together with a length that follows them, use a single `struct` call.
+- A single `struct` call packs or unpacks adjacent fixed-width fields and the length prefix that follows them.
 - Generated functions neither recurse nor call each other per field: nested structs are inlined.
 """
 
@@ -36,7 +36,10 @@ _MISSING: Any = object()
 
 
 class Layout(NamedTuple):
-    """The fields of a struct in one version: untagged fields (`sequence`), tagged fields, and fields that it lacks."""
+    """The fields of a struct, grouped by how one message version encodes them.
+
+    `sequence` holds the untagged fields, and `absent` holds the fields that do not exist in that version.
+    """
 
     sequence: list[Field]
     tagged: list[Field]
@@ -64,7 +67,7 @@ class Dialect(NamedTuple):
     flexible: bool
 
     def compact(self, field: Field) -> bool:
-        """Return whether the field uses the compact encoding, whose prefix is a varint of the length plus one."""
+        """Return whether the field uses the compact encoding, which writes `length + 1` as a varint prefix."""
         return self.flexible if field.flexible is None else self.version in field.flexible
 
     def nullable(self, field: Field) -> bool:
@@ -73,8 +76,8 @@ class Dialect(NamedTuple):
     def tagged(self, field: Field) -> bool:
         """Return whether the field is tagged in this version.
 
-        This also affects the int8 that precedes a nullable struct. That byte is 1 if the struct is present. For null,
-        it is 0 in a tagged field and -1 otherwise.
+        Tagging also changes how a null struct is encoded. A nullable struct starts with an int8, which is 1 if the
+        struct is present. For a null struct, the int8 is 0 in a tagged field and -1 in an untagged field.
         """
         return self.version in field.tagged
 
@@ -155,9 +158,10 @@ def default_of(field: Field) -> Any:
 
 
 def shared_default(struct: StructMeta) -> Struct:
-    """Return the immutable default instance of a struct, which all fields of that type share.
+    """Return the immutable default instance of a struct class. All fields of that struct type share this instance.
 
-    Without it, a response with 1,000 partitions would create thousands of structs that are never encoded.
+    Without a shared instance, a response with 1,000 partitions would create thousands of structs that are never
+    encoded.
     """
     found = struct.__dict__.get("_shared_default")
     if found is None:

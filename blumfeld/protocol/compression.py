@@ -51,8 +51,8 @@ _PIECE_BYTES: Final = 1 << 20
 _MAX_INCREMENTAL_BYTES: Final = 2 << 20
 """The largest decompression buffer that is grown gradually. Beyond it, the full size limit is allocated.
 
-Intermediate buffers of tens of megabytes would stay allocated, because glibc retains twice the largest block under 32
-MiB that it has mapped.
+Intermediate buffers of tens of megabytes would keep the process's memory use high. After glibc has mapped a block under
+32 MiB, it retains free memory of up to twice that block's size.
 """
 
 
@@ -143,7 +143,7 @@ def _size_limit_error(max_bytes: int) -> CorruptCompression:
 
 
 def _decompress_framed(codec: Codec, data: Buffer, max_bytes: int) -> Buffer:
-    """Decompress data into a buffer of the estimated size.
+    """Decompress gzip, lz4 or zstd data into a buffer whose size is estimated in advance.
 
     If the buffer is too small, retry with larger ones up to the size limit.
     """
@@ -170,7 +170,8 @@ def _decompress_framed(codec: Codec, data: Buffer, max_bytes: int) -> Buffer:
 def _estimated_size(codec: Codec, data: Buffer) -> int:
     """Estimate the decompressed size of `data`, for use as the initial buffer size.
 
-    For gzip, the size is read from the trailer. For other codecs, it is a multiple of the compressed size.
+    For gzip, the size is read from the trailer. For other codecs, the estimate is a fixed multiple of the compressed
+    size.
     """
     if codec is Codec.GZIP and len(data) >= 18:
         size: int = _LITTLE_SIZE.unpack_from(data, len(data) - 4)[0]

@@ -3,10 +3,11 @@
 In the generated code, `b` is the data, `p` is the read position and `end` is the data's length. Each field is assigned
 as soon as it is read.
 
-Invariant: a decoder raises only ProtocolError, whatever the input is. This needs few checks. A length that is too large
-moves `p` beyond `end`, so the next read or the final position check fails, and slices cannot overrun. Only element
-counts are checked in advance, because they determine memory use (`room` is the remaining budget). Lengths below -1,
-nulls in non-nullable fields and tagged fields with a wrong size are rejected immediately.
+Invariant: a decoder raises only ProtocolError, whatever the input is. Few explicit checks are needed to guarantee this.
+A length that is too large moves `p` beyond `end`, so the next read or the final position check fails, and slices cannot
+overrun. Only element counts are checked in advance, because they determine memory use (the variable `room` holds the
+number of elements that are still allowed). Lengths below -1, nulls in non-nullable fields and tagged fields with a
+wrong size are rejected immediately.
 """
 
 from __future__ import annotations

@@ -4,8 +4,8 @@ In the generated code, `out` collects pieces that are joined at the end. Records
 and become separate parts of the result.
 
 Invariants:
-- A non-default value that the version cannot represent raises UnsupportedFieldError, unless the field is ignorable. So
-  does a null in a non-nullable field.
+- A non-default value that the version cannot represent raises UnsupportedFieldError, unless the field is ignorable. A
+  null in a non-nullable field also raises UnsupportedFieldError.
 - Tagged fields are written in ascending tag order and omitted if they have their default value. Unknown tagged fields
   that were decoded are written back.
 """
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 MAX_COPIED_RECORDS_BYTES: Final = 4096
 """The size above which records are returned as a separate part instead of being copied."""
 MAX_UNJOINED_PIECES: Final = 4096
-"""The number of encoded byte strings after which they are joined while a top-level array is encoded.
+"""The number of byte strings that the encoder of a top-level array collects before it joins them.
 
 Joining all of them at the end would block the event loop for too long.
 """
@@ -151,7 +151,7 @@ class _EncoderSource:
         return f"{pack}({', '.join(value for _, value in pending)})"
 
     def _flush_with_length(self, length: str, compact: bool, code: str) -> None:
-        """Generate the code that writes the deferred fixed-width fields, followed by a length prefix.
+        """Generate the code that writes a length prefix, preceded by any fixed-width fields that are not yet written.
 
         A single `struct` call packs the fields and the prefix, unless the prefix is a varint of more than one byte.
         """

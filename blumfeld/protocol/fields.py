@@ -134,8 +134,9 @@ def field(
         nullable: the versions in which the field may be None; by default all, if the annotation has `| None`.
         tag: the tag of a tagged field (KIP-482).
         tagged: the versions in which the field is tagged; by default all versions that have it.
-        ignorable: whether versions without the field drop its value instead of raising UnsupportedFieldError.
-        flexible: the versions in which the field uses compact lengths, if they differ from the message's.
+        ignorable: whether to drop the value silently when encoding a version that lacks the field. Otherwise, a
+            non-default value raises UnsupportedFieldError.
+        flexible: the versions in which the field uses compact lengths; by default the message's flexible versions.
     """
     value = default_factory if default is MISSING else default
     return Declared(versions, nullable, tag, tagged, value, ignorable, flexible)

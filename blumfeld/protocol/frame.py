@@ -170,7 +170,10 @@ def encode_response(correlation_id: int, version: int, response: Response | Enco
 
 
 def decode_response(frame: Buffer, key: ApiKey, version: int) -> tuple[int, Response]:
-    """Decode a response frame without its size prefix, and return the correlation id and the response."""
+    """Decode a response frame, and return the correlation id and the response.
+
+    `frame` must not include the size prefix.
+    """
     view = memoryview(frame)
     try:
         correlation_id: int = SIZE.unpack_from(view, 0)[0]
@@ -183,7 +186,7 @@ def decode_response(frame: Buffer, key: ApiKey, version: int) -> tuple[int, Resp
 
 
 class FrameReader:
-    """An incremental parser that splits a byte stream into frames, for outgoing connections and tools."""
+    """An incremental parser that splits a byte stream into frames."""
 
     __slots__ = ("_buffer", "limit")
 

@@ -15,13 +15,13 @@ _CONSUMER_REPLICA_ID = -1
 def consumer_lag(position: int, end_offset: int | None, completed: int = 0) -> int | None:
     """Return the number of offsets that a group has not consumed in a partition.
 
-    The lag is None if the group has no position or the end offset is unknown. It is 0 if the position is beyond the
-    end offset, as it can be after a truncation or when the end offset was read first.
+    The lag is None if the group has no position or the end offset is unknown. The lag is 0 if the position is beyond
+    the end offset. That can happen after a log truncation, or if the end offset was read before the position.
 
     Args:
         position: The committed offset, or the start offset of a share partition. Negative if there is none.
         end_offset: The partition's high watermark.
-        completed: The number of records after `position` whose delivery to a share group is complete.
+        completed: For a share group, the number of records that lie after `position` and have completed delivery.
     """
     if position < 0 or end_offset is None:
         return None
@@ -31,7 +31,10 @@ def consumer_lag(position: int, end_offset: int | None, completed: int = 0) -> i
 def list_offsets_request(
     partitions: Iterable[tuple[str, Iterable[int]]], timestamp: int, *, read_committed: bool = False
 ) -> ListOffsetsRequest:
-    """Build a consumer's ListOffsets request for one timestamp, from topic names and their partition indexes."""
+    """Build a consumer's ListOffsets request that looks up `timestamp` in each given partition.
+
+    `partitions` holds (topic name, partition indexes) pairs.
+    """
     topic, partition = ListOffsetsRequest.Topic, ListOffsetsRequest.Topic.Partition
     return ListOffsetsRequest(
         replica_id=_CONSUMER_REPLICA_ID,

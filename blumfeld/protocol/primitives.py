@@ -133,7 +133,7 @@ def decode_varlong(buffer: Buffer, position: int) -> tuple[int, int]:
 
 
 def read_tagged_fields(data: Buffer, position: int, count: int) -> tuple[dict[int, bytes], int]:
-    """Read `count` tagged fields (KIP-482), and return their raw bytes by tag with the next position.
+    """Read `count` tagged fields (KIP-482). Return a dict from tag to raw bytes, and the position after the fields.
 
     If the last field is truncated, the returned position is beyond the end of the data. The caller must check for that.
     """

@@ -171,7 +171,10 @@ def find_timestamp(
 
 
 def read_max_timestamp(batch: RecordBatch, max_bytes: int, max_records: int) -> int:
-    """Return the largest timestamp stored in the records, or -1. Raises CorruptBatch like `read_records`."""
+    """Return the largest timestamp among the records of a batch, or -1 if there is none.
+
+    Raises CorruptBatch like `read_records`.
+    """
     data = _decompressed_payload(batch, max_bytes, max_records)
     try:
         return kernel.max_timestamp(data, batch.record_count, batch.base_timestamp, let_threads_run)
@@ -243,7 +246,8 @@ def build_batch(
 
     Args:
         max_timestamp: overrides the largest record timestamp, for LogAppendTime or a batch that compaction has emptied.
-        delete_horizon: the delete horizon in milliseconds, which also sets the batch's flag (KIP-534).
+        delete_horizon: the time (Unix ms) after which compaction may remove tombstones and transaction markers
+            (KIP-534). Passing it also sets the batch's delete horizon flag.
         last_offset: overrides the last record's offset, for a batch whose last records were compacted away.
     """
     if not records and (last_offset is None or max_timestamp is None):

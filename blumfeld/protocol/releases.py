@@ -1,6 +1,7 @@
-"""The highest version of each API that the brokers of an Apache Kafka release serve, from 3.0 on.
+"""The highest version of each API that Apache Kafka's brokers support, for each release since Kafka 3.0.
 
-The figures come from the message definitions in each release's kafka-clients jar, without versions marked unstable.
+The figures come from the message definitions in each release's kafka-clients jar. API versions that are marked unstable
+are excluded.
 """
 
 from __future__ import annotations
@@ -119,8 +120,8 @@ RELEASES: Final = tuple(reversed(_LOWERED))
 def version_limits(release: str) -> dict[ApiKey, int]:
     """Return the highest version of each API that an Apache Kafka release supports.
 
-    Only the APIs for which Blumfeld supports a higher version are listed. An API that the release lacks maps to
-    `ABSENT`.
+    An API is listed only if Blumfeld supports a higher version of it than the release does. An API that the release
+    lacks maps to `ABSENT`.
     """
     limits: dict[ApiKey, int] = {}
     for name in reversed(RELEASES[RELEASES.index(release) :]):

@@ -21,8 +21,8 @@ default is a new list. A struct's default is a shared, immutable instance, so as
 `__init__` takes keyword arguments that are all optional at runtime, but the type checker requires those without a
 declared default.
 
-Invariant: defining a class is cheap, because hundreds of them affect startup time. The metaclass only records the
-annotations, which are parsed when the class is first constructed, decoded or encoded.
+Invariant: defining a class must be cheap, because there are hundreds of them and they add to the startup time. The
+metaclass only records the annotations, which are parsed when the class is first constructed, decoded or encoded.
 """
 
 from __future__ import annotations
@@ -199,9 +199,9 @@ class Message(Struct):
     def decode(cls, buffer: Buffer, version: int, position: int = 0) -> Self:
         """Decode one version of this message from `buffer`, starting at `position`.
 
-        Records remain slices of the buffer, and all other values are copied. Raises ProtocolError for malformed input,
-        such as truncation, impossible counts, invalid UTF-8, an illegal null or an unknown version. Trailing bytes are
-        also an error, unless the class sets `MAY_BE_FOLLOWED`.
+        Fields that hold record batches remain slices of the buffer, and all other values are copied. Raises
+        ProtocolError for malformed input, such as truncation, impossible counts, invalid UTF-8, an illegal null or an
+        unknown version. Trailing bytes are also an error, unless the class sets `MAY_BE_FOLLOWED`.
         """
         try:
             decoder = cls._decoders[version]
@@ -258,7 +258,7 @@ class Response(Message):
 class Record(Message):
     """The base class of messages that are stored in internal topics.
 
-    `KEY` is the number of the record type, if it has one.
+    `KEY` is the number that identifies the record type in the log, or None if the type has no number.
     """
 
     KEY: ClassVar[int | None] = None

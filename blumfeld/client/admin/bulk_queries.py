@@ -70,7 +70,10 @@ async def sizes(
 
 
 def split_requests(topic_partitions: Sequence[TopicPartitions]) -> Iterator[list[TopicPartitions]]:
-    """Split the topics into batches of at most PARTITIONS_PER_REQUEST partitions, without splitting a topic."""
+    """Yield the topics in groups of at most PARTITIONS_PER_REQUEST partitions, one group for each request.
+
+    A topic is never split, so a topic that exceeds the limit forms a group of its own.
+    """
     batch: list[TopicPartitions] = []
     count = 0
     for entry in topic_partitions:

@@ -92,7 +92,10 @@ class Configs:
         self._cluster = cluster
 
     async def describe(self, resource_type: ConfigResourceType, name: str) -> list[ConfigEntry]:
-        """Return all configs of a topic, a group or a broker (by ID, or EVERY_BROKER), sorted by name."""
+        """Return all configs of a topic, a group or a broker, sorted by config name.
+
+        For a broker, `name` is the broker ID, or EVERY_BROKER for the cluster-wide defaults.
+        """
         resource = DescribeConfigsRequest.Resource(
             resource_type=resource_type, resource_name=name, configuration_keys=None
         )
@@ -144,7 +147,7 @@ class Configs:
         *,
         validate_only: bool = False,
     ) -> None:
-        """Apply all `changes` to one resource, or none of them.
+        """Apply `changes` to one resource atomically.
 
         Raises:
             RequestFailed: The cluster rejected a change.
@@ -164,7 +167,10 @@ class Configs:
         await self._cluster.retry(attempt)
 
     async def _send(self, resource_type: ConfigResourceType, name: str, request: Request) -> Any:
-        """Send a config request to the broker that the resource names, or else to any broker."""
+        """Send a config request and return the response.
+
+        A request about the configs or loggers of one broker goes to that broker. Other requests go to any broker.
+        """
         if resource_type in (ConfigResourceType.BROKER, ConfigResourceType.BROKER_LOGGER) and name != EVERY_BROKER:
             await self._cluster.metadata([])
             return await self._cluster.broker(int(name), request)

@@ -21,7 +21,8 @@ PARTITIONS_PER_REQUEST: Final = 1000
 class ElectionResult(NamedTuple):
     """The result of a leader election for one partition.
 
-    The code ELECTION_NOT_NEEDED means that the partition already has the right leader.
+    The code ELECTION_NOT_NEEDED means that the preferred replica already leads the partition or, in an unclean
+    election, that the partition already has a leader.
     """
 
     code: ErrorCode

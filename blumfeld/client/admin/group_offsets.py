@@ -1,7 +1,7 @@
 """Plan and apply offset resets, delete committed offsets, and delete groups.
 
 While a group has members, the broker accepts offset commits only from those members. An operation that needs an empty
-group then raises `GroupNotEmpty`.
+group raises `GroupNotEmpty` if the group has members.
 """
 
 from __future__ import annotations
@@ -119,13 +119,15 @@ class GroupOffsets:
             raise GroupNotEmpty(self._group_id, len(members))
 
     async def plan(self, target: ResetTarget, selection: PartitionSelection | None = None) -> list[OffsetReset]:
-        """Compute the new offsets for the given partitions, or for all partitions in which the group has offsets.
+        """Compute the new offsets of an offset reset, without committing them.
+
+        If `selection` is None, the reset covers all partitions in which the group has offsets.
 
         For a streams group, only input topics are reset; repartition topics are not reprocessed.
 
         Raises:
-            ValueError: A partition does not exist, a topic is not an input of the streams group, or a shift has no
-                committed offset to start from.
+            ValueError: A partition does not exist, a topic is not an input of the streams group, or `target` is
+                `ShiftedBy` and a partition has no committed offset.
         """
         current_offsets = await self._current_offsets()
         if selection is None:
@@ -219,7 +221,10 @@ class GroupOffsets:
                 check(partition.error_code, f"offset of {topic_partition}", partition.error_message)
 
     async def delete_offsets(self, selection: PartitionSelection) -> None:
-        """Delete the group's offsets for the given partitions. A share group supports only whole topics."""
+        """Delete the group's offsets for the given partitions.
+
+        The offsets of a share group can be deleted only for whole topics.
+        """
         await self._change_inactive_group(
             self._delete_share_offsets if self._kind == SHARE else self._delete_offsets, selection
         )

@@ -1,7 +1,8 @@
 """Compute the position and lag of a group of any type, and the timestamp of the next record that it will consume.
 
-The timestamp is interpolated linearly from the batch header, so records are never decoded. Batches can be large, so
-timestamps are fetched only for the partitions with the highest lag, up to a byte limit.
+The timestamp is estimated by linear interpolation between the first and the maximum timestamp in the batch header, so
+records are never decoded. Batches can be large, so timestamps are fetched only for the partitions with the highest lag,
+up to a byte limit.
 """
 
 from __future__ import annotations

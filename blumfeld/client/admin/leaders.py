@@ -54,7 +54,10 @@ class Leaders:
         await self._cluster.retry(attempt)
 
     async def move(self, topic: str, partition: int, to: int) -> None:
-        """Move leadership to an in-sync replica. Raise RequestFailed if the broker cannot become the leader."""
+        """Make the broker `to` the leader of a partition.
+
+        Raise RequestFailed if that broker is not in the ISR or the election fails.
+        """
         current = await self.describe(topic, partition)
         if current.leader_id == to:
             return

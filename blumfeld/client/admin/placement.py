@@ -1,10 +1,17 @@
 """Compute replica assignments for a reassignment. This module does no I/O.
 
-The goals, in order: every partition has the requested number of replicas on allowed brokers; its replicas are spread
-evenly across racks; brokers hold equally many replicas; as few replicas as possible move; brokers are the preferred
-leader of equally many partitions. Brokers without a rack count as one rack, as in Apache Kafka.
+The goals, in order of priority:
+1. Every partition has the requested number of replicas, all on brokers that the caller allows.
+2. The replicas of each partition are spread evenly across racks.
+3. Every broker holds the same number of replicas.
+4. As few replicas as possible move.
+5. Every broker is the preferred leader of the same number of partitions.
 
-Invariants: the same input gives the same plan, and planning again after a plan was applied changes nothing.
+All brokers that have no rack are treated as one rack, as in Apache Kafka.
+
+Invariants:
+- The same input always gives the same assignment.
+- After a computed assignment has been applied, computing it again changes nothing.
 """
 
 from __future__ import annotations
@@ -41,10 +48,10 @@ def rebalance(
 
     Args:
         partitions: The partitions to spread. Replicas of other partitions are not counted.
-        racks: The rack of each broker that may keep replicas. Replicas on other brokers move.
+        racks: The rack of each broker that may hold replicas. Replicas are moved off brokers that are not listed.
         destinations: The brokers in `racks` that may receive replicas. The others, such as a broker that is down, keep
             their replicas unless the replication factor is lowered.
-        replication_factor: The new number of replicas. None keeps the number of each partition.
+        replication_factor: The new number of replicas. With None, each partition keeps its current number of replicas.
 
     Raises:
         NotEnoughBrokers: There are too few brokers for a partition's replication factor.
@@ -68,7 +75,8 @@ def drain(
     """Plan moving all replicas off `broker`, and return the replica lists that change.
 
     `racks` and `destinations` have the same meaning as in `rebalance`. `partitions` must hold all partitions of the
-    cluster. A partition with a replica on `broker` keeps at most `max_replication_factor` replicas.
+    cluster. If `max_replication_factor` is given, each partition that has a replica on `broker` is reduced to at most
+    that many replicas.
 
     Raises:
         NotEnoughBrokers: There are too few brokers for a partition's replication factor.
@@ -85,7 +93,7 @@ def drain(
 
 
 class _Planner:
-    """An assignment under construction, with replica counts per broker and per topic and broker."""
+    """A replica assignment under construction. It counts each broker's replicas, both in total and by topic."""
 
     def __init__(
         self,
@@ -111,7 +119,10 @@ class _Planner:
         }
 
     def resize(self, partition: TopicPartition, count: int) -> None:
-        """Add or remove replicas until a partition has `count` of them, all on allowed brokers."""
+        """Add or remove replicas until a partition has `count` of them.
+
+        Replicas on brokers that are not in `racks` are always removed.
+        """
         replicas, state = self._replicas[partition], self._before[partition]
         for broker in [broker_id for broker_id in replicas if broker_id not in self._racks]:
             self._remove(partition, broker)
@@ -152,8 +163,9 @@ class _Planner:
     def balance_replicas(self, *, move_existing: bool) -> None:
         """Move replicas until the brokers hold nearly equal numbers of them.
 
-        Replicas that the plan already moves are redirected first, because that copies no extra data. Among otherwise
-        equal moves, those that also balance the replica's own topic come first.
+        Replicas that must be copied to a new broker anyway are moved first, because changing their destination copies
+        no extra data. Other replicas move only if `move_existing` is true. Within each of these two sets, moves that
+        also even out the replica's topic across brokers come first.
         """
         passes = list(product((False, True) if move_existing else (False,), (True, False)))
         quotas = self._quotas()
@@ -196,7 +208,8 @@ class _Planner:
     def _quotas(self) -> dict[int, int]:
         """Return the target replica count of each destination broker.
 
-        If the replicas do not divide evenly, the brokers with the most replicas get one more, which saves moves.
+        If the replicas do not divide evenly, the brokers that now hold the most replicas get a target that is higher by
+        one, so that fewer replicas move.
         """
         if not self._destinations:
             return {}

@@ -64,7 +64,8 @@ async def alter_reassignments(
     """Start moving each partition to its target replicas, or cancel its reassignment if the target is None.
 
     Returns:
-        The error of each partition that the controller rejected. The other partitions are changed.
+        The error for each partition whose change the controller rejected. The changes to all other partitions are
+        applied.
 
     Raises:
         RequestFailed: The cluster rejected a whole request.
@@ -94,7 +95,7 @@ async def alter_reassignments(
 
 
 async def set_throttle(cluster: ClusterClient, moves: Mapping[TopicPartition, Move], bytes_per_s: int) -> None:
-    """Limit the rate at which each broker sends and receives the new replicas of `moves`.
+    """Throttle the replication traffic of the reassignments in `moves` to `bytes_per_s` on each broker.
 
     This overwrites the lists of throttled replicas in each affected topic's config. `moves` must therefore also include
     the reassignments that are already in progress for those topics.
@@ -134,7 +135,7 @@ async def remove_throttle(cluster: ClusterClient, topics: Iterable[str]) -> None
 
 
 async def throttled_topics(cluster: ClusterClient, topics: Iterable[str]) -> list[str]:
-    """Return the given topics that have throttled replicas configured."""
+    """Return those of `topics` whose config lists throttled replicas."""
     values = await Configs(cluster).describe_topics(topics, (_SENDERS, _RECEIVERS))
     return [topic for topic, configs in values.items() if any(configs.values())]
 

@@ -1,4 +1,4 @@
-"""Read the state that a reassignment is planned from, and follow reassignments until they complete."""
+"""Read the cluster state that is needed to plan a reassignment, and wait for reassignments to complete."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ class Layout:
     """Brokers whose log directories are all cordoned (KIP-1066), so that they accept no new replicas."""
     partitions: dict[TopicPartition, PartitionState]
     in_progress: dict[TopicPartition, Move]
-    """All reassignments in the cluster, including those of other partitions."""
+    """All ongoing reassignments in the cluster, including those of partitions that were not selected."""
 
     @property
     def racks(self) -> dict[int, str | None]:
@@ -128,7 +128,7 @@ async def wait_for_reassignments(
     timeout_s: float | None = None,
     on_poll: Callable[[Collection[TopicPartition]], Awaitable[None]] | None = None,
 ) -> None:
-    """Wait until `moves` have completed and every running broker knows the result.
+    """Wait until the reassignments in `moves` have completed and every running broker reports the new replicas.
 
     Args:
         on_poll: Called after each poll with the partitions that are still moving.
@@ -162,7 +162,10 @@ async def wait_for_reassignments(
 
 
 async def _why_blocked(cluster: ClusterClient, pending: Mapping[TopicPartition, Move]) -> str | None:
-    """If all pending reassignments are blocked, return the reason for one of them. Otherwise return None."""
+    """Return why one of the pending reassignments is blocked, or None if any of them can make progress.
+
+    A reassignment is blocked if its partition has no leader or if it needs a broker that is down.
+    """
     metadata = await cluster.retry(lambda: cluster.metadata(by_topic(pending)))
     running, states = {broker.node_id for broker in metadata.brokers}, partition_states(metadata)
     reason = None

@@ -19,7 +19,8 @@ if TYPE_CHECKING:
 class Position(NamedTuple):
     """The position of a share group in one partition.
 
-    `start` is -1 if the group has not started consuming. `lag` and `delivering` are -1 if unknown.
+    `start` is -1 if the group has not started consuming. `lag` and `delivering` (the number of records that members
+    have acquired) are -1 if unknown.
     """
 
     topic: str
@@ -34,7 +35,7 @@ class Position(NamedTuple):
 async def positions_of(cluster: ClusterClient, node: int, group_ids: list[str]) -> dict[str, list[Position]]:
     """Return the start offsets and lag of share groups that the broker `node` coordinates.
 
-    The numbers of acquired records are not queried and are set to -1.
+    The number of acquired records is not queried, so `delivering` is -1 in each result.
     """
     groups = [DescribeShareGroupOffsetsRequest.Group(group_id=group_id, topics=None) for group_id in group_ids]
     response: DescribeShareGroupOffsetsResponse = await cluster.broker(

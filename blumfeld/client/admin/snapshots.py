@@ -1,4 +1,6 @@
-"""Generators for the control port requests that reset a cluster, or save or restore a snapshot of it.
+"""Generators that yield the requests to reset a cluster, save a cluster snapshot or restore one.
+
+The requests go to each node's control port, the HTTP interface through which tests control the node.
 
 Each generator yields steps, which are (node, endpoint, arguments) tuples. The generators do no I/O: the caller sends
 each request and passes the result back in. The brokers pause client requests during the operation. If a step fails, the
@@ -70,7 +72,8 @@ def restore(nodes: Sequence[N], name: str) -> Steps[N]:
 def _with_requests_paused(nodes: Sequence[N], work: Generator[Step[N], Any, int]) -> Steps[N]:
     """Pause client requests, run `work`, and then resume the requests.
 
-    `work` returns a metadata offset, or -1. Each broker applies the metadata up to that offset before it resumes.
+    `work` returns an offset in the metadata log, or -1 for none. Each broker applies the metadata log up to that offset
+    before it resumes serving clients.
     """
     metadata_offset = -1
     try:

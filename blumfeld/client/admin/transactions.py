@@ -38,7 +38,10 @@ OPEN = frozenset({"Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence
 
 @dataclass(frozen=True, slots=True)
 class Transaction:
-    """The current or last transaction of a transactional ID. A hanging transaction has only a producer ID."""
+    """The current or last transaction of a transactional ID.
+
+    A hanging transaction, which no coordinator knows, has a producer ID but no transactional ID.
+    """
 
     transactional_id: str | None
     state: str
@@ -172,7 +175,7 @@ class Transactions:
         return await self._cluster.retry(attempt)
 
     async def transactional_ids(self, producer_ids: Collection[int]) -> dict[int, str]:
-        """Return the transactional ID of each given producer ID that has one."""
+        """Map the given producer IDs to their transactional IDs, omitting producers that have no transactional ID."""
 
         async def attempt() -> dict[int, str]:
             found = {}
@@ -219,7 +222,11 @@ class Transactions:
         await self._cluster.retry(attempt)
 
     async def abort(self, transaction: Transaction) -> None:
-        """Abort a transaction. Unless the transaction is hanging, its producer is fenced and must be restarted."""
+        """Abort a transaction.
+
+        This fences the producer, which must then be restarted. For a hanging transaction, which no coordinator knows,
+        only abort markers are written.
+        """
         if transaction.transactional_id is None:
             await self._write_abort_markers(transaction)
             return
@@ -318,7 +325,7 @@ class Transactions:
         )
 
     async def _groups_with_unstable_offsets(self, partition: int) -> tuple[str, ...]:
-        """Return the groups of a `__consumer_offsets` partition that have pending transactional offset commits."""
+        """Return the groups that have pending transactional offset commits in a partition of `__consumer_offsets`."""
         topics = (await self._cluster.metadata()).topics
         count = next(len(topic.partitions) for topic in topics if topic.name == OFFSETS_TOPIC)
         partitions = {topic.name or "": [p.partition_index for p in topic.partitions] for topic in topics}

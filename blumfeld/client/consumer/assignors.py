@@ -51,7 +51,10 @@ def _by_topic(members: Members, counts: PartitionCounts) -> dict[str, list[str]]
 
 
 def assign_ranges(members: Members, counts: PartitionCounts) -> Assignment:
-    """Assign each member a contiguous range of each topic. The first members get any remaining partitions."""
+    """Assign each member a contiguous range of the partitions of each topic that it subscribes to.
+
+    If a topic's partitions do not divide evenly, the first subscribers in sort order get one extra partition each.
+    """
     result: Assignment = {member: [] for member in members}
     for topic, subscribers in _by_topic(members, counts).items():
         quota, remainder = divmod(counts[topic], len(subscribers))
@@ -117,7 +120,7 @@ def _owners(members: Members, counts: PartitionCounts) -> dict[Partition, str]:
 
 
 def _balance(result: Assignment, subscribers: Mapping[str, Sequence[str]]) -> None:
-    """Move partitions between members until the assignment is as even as single moves can make it."""
+    """Move partitions between members, one at a time, until no further move makes the assignment more even."""
     moved = True
     while moved:
         moved = False
@@ -131,7 +134,10 @@ def _balance(result: Assignment, subscribers: Mapping[str, Sequence[str]]) -> No
 
 
 def assign_cooperative_sticky(members: Members, counts: PartitionCounts) -> Assignment:
-    """Assign like `assign_sticky`, but leave a moving partition unassigned until its owner has revoked it."""
+    """Assign partitions like `assign_sticky`, for a cooperative rebalance (KIP-429).
+
+    A partition that must move to another member stays unassigned until its current owner has revoked it.
+    """
     holders: dict[Partition, set[str]] = {}
     for member, subscription in members.items():
         for topic_partition in subscription.owned:

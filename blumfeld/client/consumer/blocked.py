@@ -1,4 +1,4 @@
-"""Read the committed records that an earlier open transaction hides from read_committed consumers."""
+"""Read the committed records that read_committed consumers cannot see because an earlier transaction is still open."""
 
 from __future__ import annotations
 

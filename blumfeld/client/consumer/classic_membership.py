@@ -218,8 +218,8 @@ class ClassicMembership:
     async def _heartbeat_loop(self) -> None:
         """Send heartbeats until the member must rejoin the group.
 
-        On the group leader, the loop ends normally when the partition counts of the group's topics change. Any other
-        reason to rejoin raises RequestFailed.
+        If this member is the group leader, the method returns when the partition count of one of the group's topics
+        changes. If the member must rejoin for any other reason, the method raises RequestFailed.
         """
         clock = self._cluster.env.clock
         last_refresh = clock.monotonic()
@@ -238,7 +238,7 @@ class ClassicMembership:
     async def _wait_for_next_heartbeat(self) -> None:
         """Wait for one heartbeat interval.
 
-        If an offset commit fails because of a rebalance in the meantime, raise its error immediately.
+        If a rebalance causes an offset commit to fail during the wait, raise the commit's error immediately.
         """
         try:
             async with asyncio.timeout(self._interval_s):

@@ -81,7 +81,10 @@ def assignment_change(owned: frozenset[Partition], assigned: Collection[Partitio
 
 
 def encode_subscription(topics: Collection[str], owned: Collection[Partition], generation: int) -> bytes:
-    """Encode a member's subscription. `generation` is the one in which the member received its owned partitions."""
+    """Encode a member's subscription.
+
+    `generation` is the group generation in which the member was assigned the partitions that it owns.
+    """
     entry_type = ConsumerProtocolSubscription.TopicPartition
     return encode_versioned(
         ConsumerProtocolSubscription(
@@ -134,7 +137,10 @@ def decode_assigned_partitions(data: bytes) -> frozenset[Partition]:
 
 
 def _clamp_version(data: bytes) -> bytes:
-    """Lower a newer version prefix to the latest supported version, so that the data can be decoded."""
+    """Limit the version prefix of an encoded subscription or assignment to the highest supported version.
+
+    This allows data from a newer client to be decoded.
+    """
     version = int.from_bytes(data[:2], "big", signed=True)
     return data if version <= VERSION else VERSION.to_bytes(2, "big") + bytes(data[2:])
 

@@ -167,12 +167,14 @@ class Consumer:
         connection: NodeClient | None = None,
         epochs: Mapping[tuple[str, int], int] | None = None,
     ) -> list[FetchResult]:
-        """Send one Fetch request to a leader and decode the records. Wait briefly if there are no new records.
+        """Send one Fetch request to a leader and decode the records.
+
+        If there are no new records, the leader waits briefly before it responds.
 
         Args:
             connection: A dedicated connection to the leader, so that the fetch does not delay other requests.
-            epochs: The known leader epochs. A broker in another epoch rejects the fetch, as its log may differ
-                (KIP-320).
+            epochs: The last known leader epoch of each partition. A broker that has a different leader epoch rejects
+                the fetch, because its log may differ (KIP-320).
 
         Raises:
             ClientError: The broker returned only a partial batch.

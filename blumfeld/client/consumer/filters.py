@@ -2,11 +2,11 @@
 
 A word or "quoted phrase" is searched for in the key, the value and the headers. The prefixes `key`, `value`, `header`
 and `header.NAME` restrict the search. `.customer.name` selects a field of a JSON value and `key.id` a field of a JSON
-key; in a list, any element may match. The operator `:` is a case-insensitive substring match; the others are `=`, `!=`,
-`<`, `<=`, `>` and `>=`. Spaces around an operator are optional.
+key; if the path passes through a JSON array, one matching element is enough. The operator `:` is a case-insensitive
+substring match; the others are `=`, `!=`, `<`, `<=`, `>` and `>=`. Spaces around an operator are optional.
 
-Adjacent terms must all match, as with `AND`, which binds more tightly than `OR`. A leading `-` or `NOT` negates a term
-or a group in parentheses.
+Adjacent terms are joined by an implicit `AND`. `AND` binds more tightly than `OR`. A leading `-` or `NOT` negates a
+term or a group in parentheses.
 
 Invariants:
 - An incomplete expression is rejected instead of being searched for as text. No part of a filter is executed as code.
@@ -125,7 +125,8 @@ class Term(NamedTuple):
     def may_match(self, lowercase_payload: bytes) -> bool:
         """Return whether a batch may contain a record that matches this term.
 
-        The check uses the batch's lowercased bytes. Only a result of False is certain.
+        The check uses the batch's lowercased bytes. False means that no record in the batch matches. True may be a
+        false positive.
         """
         if self.operator not in (":", "=") or self.text == "null":
             return True
@@ -151,7 +152,8 @@ class Group(NamedTuple):
     def may_match(self, lowercase_payload: bytes) -> bool:
         """Return whether a batch may contain a record that matches these conditions.
 
-        The check uses the batch's lowercased bytes. Only a result of False is certain.
+        The check uses the batch's lowercased bytes. False means that no record in the batch matches. True may be a
+        false positive.
         """
         results = (operand.may_match(lowercase_payload) for operand in self.operands)
         return self.operator == "NOT" or (any(results) if self.operator == "OR" else all(results))
@@ -181,8 +183,9 @@ class Filter:
     def may_match(self, payload: bytes) -> bool:
         """Return whether a batch may contain a record that matches the filter.
 
-        The check uses the batch's raw bytes. Only a result of False is certain. Do not use the check if a subclass of
-        `Content` decodes the records, because the decoded text may not appear in the raw bytes.
+        The check uses the batch's raw bytes. False means that no record in the batch matches. True may be a false
+        positive. Do not use the check if a subclass of `Content` decodes the records, because the decoded text may not
+        appear in the raw bytes.
         """
         return self._root.may_match(payload.lower())
 
@@ -243,7 +246,7 @@ def _field(matched: re.Match[str]) -> Field:
 
 
 def _parse_any(tokens: deque[Term | str]) -> Term | Group:
-    """Parse alternatives that are separated by OR, up to a closing parenthesis or the end."""
+    """Parse operands that are joined by AND and OR, up to a closing parenthesis or the end of the filter."""
     alternatives = [[_parse_operand(tokens)]]
     while tokens and tokens[0] != ")":
         if tokens[0] in ("AND", "OR") and tokens.popleft() == "OR":

@@ -6,9 +6,9 @@
                 ...
             await consumer.commit()
 
-A `Membership` implements the rebalance protocol. As in Apache Kafka's consumer, the assignment changes only inside
-`poll`, so the returned records can be committed before the next call. A consumer that stops polling leaves the group
-and rejoins on the next `poll`.
+A separate `Membership` object implements the rebalance protocol. As in Apache Kafka's consumer, the assignment changes
+only inside `poll`, so the offsets of the returned records can be committed before the next `poll`. A consumer that
+stops polling leaves the group and rejoins on the next `poll`.
 """
 
 from __future__ import annotations
@@ -49,7 +49,8 @@ class GroupConsumer:
         reset: Where to start if there is no valid committed offset: EARLIEST, LATEST, or None to raise an error.
         read_committed: Skip the records of open and aborted transactions.
         on_assigned: Called with newly assigned partitions.
-        on_revoked: Called with partitions that are being revoked. Their offsets can be committed until it returns.
+        on_revoked: Called with partitions that are being revoked. Their offsets can be committed until the callback
+            returns.
         on_lost: Called instead of `on_revoked` with partitions that the member has already lost.
         max_poll_interval_s: The maximum time between polls before the consumer leaves the group (KIP-62).
     """
@@ -98,7 +99,7 @@ class GroupConsumer:
 
     @property
     def member(self) -> Member:
-        """The member identity for offset commits, including `TransactionalProducer.commit_offsets`."""
+        """The member ID and generation for offset commits. Pass this to `TransactionalProducer.commit_offsets`."""
         return self._membership.member
 
     @property

@@ -55,7 +55,8 @@ class Membership(Protocol):
     def member(self) -> Member:
         """The member ID and generation for offset commits, or NO_MEMBER before the first join.
 
-        They are kept after the member is removed from the group, so that the coordinator rejects its commits.
+        The ID and generation are kept after the member is removed from the group, so that the coordinator rejects the
+        member's later commits.
         """
         ...
 

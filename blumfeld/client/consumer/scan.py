@@ -7,16 +7,16 @@ Each partition is read in offset ranges, called steps. Kafka can only fetch forw
 below its position, reads that range forwards, and reverses the result.
 
 Invariants:
-- For each partition, a page has all matching records between its start and end positions, so no record is repeated or
-  skipped.
+- For each partition, a page has all matching records between the offsets at which the page starts and ends, so no
+  record is repeated or skipped.
 - If the records of each partition are in timestamp order, so are the results, within and across pages. To keep this
-  order, a page reads from every partition at least once, even if that exceeds the time limit.
-- Every page advances the scan, unless the scan is complete. If a backward step holds too many bytes, it is retried with
-  a shorter range. A range of one offset is always accepted.
+  order, every partition is read at least once for each page, even if that exceeds the time limit.
+- Every page advances the scan, unless the scan is complete. If an offset range of a backward scan holds too many bytes,
+  a shorter range is read instead. A range of one offset is read whatever its size.
 - Each round of fetches reads all partitions that can contribute to the page, with concurrent requests to their leaders.
   The number of round trips therefore depends on the amount of data, not on the number of partitions or batches.
-- Decoding yields to the event loop every few milliseconds. Memory is bounded by twice `limit` results per partition
-  plus the responses of one round.
+- Decoding yields to the event loop every few milliseconds. A scan holds at most two pages of results per partition in
+  memory, plus the responses of one round of fetches.
 """
 
 from __future__ import annotations
@@ -94,8 +94,9 @@ class Topic(NamedTuple):
 async def describe_topic(cluster: ClusterClient, name: str) -> Topic:
     """Return a topic with the current offset range of each partition.
 
-    A newly elected leader cannot report its end offset yet; its partition is left out of `extents`, so that it does not
-    appear to be empty. Raise ClientError or LinkError if the topic does not exist or no leader responds.
+    A partition whose offsets are unavailable, for example just after a leader election, is omitted from the result's
+    `extents` instead of being reported as empty. Raise ClientError or LinkError if the topic does not exist or no
+    leader responds.
     """
     metadata = await cluster.topic(name, leading=())
     by_leader: dict[int, list[int]] = {}
@@ -278,8 +279,8 @@ class Scan(Generic[T]):
     async def next_page(self, positions: Mapping[int, int], limit: int, seconds: float) -> ScanPage[T]:
         """Return up to `limit` results, starting at the offsets in `positions`.
 
-        The search takes about `seconds`. With 0, it reads as little as possible. Raise ClientError or LinkError if a
-        fetch fails.
+        `seconds` is the approximate time limit of the search. If it is 0, the search reads as little as possible. Raise
+        ClientError or LinkError if a fetch fails.
         """
         deadline = self._clock.monotonic() + seconds
         self._damage = []
@@ -396,7 +397,10 @@ class Scan(Generic[T]):
     async def _read(
         self, cursor: _PartitionScan[T], step: _Step, result: RawFetchResult, *, is_stable: bool, is_alone: bool
     ) -> bool:
-        """Add a fetch result to the offset range that is being read. Return False if the fetch must be repeated."""
+        """Process a partition's fetch result, and record the matches and the progress in `step`.
+
+        Return False if the fetch must be repeated.
+        """
         fetch_offset = step.next_offset
         if result.code == ErrorCode.OFFSET_OUT_OF_RANGE:  # Retention or truncation has removed the offset.
             step.next_offset = min(result.log_start, step.end) if result.log_start > fetch_offset else step.end
@@ -455,7 +459,8 @@ class Scan(Generic[T]):
     async def _fetch(self, leader: int, is_stable: bool, offsets: Mapping[int, int]) -> list[RawFetchResult]:
         """Fetch from the given offsets of the partitions that one broker leads.
 
-        If the first partition yields no batch, it is retried alone a few times before an empty result is accepted.
+        If the response has no batch for the first partition, the fetch is repeated for that partition only. After
+        MAX_EMPTY_RESPONSES attempts, the empty result is returned.
         """
         await asyncio.sleep(max(self._next_fetch_at.get(leader, 0.0) - self._clock.monotonic(), 0))
         first, offset = next(iter(offsets.items()))

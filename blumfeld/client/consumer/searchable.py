@@ -1,4 +1,4 @@
-"""The searchable forms of a record, and text searches that match a record as the console displays it.
+"""Text search in the keys and values of records, both as they are stored and as the web console displays them.
 
 The console decodes JSON escapes, normalizes whitespace, and shows binary data as an integer or as hex bytes. A search
 finds the displayed text as well as the stored text. This module does no I/O.
@@ -28,7 +28,9 @@ _INTEGER: Final = re.compile(r"-?[0-9]{1,19}")
 
 
 class Content:
-    """A record with cached searchable forms of its key and value. `part` is always "key" or "value".
+    """A record whose key and value are converted to text or JSON for searching. The conversions are cached.
+
+    The `part` argument of each method is "key" or "value".
 
     A subclass that can decode other formats overrides `text` and `parsed`.
     """
@@ -59,7 +61,7 @@ class Content:
         return self._parsed[part]
 
     def folded(self, part: str, is_compact: bool = False) -> tuple[str, ...]:
-        """Return lowercase versions of the record's key or value, which a text search examines.
+        """Return the lowercase versions of the record's key or value that a text search examines.
 
         One version is the stored text, and another has its JSON escape sequences decoded. If `is_compact` is true,
         whitespace is normalized in both.
@@ -120,7 +122,8 @@ class Needle:
     def may_be_in(self, lowercase_payload: bytes) -> bool:
         """Return whether a batch may contain a record with the search text.
 
-        The check uses the batch's lowercased bytes. Only a result of False is certain.
+        The check uses the batch's lowercased bytes. False means that no record in the batch contains the text. True may
+        be a false positive.
         """
         return any(trace in lowercase_payload for trace in self._traces) or bool(
             _ESCAPED_ALPHANUMERIC.search(lowercase_payload)
@@ -146,7 +149,10 @@ def _displayed_bytes(text: str) -> bytes | None:
 
 
 def to_integer(data: bytes | None) -> int | None:
-    """Return the value of data that looks like a big-endian int32 or int64, or None."""
+    """Decode `data` as a big-endian int32 or int64, or return None if it does not look like one.
+
+    The data must be 4 or 8 bytes long and start with the byte 0x00 or 0xFF.
+    """
     if data is None or len(data) not in (4, 8) or data[0] not in (0, 255):
         return None
     return int.from_bytes(data, signed=True)
@@ -170,7 +176,7 @@ def _unescape(escape: re.Match[str]) -> str:
 
 
 def _compact_json(text: str) -> str:
-    """Collapse whitespace, and remove it around JSON punctuation."""
+    """Replace each run of whitespace with one space, and remove the spaces around JSON punctuation."""
     text = " ".join(text.split())
     for char in _PUNCTUATION:
         text = text.replace(f" {char}", char).replace(f"{char} ", char)

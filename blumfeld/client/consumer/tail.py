@@ -1,6 +1,7 @@
 """Read the last committed records of a partition.
 
-Offsets do not count records: transaction markers, aborted records and compaction leave gaps.
+The starting offset cannot be computed from the number of records, because transaction markers, aborted records and
+compaction leave gaps between the offsets.
 """
 
 from __future__ import annotations
@@ -21,8 +22,8 @@ async def last_records(
 ) -> list[Consumed]:
     """Return the last `count` committed records of a partition between `start` and `end`.
 
-    There may be fewer. `end` is exclusive and must not exceed the last stable offset. The search goes backwards in
-    windows that double in size.
+    Fewer records are returned if the range does not hold that many. `end` is exclusive and must not exceed the last
+    stable offset. The search goes backwards in windows that double in size.
     """
     consumer = Consumer(cluster, read_committed=True)
     found: list[Consumed] = []

@@ -1,7 +1,8 @@
 """Determine whether the batches of a fetch response are committed, aborted or still pending.
 
-Below the last stable offset, a `read_committed` fetch lists the aborted transactions. Above it, the only evidence is a
-transaction marker later in the same response. This module does no I/O.
+Below the last stable offset, a `read_committed` fetch lists the aborted transactions. At or above the last stable
+offset, the outcome of a batch is known only if its transaction marker follows in the same response. This module does no
+I/O.
 """
 
 from __future__ import annotations

@@ -6,10 +6,11 @@ already have been written. Such a batch completes with the status UNKNOWN instea
 A batch moves from `waiting` to `in_flight`, is sent one or more times, and ends with a `DeliveryStatus`.
 
 Invariants:
-- Sequence numbers increase in batch order, and only a dropped batch can leave a gap. `_gap` tracks the latest such
-  batch.
+- Sequence numbers increase in batch order, and only a dropped batch can leave a gap. `_gap` holds the send position of
+  the latest dropped batch.
 - A batch keeps its sequence number until it is known that the broker has not written the batch.
-- A batch that must be retried is sent alone, and the later batches follow it.
+- A batch with a sequence number is retried only when it is the oldest batch in flight. No new batch is sent while a
+  retry is waiting to be sent.
 - A broker accepts any first sequence number from an unknown producer, so only one batch is in flight until the first
   acknowledgement.
 """
@@ -64,7 +65,7 @@ NO_PRODUCER_ID: Final = ProducerIdAndEpoch(-1, -1)
 
 @dataclass(slots=True, eq=False, kw_only=True)
 class Batch:
-    """The delivery state of a record batch, which is written atomically."""
+    """The delivery state of a record batch. The broker writes either all of the batch's records or none."""
 
     count: int = 0
     identity: ProducerIdAndEpoch = NO_PRODUCER_ID
@@ -191,8 +192,9 @@ class PartitionQueue(Generic[B]):
     def _needs_new_epoch(self) -> bool:
         """Whether the producer needs a new epoch to restart its sequence numbers.
 
-        A restart is needed if the broker rejected a sequence number, or if a dropped batch may have left a gap. The
-        value is false while responses are pending, because they may show that a batch was written.
+        A restart is needed if the broker rejected a sequence number, or if a dropped batch may have left a gap. Even
+        then, this property is false until all pending responses have arrived, because a response may show that a batch
+        was written.
         """
         if self._has_sequence_error:
             return not any(batch.on_wire for batch in self.in_flight)
@@ -201,10 +203,10 @@ class PartitionQueue(Generic[B]):
     def bump_epoch_if_needed(self) -> list[tuple[B, DeliveryStatus]]:
         """Bump the producer epoch if the partition's sequence numbers must restart.
 
-        Return the batches that are dropped as a result, each with its final status. Normally only the batches that the
-        broker may already have written are dropped. If `may_bump_epoch` is false, the epoch stays the same and all
-        batches are dropped. If the epoch is already at its maximum, `identity` becomes None, so a new producer ID is
-        needed.
+        Return the batches that are dropped as a result, each with its final status. Batches that the broker may already
+        have written are dropped, because resending them in a new epoch could duplicate them. If `may_bump_epoch` is
+        false, the epoch stays the same and all batches are dropped. If the epoch is already at its maximum, `identity`
+        becomes None, so a new producer ID is needed.
         """
         if not self._needs_new_epoch:
             return []

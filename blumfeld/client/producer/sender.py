@@ -1,7 +1,7 @@
 """Send batches to partition leaders, with leader discovery, retries and delivery timeouts.
 
-Plain, idempotent and transactional producers all use this sender. Its tasks end when the last batch completes. Ordering
-and sequence numbers are handled in `idempotence`.
+Plain, idempotent and transactional producers all use this sender. Its background tasks end when no batch is pending.
+Ordering and sequence numbers are handled in `idempotence`.
 """
 
 from __future__ import annotations
@@ -101,10 +101,11 @@ class Sender:
     """The part of a producer that delivers batches to partition leaders.
 
     Args:
-        identity: The producer ID and epoch. With None, the sender requests them, which makes it idempotent.
+        identity: The producer ID and epoch. With None, the sender requests them from a broker and acts as an idempotent
+            producer.
         transactional_id: The transactional ID, if any. Transactional batches never get new sequence numbers.
         timeout_s: The delivery timeout, after which a batch completes even if a request is in flight. By default, a
-            batch is retried for the timeout of `cluster`.
+            batch is retried until the retry timeout of `cluster` expires.
     """
 
     def __init__(
@@ -148,7 +149,8 @@ class Sender:
     ) -> asyncio.Future[Outcome]:
         """Queue a record for a partition and return a future for its delivery result.
 
-        The record joins the last waiting batch if that stays within `max_batch_bytes`. Otherwise it starts a new batch.
+        The record is appended to the partition's last unsent batch if the batch then stays within `max_batch_bytes`.
+        Otherwise the record starts a new batch.
         """
         state = self._state_for(topic, partition)
         waiting = state.queue.waiting
@@ -266,7 +268,7 @@ class Sender:
         self._advance(state)
 
     async def _init_producer_id(self) -> ProducerIdAndEpoch:
-        """Request a producer ID. Partitions that ask concurrently share the same one."""
+        """Request a producer ID and epoch. Concurrent calls for different partitions share one result."""
         from blumfeld.protocol.messages.init_producer_id import InitProducerIdRequest
 
         before = self._identity

@@ -1,7 +1,7 @@
 """A transactional producer, which commits records and group offsets atomically.
 
-The producer supports both transaction protocols. With transaction version 2 (KIP-890), the epoch is bumped after each
-transaction and partitions are added implicitly. With the older protocol, the producer first sends AddPartitionsToTxn or
+The producer supports versions 1 and 2 of the transaction protocol. With version 2 (KIP-890), the epoch is bumped after
+each transaction and partitions are added implicitly. With version 1, the producer first sends AddPartitionsToTxn or
 AddOffsetsToTxn.
 
 `send` and `commit_offsets` open a transaction, and `end` closes it. After an error the transaction can only be aborted,
@@ -39,7 +39,7 @@ TRANSACTION_V2_LEVEL = 2
 
 
 class MaxVersions(NamedTuple):
-    """The highest request versions that belong to one transaction protocol."""
+    """The highest Produce, TxnOffsetCommit and EndTxn versions to use with one version of the transaction protocol."""
 
     produce: int
     txn_offset_commit: int

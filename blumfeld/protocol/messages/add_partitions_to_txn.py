@@ -15,8 +15,8 @@ class AddPartitionsToTxnTopic(Struct):
 class AddPartitionsToTxnRequest(Request, key=ApiKey.ADD_PARTITIONS_TO_TXN, versions="0-5", flexible="3+"):
     """A request to add partitions to transactions.
 
-    Up to version 3, a client sends one transaction. From version 4, a broker sends several, possibly only to verify
-    them.
+    Up to version 3, a client sends one transaction. From version 4, a broker sends several transactions. The broker may
+    ask only to verify that the partitions have already been added.
 
     Version 2 can return PRODUCER_FENCED (KIP-588). Version 4 adds batching and verification (KIP-890). Version 5 can
     return TRANSACTION_ABORTABLE (KIP-890).

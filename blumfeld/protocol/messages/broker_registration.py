@@ -11,7 +11,8 @@ class BrokerRegistrationRequest(Request, key=ApiKey.BROKER_REGISTRATION, version
     """A broker's incarnation id, listeners, supported features and log directories.
 
     Version 1 adds the ZooKeeper migration flag (KIP-866). Version 2 adds directory ids (KIP-858). Version 3 adds the
-    broker epoch before a clean shutdown (KIP-966). Version 4 supports features whose minimum level is 0 (KAFKA-17011).
+    broker's previous epoch, which shows whether it shut down cleanly (KIP-966). Version 4 supports features whose
+    minimum level is 0 (KAFKA-17011).
     """
 
     broker_id: Int32

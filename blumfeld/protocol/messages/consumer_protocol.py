@@ -1,7 +1,8 @@
 """The subscription and assignment messages that consumers embed in the classic group protocol.
 
 Brokers treat these bytes as opaque unless they need a group's subscribed topics. Each message is preceded by its
-version (`coordinator_log.decode_versioned`). A newer version must be read as the highest known version.
+version (`coordinator_log.decode_versioned`). A message with an unknown, newer version must be decoded as the highest
+known version.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ class ConsumerProtocolSubscription(Data, versions="0-3"):
 class ConsumerProtocolAssignment(Data, versions="0-3"):
     """The partitions that the group leader assigns to a consumer.
 
-    All versions have the same fields; the version number follows that of the subscription.
+    All versions have the same fields; the version is bumped only to match the version of ConsumerProtocolSubscription.
     """
 
     MAY_BE_FOLLOWED = True

@@ -22,7 +22,8 @@ class EndTxnMarker(Data, versions="0"):
 class LeaderChangeMessage(Data, versions="0-1", flexible="0+"):
     """The control record that starts a Raft epoch and lists its voters (type 2, KIP-595).
 
-    Version 1 adds the voters' directory ids (KIP-853). Always write version 0, because readers fail on any other.
+    Version 1 adds the voters' directory ids (KIP-853). Writers must still use version 0, because readers of the log
+    fail on any other version.
     """
 
     version: Int16

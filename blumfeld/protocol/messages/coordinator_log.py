@@ -1,10 +1,11 @@
 """Encoding of the records in coordinators' internal topics, and of other version-prefixed messages.
 
-A record key is an int16 type followed by the key's fields, always in version 0. A value is an int16 version followed by
-the value's fields, or null for a tombstone. Consumer subscriptions and principals use the same format as values.
+A record key is an int16 type followed by the key's fields, which are always encoded in version 0. A value is an int16
+version followed by the value's fields, or null for a tombstone. Consumer subscriptions and principals use the same
+format as values.
 
-Invariant: as in Kafka, an unknown record type is skipped, because a newer broker wrote it for an unsupported kind of
-group. A known type that cannot be decoded raises ProtocolError.
+Invariant: as in Kafka, a record of an unknown type is skipped. It is assumed to come from a newer broker and to belong
+to a kind of group that this broker does not support. A known type that cannot be decoded raises ProtocolError.
 """
 
 from __future__ import annotations

@@ -10,7 +10,8 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 class CreateTopicsRequest(Request, key=ApiKey.CREATE_TOPICS, versions="2-7", flexible="5+"):
     """The topics to create, each with a partition count and replication factor or with a replica assignment.
 
-    With an assignment, both numbers must be -1. Without one, -1 selects the broker's default from version 4.
+    If a topic has a replica assignment, its partition count and replication factor must be -1. Otherwise, in version 4
+    and later, -1 selects the broker's default.
 
     Version 4 allows default partition counts and replication factors (KIP-464). Version 6 can return
     THROTTLING_QUOTA_EXCEEDED (KIP-599).

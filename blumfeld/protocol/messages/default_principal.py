@@ -1,4 +1,4 @@
-"""The format of the principal in an Envelope request's `request_principal`, which is preceded by its version."""
+"""The format of the `request_principal` field of an Envelope request: an int16 version, then the principal."""
 
 from __future__ import annotations
 

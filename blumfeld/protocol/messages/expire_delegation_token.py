@@ -8,7 +8,10 @@ from blumfeld.protocol.schema import Request, Response
 
 
 class ExpireDelegationTokenRequest(Request, key=ApiKey.EXPIRE_DELEGATION_TOKEN, versions="1-2", flexible="2+"):
-    """The HMAC of the token to expire, and its remaining lifetime. A negative period expires it immediately."""
+    """The HMAC of a delegation token, and the period after which the token expires.
+
+    A negative period expires the token immediately.
+    """
 
     hmac: Bytes
     expiry_time_period_ms: Int64

@@ -10,9 +10,13 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 class ListOffsetsRequest(Request, key=ApiKey.LIST_OFFSETS, versions="1-11", flexible="6+"):
     """The timestamp to look up in each partition.
 
-    Negative timestamps select special offsets: -1 the latest, -2 the earliest, -3 that of the largest timestamp (v7,
-    KIP-734), -4 the earliest local (v8, KIP-405), -5 the last tiered (v9, KIP-1005), and -6 the earliest that is not
-    yet uploaded (v11, KIP-1023).
+    Negative timestamps select special offsets:
+    - -1: the latest offset.
+    - -2: the earliest offset.
+    - -3: the offset of the record with the largest timestamp (version 7, KIP-734).
+    - -4: the earliest offset in the local log (version 8, KIP-405).
+    - -5: the last offset in tiered storage (version 9, KIP-1005).
+    - -6: the earliest offset that is not yet uploaded to tiered storage (version 11, KIP-1023).
 
     Version 2 adds the isolation level (KIP-98). Version 4 adds fencing by leader epoch (KIP-320). Version 10 adds a
     timeout for remote lookups (KIP-1075).

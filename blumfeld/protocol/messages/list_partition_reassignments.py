@@ -8,7 +8,7 @@ from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class ListPartitionReassignmentsRequest(Request, key=ApiKey.LIST_PARTITION_REASSIGNMENTS, versions="0", flexible="0+"):
-    """A request for the reassignments in progress of the given partitions.
+    """A request to list the ongoing reassignments of the given partitions.
 
     If `topics` is null, the reassignments of all partitions are listed.
     """

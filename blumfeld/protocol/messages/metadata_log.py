@@ -206,7 +206,7 @@ class ConfigRecord(Record, key=4, versions="0", flexible="0+"):
 class FeatureLevelRecord(Record, key=12, versions="0", flexible="0+"):
     """A record that finalizes a feature level; level 0 removes the feature (KIP-584).
 
-    It is the first record in every metadata log, so its format must stay at version 0.
+    Every metadata log starts with a record of this type, so the record's format must stay at version 0.
     """
 
     name: String
@@ -251,7 +251,7 @@ class AbortTransactionRecord(Record, key=25, versions="0", flexible="0+"):
 
 
 class ClientQuotaRecord(Record, key=14, versions="0", flexible="0+"):
-    """A record that sets or removes a client quota (KIP-546). A null entity name means the default of its type."""
+    """A record that sets or removes a client quota (KIP-546). A null entity name means the default entity."""
 
     entity: Array[Entity]
     key: String

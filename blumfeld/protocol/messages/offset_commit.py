@@ -10,7 +10,7 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 class OffsetCommitRequest(Request, key=ApiKey.OFFSET_COMMIT, versions="2-10", flexible="8+"):
     """The offsets to commit for one group.
 
-    A negative generation with an empty member id commits offsets without being a member of the group.
+    A client that is not a member of the group commits with a negative generation and an empty member id.
 
     Version 5 removes the retention time (KIP-211). Version 6 adds the leader epoch of the last consumed record
     (KIP-320). Version 7 adds static membership (KIP-345). Version 9 adds member epochs of the consumer protocol

@@ -8,7 +8,9 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class OffsetFetchRequest(Request, key=ApiKey.OFFSET_FETCH, versions="1-10", flexible="6+"):
-    """The partitions whose committed offsets to fetch. Null topics request all of a group's committed offsets.
+    """The partitions whose committed offsets to fetch.
+
+    If `topics` is null, all of the group's committed offsets are returned.
 
     Version 2 allows fetching all topics. Version 7 can require stable offsets (KIP-447). Version 8 allows several
     groups (KIP-709). Version 9 adds the member id and epoch (KIP-848). Version 10 adds topic ids (KIP-848).

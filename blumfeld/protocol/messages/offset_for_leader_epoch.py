@@ -10,8 +10,8 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 class OffsetForLeaderEpochRequest(Request, key=ApiKey.OFFSET_FOR_LEADER_EPOCH, versions="2-4", flexible="4+"):
     """The leader epochs to look up, in order to find where two logs diverge (KIP-101, KIP-320).
 
-    Version 2 adds fencing by the current leader epoch (KIP-320). Version 3 adds the replica id, where -2 is a debugging
-    client that may see beyond the high watermark.
+    Version 2 adds fencing by the current leader epoch (KIP-320). Version 3 adds the replica id. The replica id -2
+    identifies a debugging client, which may see offsets beyond the high watermark.
     """
 
     replica_id: Int32 = field(versions="3+", default=-2, ignorable=True)

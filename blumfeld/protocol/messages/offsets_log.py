@@ -126,7 +126,9 @@ class ConsumerGroupMemberMetadataKey(Record, key=5, versions="0"):
 
 
 class ConsumerGroupMemberMetadataValue(Record, key=5, versions="0", flexible="0+"):
-    """A consumer group member and its subscription. During a migration, the member may use the classic protocol.
+    """A consumer group member and its subscription.
+
+    While the group migrates between the classic and consumer protocols, the member may use the classic protocol.
 
     For a member that does not use the classic protocol, pass `classic_member_metadata=None` explicitly, because None is
     not the default.
@@ -286,7 +288,7 @@ class ShareGroupCurrentMemberAssignmentValue(Record, key=14, versions="0", flexi
 
 
 class ShareGroupStatePartitionMetadataKey(Record, key=15, versions="0"):
-    """The key of the list of partitions for which a share group has stored state (type 15, KIP-932)."""
+    """The key of the record that lists a share group's partitions with stored state (type 15, KIP-932)."""
 
     group_id: String
 
@@ -350,7 +352,7 @@ class StreamsGroupMemberMetadataKey(Record, key=19, versions="0"):
 
 
 class StreamsGroupMemberMetadataValue(Record, key=19, versions="0", flexible="0+"):
-    """The metadata that a streams group member, which is one thread of an application, has reported."""
+    """The metadata that a streams group member has reported. A member is one thread of a Kafka Streams application."""
 
     instance_id: String | None
     rack_id: String | None

@@ -1,4 +1,7 @@
-"""ReadShareGroupState (key 84): read the stored state of share partitions, for their leader (KIP-932)."""
+"""ReadShareGroupState (key 84): read the stored state of share partitions (KIP-932).
+
+The partition leader sends this request to the share coordinator.
+"""
 
 from __future__ import annotations
 

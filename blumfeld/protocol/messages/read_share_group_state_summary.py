@@ -29,7 +29,7 @@ class ReadShareGroupStateSummaryResponse(
 ):
     """The start offset of each share partition, without the record states.
 
-    Version 1 adds the number of records after the start offset whose delivery is complete (KIP-1226).
+    Version 1 adds the number of records that lie after the start offset and have completed delivery (KIP-1226).
     """
 
     results: Array[Topic]

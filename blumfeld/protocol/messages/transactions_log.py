@@ -19,7 +19,8 @@ class TransactionLogKey(Record, key=0, versions="0"):
 class TransactionLogValue(Record, key=0, versions="0-1", flexible="1+"):
     """The state of a transactional id.
 
-    Version 1 adds tagged fields for the producer ids and epochs before and after an epoch bump (KIP-890).
+    Version 1 adds tagged fields for the previous producer id, the next producer id and epoch, and the client's
+    transaction version (KIP-890).
     """
 
     producer_id: Int64

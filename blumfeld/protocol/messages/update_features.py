@@ -27,7 +27,7 @@ class UpdateFeaturesRequest(Request, key=ApiKey.UPDATE_FEATURES, versions="0-2",
 class UpdateFeaturesResponse(Response, key=ApiKey.UPDATE_FEATURES, versions="0-2", flexible="0+"):
     """The result of the feature update.
 
-    Version 2 removes results per feature (KIP-1022).
+    Version 2 removes the per-feature results (KIP-1022).
     """
 
     throttle_time_ms: Int32 = 0

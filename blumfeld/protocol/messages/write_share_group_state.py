@@ -1,4 +1,7 @@
-"""WriteShareGroupState (key 85): store changes to the state of share partitions, for their leader (KIP-932)."""
+"""WriteShareGroupState (key 85): store changes to the state of share partitions (KIP-932).
+
+The partition leader sends this request to the share coordinator.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,7 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 class WriteShareGroupStateRequest(Request, key=ApiKey.WRITE_SHARE_GROUP_STATE, versions="0-1", flexible="0+"):
     """The state changes of each share partition.
 
-    Version 1 adds the number of records after the start offset whose delivery is complete (KIP-1226).
+    Version 1 adds the number of records that lie after the start offset and have completed delivery (KIP-1226).
     """
 
     group_id: String

@@ -29,7 +29,7 @@ class WriteTxnMarkersRequest(Request, key=ApiKey.WRITE_TXN_MARKERS, versions="1-
 
 
 class WriteTxnMarkersResponse(Response, key=ApiKey.WRITE_TXN_MARKERS, versions="1-2", flexible="1+"):
-    """The result of writing the marker to each partition of each producer."""
+    """The result of writing each transaction marker, by producer id and partition."""
 
     markers: Array[Marker]
 
