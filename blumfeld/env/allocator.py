@@ -1,9 +1,10 @@
 """Make glibc return large memory blocks to the operating system when they are freed.
 
-glibc allocates large blocks with mmap and unmaps them when they are freed. However, each such free raises the mmap
-threshold, up to 32 MiB, and lets glibc retain twice that amount. A few very large requests or decompressed batches
-would therefore raise memory use permanently. This module sets both limits to constant values with `mallopt`, which
-Python does not expose. It has no effect with other C libraries.
+glibc allocates large blocks with mmap and unmaps them when they are freed. However, freeing such a block raises the
+mmap threshold (the size from which mmap is used) to as much as 32 MiB. It also raises the trim threshold (the free heap
+memory that glibc retains) to twice the mmap threshold. A few very large requests or decompressed batches would
+therefore raise memory use permanently. This module sets both thresholds to constant values with `mallopt`, which Python
+does not expose. It has no effect with other C libraries.
 """
 
 from __future__ import annotations

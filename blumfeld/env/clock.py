@@ -96,7 +96,7 @@ class AdjustableClock:
 
     @property
     def ahead_ms(self) -> int:
-        """The offset of the wall clock from the base clock, in milliseconds."""
+        """How far this clock's wall-clock time is ahead of the underlying clock, in milliseconds."""
         return self.time_ms() - self._base.time_ms() if self._held else self._ahead_ms
 
     @property
@@ -110,7 +110,7 @@ class AdjustableClock:
         return self.monotonic() + self._elapsed_ahead if self._held is None else self._held[1]
 
     def hold(self, at_ms: int | None = None) -> None:
-        """Freeze the clock, at the wall-clock time `at_ms` if given."""
+        """Freeze the clock at the wall-clock time `at_ms`, or at the current time if `at_ms` is None."""
         self._held = (self.time_ms() if at_ms is None else at_ms, self.elapsed())
 
     def advance(self, seconds: float = 0.0, *, ms: int = 0) -> None:
@@ -125,6 +125,6 @@ class AdjustableClock:
             self._elapsed_ahead += total_ms / 1000
 
     def release(self) -> None:
-        """Unfreeze the clock and reset the wall-clock time to that of the base clock."""
+        """Unfreeze the clock and reset the wall-clock time to that of the underlying clock."""
         self._elapsed_ahead = self.elapsed() - self.monotonic()
         self._held, self._ahead_ms = None, 0

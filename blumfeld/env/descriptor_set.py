@@ -1,7 +1,7 @@
 """An epoll set for polling many sockets separately from the event loop's own selector.
 
-A caller that adds a socket must ensure that no other code reads from it while it is in the set. The set is available
-only on Linux.
+A caller that adds a socket must ensure that no other code reads from the socket while it is in the set. The set is
+available only on Linux.
 """
 
 from __future__ import annotations
@@ -53,12 +53,12 @@ class DescriptorSet:
     def ready(self, limit: int) -> list[int]:
         """Return up to `limit` descriptors that are readable or at EOF, without blocking.
 
-        Ready descriptors beyond the limit are returned first by the next call.
+        If more than `limit` descriptors are ready, the next call returns the remaining ones first.
         """
         return [descriptor for descriptor, _ in self._epoll.poll(0, limit)]
 
     def close(self) -> None:
-        """Stop watching and close the epoll set."""
+        """Stop calling the callback passed to `watch`, and close the epoll set."""
         self.unwatch()
         self._epoll.close()
 

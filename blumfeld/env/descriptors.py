@@ -1,4 +1,4 @@
-"""Reserve the highest file descriptor numbers for files, so that sockets cannot use them all.
+"""Reserve the highest file descriptor numbers for files, so that sockets cannot exhaust the descriptors.
 
 A rejected connection can be retried, but a log that cannot open a file takes its whole log directory offline.
 """

@@ -234,15 +234,15 @@ This margin is needed because a read starts at the preceding index entry.
 
 
 def _with_path(error: OSError, path: str) -> OSError:
-    """Return a copy of `error` that includes the path, which the OS omits for operations on an open file."""
+    """Return a copy of `error` that includes the path. The OS omits the path for operations on an open file."""
     return OSError(error.errno, error.strerror, path)
 
 
 class RealFile:
     """An operating system file that is read and written by position (`pread`, `pwritev`).
 
-    `RWF_NOWAIT` reveals whether data is in the page cache. Where Python or the file system lacks it, recent writes are
-    assumed to be cached, so that a consumer at the end of a log is served without a worker thread.
+    `RWF_NOWAIT` reveals whether data is in the page cache. Where Python or the file system lacks that flag, recent
+    writes are assumed to be cached, so that a consumer at the end of a log is served without a worker thread.
     """
 
     __slots__ = ("_fd", "_has_nowait", "_period_from", "_period_s", "_recent_from", "_written_to", "path", "size")

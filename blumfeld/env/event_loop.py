@@ -1,4 +1,4 @@
-"""An event loop for the test kit's client, whose timers keep running while a test freezes time."""
+"""An event loop whose timers keep running while a test freezes time. The client in `blumfeld.testing` uses it."""
 
 from __future__ import annotations
 

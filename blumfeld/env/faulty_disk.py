@@ -11,8 +11,9 @@ tracks the changed entries since the last `sync_directory()`. `crash()` uses the
   rename is atomic. For half of the seeds, changes to different names keep their order too, as in a journaling file
   system.
 
-`kill()` simulates a process crash, which keeps all written data. Both methods invalidate every handle and lock. ENOSPC,
-EIO or a silent no-op can be injected into any call. Open handles are tracked so that tests can detect leaks.
+`kill()` simulates a process crash, which keeps all written data. Both `crash()` and `kill()` invalidate every handle
+and lock. ENOSPC, EIO or a silent no-op can be injected into any call. Open handles are tracked so that tests can detect
+leaks.
 """
 
 from __future__ import annotations
@@ -86,8 +87,8 @@ class FaultyNode(Node):
         """Make some of the file's unsynced changes durable, as a power loss would leave them.
 
         The file gets the size that it had after the first `until` changes. If `ordered` is true, those changes are
-        applied in order, and the last one may be torn. Otherwise each sector independently keeps its first few writes,
-        and their number is random.
+        applied in order, and the last one may be torn. Otherwise a random cutoff is chosen for each sector, and only
+        the writes before the cutoff reach that sector.
         """
         pending, size = self.pending, self.durable_size
         for position, data in pending[:until]:
@@ -137,8 +138,8 @@ def _put(content: bytearray, position: int, data: bytes) -> None:
 def _next_truncation(pending: list[_Write], start: int, size: int) -> int:
     """Return the index of the first unsynced truncation at or after `start`.
 
-    The result is `len(pending)` if there is no such truncation. A later change can survive a power loss only if this
-    truncation does too.
+    The result is `len(pending)` if there is no such truncation. The index matters because a change made after the
+    truncation can survive a power loss only if the truncation survives too.
     """
     for index, (position, data) in enumerate(pending):
         if data is None:
@@ -221,7 +222,7 @@ class Fault:
 
 
 class PowerCut(BaseException):
-    """A simulated power loss during a call. Every later call raises it too, until `crash()` is called.
+    """A simulated power loss during a disk call. Later calls also raise this exception, until `crash()` is called.
 
     It derives from `BaseException` so that ordinary error handlers do not catch it.
     """
@@ -339,8 +340,8 @@ class FaultyDisk(TreeDisk[FaultyNode]):
         """Make matching disk calls fail with errno `code`.
 
         If `code` is None, the calls silently do nothing, which can simulate a missing fsync. `operation` is a method
-        name of `File` or `Disk`, or None for any method. `path` is a substring of the path. Reads cannot be made
-        no-ops. `recover` removes the rule.
+        name of `File` or `Disk`, or None for any method. A call matches if its file path contains `path`. Reads cannot
+        be made no-ops. `recover` removes the fault.
         """
         fault = Fault(code, operation, path, after, times)
         self._faults.append(fault)

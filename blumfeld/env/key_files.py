@@ -61,7 +61,8 @@ def _memory_file() -> int | None:
 def temporary_key_file(data: bytes) -> Iterator[str]:
     """Write `data` to a temporary file, yield its path, and remove the file afterwards.
 
-    The file is kept in memory if the platform supports that. Otherwise only the current user can read it.
+    The file is kept in memory if the platform supports that. Otherwise it is created on disk, where only the current
+    user can read it.
     """
     descriptor = _memory_file()
     if descriptor is not None:

@@ -1,8 +1,8 @@
 """A pool of reusable buffers for large file reads.
 
-Allocating a 1 MiB buffer costs 256 page faults, which is slower than copying cached file data into it. Callers never
-return buffers explicitly: a buffer is free when its reference count shows that no view of it remains. If reference
-counts are unreliable (other interpreters, free-threaded builds), every read allocates a new buffer.
+Allocating a 1 MiB buffer causes 256 page faults, and these take longer than copying cached file data into the buffer.
+Callers never return buffers explicitly: a buffer is free when its reference count shows that no view of it remains. If
+reference counts are unreliable (other interpreters, free-threaded builds), every read allocates a new buffer.
 
 Invariants:
 - A buffer is never handed out while a view of it exists.
@@ -48,7 +48,10 @@ class ReadBuffers:
             return self._allocate(size, too_small)
 
     def _allocate(self, size: int, too_small: list[int]) -> memoryview:
-        """Allocate a buffer, and pool it if it fits after evicting smaller free buffers."""
+        """Allocate a buffer, and add it to the pool if there is room.
+
+        To make room, evict the free buffers that were too small for this read. `too_small` holds their indexes.
+        """
         capacity = -(-size // STEP_BYTES) * STEP_BYTES
         while too_small and self._pooled_bytes + capacity > MAX_POOLED_BYTES:
             self._pooled_bytes -= len(self._buffers.pop(too_small.pop()))
@@ -60,7 +63,7 @@ class ReadBuffers:
 
 
 def _reference_counts(buffers: list[bytearray]) -> list[int]:
-    """Return the reference count of each buffer, as seen from this function."""
+    """Return the reference count of each buffer, including the references that this function holds."""
     return [sys.getrefcount(buffer) for buffer in buffers]
 
 

@@ -28,7 +28,7 @@ class Threads(Protocol):
         ...
 
     def voluntary_switches(self) -> int:
-        """Return how often the calling thread has blocked, which is mostly on disk I/O.
+        """Return the number of times that the calling thread has blocked. Disk I/O is the usual cause.
 
         The result is 0 if the OS does not report this count.
         """
@@ -37,7 +37,7 @@ class Threads(Protocol):
     def tune_for_load(self) -> None:
         """Prepare the process for heavy load.
 
-        Where the platform supports it, large freed memory blocks are then returned to the OS.
+        This configures the allocator to return large freed memory blocks to the OS, where the platform supports that.
         """
         ...
 
@@ -64,8 +64,8 @@ class RealThreads:
 def run_in_daemon_thread(work: Callable[[], T], name: str) -> asyncio.Future[T]:
     """Run `work` in its own daemon thread and return a future for the result.
 
-    Use this for calls that cannot be interrupted and may block on other systems. The thread does not delay process
-    exit.
+    Use this for calls that cannot be interrupted and may block while waiting for an external system. The thread does
+    not delay process exit.
     """
     loop = asyncio.get_running_loop()
     done: asyncio.Future[T] = loop.create_future()

@@ -14,8 +14,8 @@ class StorageError(Exception):
 class CorruptLog(StorageError):
     """Flushed data is damaged or missing, so the log cannot be served.
 
-    If the caller accepts the data loss, the log is reopened with `intact_offset` as its recovery point. This is the
-    base offset of the first segment that recovery must scan.
+    If the caller accepts the data loss, the log is reopened with `intact_offset` as its recovery point. `intact_offset`
+    is the base offset of the first segment that recovery must scan.
     """
 
     def __init__(self, message: str, *, intact_offset: int = 0) -> None:
@@ -24,7 +24,7 @@ class CorruptLog(StorageError):
 
 
 class IncompleteLog(CorruptLog):
-    """The partition directory or its last segments were removed. The files that remain show no damage."""
+    """A log's directory or its last segments are missing, but the remaining files show no damage."""
 
 
 class WouldBlock(Exception):

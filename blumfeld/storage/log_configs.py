@@ -1,7 +1,7 @@
 """Builds each log's configuration from the broker's configuration and the topic's overrides.
 
-Most topics have no overrides or the same ones, so equal configurations are computed once and shared. This saves a fifth
-of the time needed to create a thousand topics.
+Most topics have either no overrides or the same overrides as other topics, so equal configurations are computed once
+and shared. This saves a fifth of the time needed to create a thousand topics.
 """
 
 from __future__ import annotations

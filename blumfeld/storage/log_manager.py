@@ -1,8 +1,8 @@
 """Manages a broker's log directories and the logs in them.
 
 The log manager opens, creates, flushes, checkpoints, cleans and closes logs. Topic IDs and configs are passed in by the
-caller. It runs on the event loop and hands blocking work to an executor. The exceptions are `open` and `close`, which
-block and may run in another thread while the manager is otherwise unused.
+caller. It runs on the event loop and hands blocking work to an executor. `open` and `close` do their blocking work
+directly, and may be called in another thread while the manager is otherwise unused.
 
 Invariants:
 - A partition has one current log, in one directory. `futures` holds the logs that will replace current ones.
@@ -179,7 +179,10 @@ class LogManager:
         self._is_open = True
 
     def _abort_startup(self) -> None:
-        """Restore the clean shutdown markers and release the directories when startup fails before loading logs."""
+        """Undo a startup that failed before any log was loaded.
+
+        This restores the clean shutdown markers and unlocks the log directories.
+        """
         for directory in self._online():
             if directory.clean_epoch is not None:
                 with suppress(OSError):
@@ -260,10 +263,10 @@ class LogManager:
     ) -> Log:
         """Return a partition's log with the topic's configuration applied, creating it if necessary.
 
-        A new log is placed in the directory `directory_id` if one is assigned, and otherwise normally in the directory
-        with the fewest logs. If `holds_data` is true, the replica is known to have records. If those records may be in
-        a directory that is offline or no longer in log.dirs, this method raises an error instead of creating an empty
-        log.
+        A new log is placed in the assigned directory `directory_id`. Without an assignment, it is placed in the
+        directory that was set with `prefer`, or else in the uncordoned directory with the fewest logs. If `holds_data`
+        is true, the replica is known to have records. If those records may be in a directory that is offline or no
+        longer in log.dirs, this method raises an error instead of creating an empty log.
 
         Raises:
             StorageError: No directory is online, or the log is damaged, is unavailable or has another topic ID.
@@ -309,8 +312,8 @@ class LogManager:
     ) -> None:
         """Check a log found at startup for missing segments and damaged batches.
 
-        A damaged log is closed. `leader_epoch` is the partition's current leader epoch. `was_lost` is true if the
-        broker reported at an earlier startup that this replica had lost records. Raises OSError.
+        A damaged log is closed. `leader_epoch` is the partition's current leader epoch. `was_lost` is true if, at an
+        earlier startup, the broker reported a loss of records for this replica. Raises OSError.
         """
         key, log = (topic, partition), self.get(topic, partition)
         if log is None or log not in self._unconfigured:
@@ -335,7 +338,7 @@ class LogManager:
             raise
 
     def mark_lost(self, stored: StoredLog, message: str) -> None:
-        """Mark a partition as having lost records, because its log was renamed to a stray log."""
+        """Mark a partition as damaged after its log was renamed to a stray log, whose records are no longer served."""
         self._log_dir_of(stored).damaged[stored.topic, stored.partition] = IncompleteLog(message)
 
     def accept_loss(self, topic: str, partition: int) -> None:
@@ -375,7 +378,8 @@ class LogManager:
     def mark_recreated(self, log: Log, leader_epoch: int) -> None:
         """Create the files of an empty log that replaces a lost one, and record its leader epoch.
 
-        The epoch makes this log take precedence if the lost log reappears. The log is flushed in the background.
+        If the lost log reappears, the recorded epoch makes the broker prefer the new log. The new log is flushed in the
+        background.
         """
         log.assign_epoch(leader_epoch, log.log_end_offset)
         try:
@@ -429,8 +433,8 @@ class LogManager:
     def _reserve_name(self, key: TopicPartition) -> None:
         """Reserve a new partition's directory name on a case-insensitive file system.
 
-        Raise StorageError if the name of an existing log differs only in case. The controller can allow such topic
-        names if it runs on a node with a case-sensitive file system.
+        Raise StorageError if the new name differs only in case from the name of an existing log. Such topics can exist
+        because a controller on a case-sensitive file system does not reject them.
         """
         lowercase = (key[0].lower(), key[1])
         other = self._by_lowercase_name.get(lowercase)
@@ -545,7 +549,7 @@ class LogManager:
         return next(directory for directory in self.directories if directory.id == stored.directory_id)
 
     def delete(self, topic: str, partition: int) -> None:
-        """Remove a partition's logs now, and delete their files after file.delete.delay.ms."""
+        """Stop serving a partition's logs now, and delete their files after file.delete.delay.ms."""
         for stored in self.stored_logs((topic, partition)):
             self.discard(stored)
 
@@ -554,7 +558,10 @@ class LogManager:
         self._remove_stored(stored, None)
 
     def set_aside(self, stored: StoredLog, reason: str) -> None:
-        """Close a log and rename it to a stray log. A broker that keeps its logs in memory deletes it instead."""
+        """Close a log and rename it to a stray log, which is kept on disk but not served.
+
+        A broker that keeps its logs in memory deletes the log instead.
+        """
         self._remove_stored(stored, reason)
 
     def _remove_stored(self, stored: StoredLog, reason_to_keep: str | None) -> None:
@@ -581,7 +588,7 @@ class LogManager:
             self._futures.detach(log)
 
     def _dispose_log(self, log: Log, reason_to_keep: str | None) -> None:
-        """Close a log that is no longer registered, and delete it or keep it as a stray."""
+        """Close a log that is no longer registered, and either delete it or keep its files as a stray log."""
         self._unconfigured.discard(log)
         with log.files_lock:
             log.deleted = True
@@ -637,14 +644,14 @@ class LogManager:
 
     @property
     def has_futures(self) -> bool:
-        """Whether a future or duplicate log has existed since startup."""
+        """Whether any partition has had a future log or a duplicate log directory at some point since startup."""
         return self._futures is not None
 
     def _extra_logs(self) -> Iterable[Log]:
         return () if self._futures is None else self._futures.all()
 
     def prefer(self, topic: str, partition: int, directory: DataDirectory) -> None:
-        """Set the directory in which a partition's log will be created, if it is created later."""
+        """Set the preferred log directory for a partition whose log has not been created yet."""
         self._preferred.pop((topic, partition), None)
         self._preferred[topic, partition] = directory
         if len(self._preferred) > _MAX_PREFERRED:
@@ -688,7 +695,10 @@ class LogManager:
 
     @property
     def first_directory_id(self) -> bytes:
-        """The ID of the first directory in log.dirs, even if it is offline. It is empty if it could not be read."""
+        """The ID of the first directory in log.dirs, even if that directory is offline.
+
+        The value is empty if the ID could not be read.
+        """
         return self.directories[0].id
 
     def directory_of(self, log: Log) -> bytes:
@@ -707,8 +717,8 @@ class LogManager:
     def request_flush(self, log: Log, offset: int) -> Future[int]:
         """Flush a log up to `offset` in a worker thread, and return a future for the recovery point.
 
-        Concurrent requests for one log share an fsync. The future fails with the OSError that took the directory
-        offline.
+        Concurrent requests for one log share an fsync. If the log directory is offline or fails, the future raises the
+        OSError that took it offline.
         """
         return self._commit.request(log, offset)
 

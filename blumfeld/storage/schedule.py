@@ -1,4 +1,7 @@
-"""Runs periodic tasks at fixed intervals when the caller polls, starting one interval after creation."""
+"""Runs periodic tasks without timers: the caller polls, and each poll runs the tasks that are due.
+
+Each task is first due one interval after the schedule is created.
+"""
 
 from __future__ import annotations
 
@@ -15,13 +18,19 @@ class Schedule:
     __slots__ = ("_next_ms", "_tasks")
 
     def __init__(self, clock: Clock, tasks: Sequence[tuple[int, Callable[[int], None]]]) -> None:
-        """Schedule the tasks, given as pairs of an interval in milliseconds and a function that takes the time."""
+        """Schedule the tasks.
+
+        Each task is a pair: an interval in milliseconds, and a function that is called with the current time.
+        """
         now_ms = clock.time_ms()
         self._tasks = tasks
         self._next_ms = [now_ms + interval_ms for interval_ms, _ in tasks]
 
     def run(self, now_ms: int) -> None:
-        """Run the tasks that are due. If the clock was set back, the affected tasks run now and are rescheduled."""
+        """Run the tasks that are due.
+
+        A task also runs if it is due more than one interval from now, which means that the clock was set back.
+        """
         for index, (interval_ms, task) in enumerate(self._tasks):
             if now_ms >= self._next_ms[index] or now_ms < self._next_ms[index] - interval_ms:
                 self._next_ms[index] = now_ms + interval_ms

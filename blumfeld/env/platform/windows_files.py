@@ -2,8 +2,8 @@
 
 Windows renames or removes an open file only if it was opened with FILE_SHARE_DELETE. Even then, Windows can neither
 replace the open file nor rename its directory. This module therefore tracks the open files. Before an open file is
-replaced, it gets a temporary name. When a directory is renamed, its files are closed and reopened with the same
-descriptor numbers.
+replaced, this module renames it to a temporary name. When a directory is renamed, its files are closed and reopened
+with the same descriptor numbers.
 
 Invariant: a descriptor is used only under its own lock, and `_names_lock` is taken before any such lock.
 """

@@ -3,11 +3,12 @@
 A record is kept if its key has no newer offset, unless it is a tombstone whose delete horizon has passed. Records
 without a key and records of aborted transactions are removed. A transaction marker is removed once its transaction has
 no data left and its own delete horizon has passed. Records are copied unchanged, except that timestamps are re-encoded
-when a batch gets a delete horizon.
+when a batch gets a delete horizon (the time after which its tombstones or marker may be removed).
 
 A batch that loses all its records is kept as an empty batch if it is an active producer's last batch (to preserve its
-sequence and epoch) or the last batch of the segment (to preserve the end offset). An active producer with no data batch
-in its epoch keeps its whole marker; Kafka empties that marker and so loses the epoch when it rebuilds producer state.
+sequence and epoch) or the last batch of the segment (to preserve the end offset). If an active producer has no data
+batch in its current epoch, its transaction marker is kept intact to preserve that epoch. Apache Kafka instead empties
+such a marker, and so loses the epoch when it rebuilds producer state.
 
 Invariants:
 - The offsets, producer ID, epochs and sequences of a batch never change.
@@ -52,7 +53,8 @@ class BatchFilter:
 
     Attributes:
         upper: The end offset of the segment that is being written.
-        last_batches: For each active producer, the last offset of its newest data batch (-1 if none) and its epoch.
+        last_batches: For each active producer, the last offset of its newest data batch (-1 if none) and the producer's
+            epoch.
         small_records_dropped: The number of records that `clean_small` has removed.
         yield_cpu: Called frequently, to let other threads run.
     """
@@ -93,7 +95,10 @@ class BatchFilter:
         self.small_records_dropped = 0
 
     def retained_offsets(self) -> set[int]:
-        """Return a set that includes the last offset of every data batch that must be kept even if it is empty."""
+        """Return the offsets that identify the data batches that compaction must keep even when they are empty.
+
+        A data batch must be kept if its last offset is in the returned set.
+        """
         return {self.upper - 1, *(last_offset for last_offset, _ in self.last_batches.values())}
 
     def clean_small(
@@ -162,9 +167,9 @@ class BatchFilter:
         return self._rebuild(batch, records, needs_horizon=True)
 
     def _filter(self, batch: RecordBatch, last_mapped: int, *, keep_tombstones: bool) -> tuple[list[bytes], bool]:
-        """Return the records of a batch that survive compaction, and whether one of them is a tombstone.
+        """Return the records of a batch that survive compaction, and whether they include a tombstone.
 
-        Records above the offset `last_mapped` always survive.
+        `last_mapped` is the last offset that the offset map covers. Records above it always survive.
         """
         offsets = self.offsets
         try:
@@ -205,7 +210,8 @@ class BatchFilter:
     def _must_retain(self, batch: RecordBatch) -> bool:
         """Return whether compaction must keep a batch even if it is empty.
 
-        Such a batch preserves the end offset or a producer's state.
+        The segment's last batch is kept to preserve the end offset. An active producer's last batch is kept to preserve
+        that producer's sequence and epoch.
         """
         if batch.next_offset == self.upper:
             return True

@@ -4,8 +4,8 @@ Batches must be passed in offset order.
 
 Invariants:
 - A batch counts as aborted only if it lies within the offset range of an aborted transaction of its producer.
-- A marker can be removed only if the pass has seen no batch of its transaction. Otherwise consumers could treat the
-  data as undecided or as part of another transaction.
+- A marker can be removed only if the pass has seen no data batch of the marker's transaction. Otherwise consumers could
+  treat the data as undecided or as part of another transaction.
 """
 
 from __future__ import annotations

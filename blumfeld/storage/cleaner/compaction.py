@@ -1,9 +1,9 @@
 """Decides when a log needs compaction, and runs one compaction round over it.
 
-A round is one run of the cleaner over a log, implemented as a generator. It yields functions to run in a worker thread,
-and the code between them runs on the event loop without file I/O, except to delete the output of an aborted round. A
-round first builds the offset map from the dirty section (thread). Then, for each group of segments, it writes a cleaned
-segment (thread), swaps it in (event loop) and deletes the old files (thread).
+A round is one run of the cleaner over a log, implemented as a generator. The generator yields functions to run in a
+worker thread. The code between the yields runs on the event loop and does no file I/O, except to delete the output of
+an aborted round. A round first builds the offset map from the dirty section (thread). Then, for each group of segments,
+it writes a cleaned segment (thread), swaps it in (event loop) and deletes the old files (thread).
 
 Invariants:
 - A record is not compacted if it is at or above the last stable offset, is in the active segment, or is newer than
@@ -198,7 +198,10 @@ class CompactionRound:
     # The following methods run in a worker thread.
     @contextmanager
     def _open_segment(self, segment: Segment) -> Iterator[File]:
-        """Pin and yield a segment's data file. Raise `CompactionAborted` if the segment or its log was deleted."""
+        """Yield a segment's data file, and keep the file open until the context exits.
+
+        Raise `CompactionAborted` if the segment or its log was deleted.
+        """
         try:
             with segment.data.pinned() as file:
                 yield file
@@ -228,9 +231,10 @@ class CompactionRound:
         return [*copies, self._active_aborted]
 
     def _build_offset_map(self, transactions: CleanedTransactions) -> None:
-        """Add the keys of the dirty section to the offset map until it is full.
+        """Add the keys of the dirty section to the offset map, stopping early if the map is full.
 
-        The log is flushed first, so that a crash cannot lose the newer record or abort marker that justified a removal.
+        The log is flushed first, so that a crash cannot lose the newer record or abort marker that caused compaction to
+        remove an older record.
         """
         self.log.flush()
         first_dirty = self._to_clean.first_dirty
@@ -255,7 +259,7 @@ class CompactionRound:
         self._limits.throttle(size)
 
     def _rewrite(self, group: list[Segment], written: list[Segment]) -> None:
-        """Compact a group of segments into one new `.cleaned` segment, and add it to `written`.
+        """Compact a group of segments into one new `.cleaned` segment, and add the new segment to `written`.
 
         If the group is a single segment and compaction changed nothing, the copy is discarded and `written` stays
         empty.

@@ -1,11 +1,12 @@
 """Compacts logs one at a time, starting with the log that has the highest dirty ratio.
 
-The cleaner tracks each log's checkpoint and the logs that cannot be cleaned. Its worker thread yields to appends and is
-limited by log.cleaner.io.max.bytes.per.second. The log manager calls `poll` periodically on the event loop.
+The cleaner tracks each log's checkpoint and the logs that cannot be cleaned. Its worker thread pauses during appends
+and is limited by log.cleaner.io.max.bytes.per.second. The log manager calls `poll` periodically on the event loop.
 
 Invariants:
 - At most one round runs at a time.
-- A checkpoint never exceeds the end of the last finished round, or the offset to which the log was truncated.
+- A log's checkpoint (its first dirty offset) never exceeds the offset that its last finished compaction round reached.
+  If the log is truncated, the checkpoint is lowered to at most the truncation offset.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ YIELD_S = 0.0001
 
 
 class CleanerThrottle:
-    """Limits the speed of the compaction thread, and aborts the round after `stop` is called."""
+    """Limits the speed of the compaction thread, and aborts the running compaction after `stop` is called."""
 
     def __init__(self, clock: Clock, bytes_per_second: float, log_dir: LogDirectory) -> None:
         self._monotonic = clock.monotonic
@@ -215,7 +216,7 @@ class LogCleaner:
             self.changed = True
 
     def remove(self, topic: str, partition: int) -> None:
-        """Remove the checkpoint and the uncleanable mark of a deleted log."""
+        """Remove a deleted log from the cleaner's checkpoints and from its list of uncleanable logs."""
         self.uncleanable.pop((topic, partition), None)
         if self.checkpoints.pop((topic, partition), None) is not None:
             self.changed = True

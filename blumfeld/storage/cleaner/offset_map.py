@@ -1,6 +1,7 @@
 """Maps each key in the dirty section of a log to its latest offset, within a memory limit.
 
-Long keys are stored as 40-byte BLAKE2b digests, which cannot equal a shorter key.
+Long keys are stored as 40-byte BLAKE2b digests. Keys that are stored unhashed are shorter than that, so they cannot be
+confused with a digest.
 
 Invariants:
 - `get` returns only offsets that were stored for the same key, barring a hash collision.

@@ -8,9 +8,9 @@ Invariants:
 - `.kafka_cleanshutdown` is removed before any log is opened, and written only after all logs are closed.
 - The directory is synced at startup before its checkpoints are used, because the previous process may have stopped
   between renaming a checkpoint and syncing it.
-- A recovery point on disk never exceeds the durable data. The recovery point is lowered before its log is truncated,
-  and removed before a new partition with the same name is created. In both cases, checkpoint writes that were queued
-  earlier are skipped.
+- A recovery point on disk never exceeds the durable data. The recovery point is lowered before its log is truncated. It
+  is removed before a deleted partition's name is reused for a new log. In both cases, checkpoint writes that were
+  queued earlier are skipped.
 """
 
 from __future__ import annotations
@@ -192,7 +192,7 @@ class DataDirectory(LogDirectory):
     def lower_checkpoints(self, log: Log, offset: int) -> None:
         """Lower a log's checkpoints on disk before the log is truncated to `offset`.
 
-        The checkpoints are the recovery point, the log start offset and the cleaner offset.
+        This applies to the checkpointed recovery point, log start offset and cleaner offset.
         """
         key = (log.topic, log.partition)
         before = max(offset - 1, 0)  # Recovery must scan the truncated segment even if it ends exactly at `offset`.
@@ -230,10 +230,10 @@ class DataDirectory(LogDirectory):
         return self.written[checkpoint.LOG_START_OFFSETS].get((log.topic, log.partition), 0)
 
     def remove_from_checkpoints(self, key: TopicPartition, existing: Callable[[], Iterable[TopicPartition]]) -> None:
-        """Remove a partition's checkpoint entries before a new log with the same name is created.
+        """Remove a partition's old checkpoint entries before a new log is created for that partition.
 
-        `existing` returns the partitions that have a log. The entries of other partitions without a log are removed
-        too, so that recreating many partitions needs only one write.
+        `existing` returns the partitions that have a log. The entries of any other partition that has no log are
+        removed as well, so that recreating many partitions needs only one write.
         """
         with self._write_lock:
             self._invalidate_queued_writes()

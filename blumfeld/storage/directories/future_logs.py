@@ -1,7 +1,7 @@
-"""Manages future logs: copies of a partition in another log directory that will replace its current log (KIP-113).
+"""Manages future logs: the copies through which partitions move between log directories (KIP-113).
 
-A future log is stored in a directory named `topic-N.<unique>-future`. The swap has three steps, so that a crash at any
-point leaves a complete log:
+A future log is stored in a directory named `topic-N.<unique>-future`. It replaces the partition's current log in three
+steps, so that a crash at any point leaves a complete log:
 1. `prepare` (in a thread) flushes the future log and renames its directory to `topic-N`.
 2. `FutureLogs.swap` makes the future log current once it has all records. This happens only in memory. The replaced log
    is called the "former log" from then on.
@@ -43,8 +43,8 @@ def truncate_to_match(future: Log, current: Log) -> None:
     """Truncate `future` to the records that it shares with `current` (KIP-101). May raise OSError.
 
     After a crash, `current` can start at a lower offset than before, because the log start offset is checkpointed only
-    periodically. If it starts before `future`, then `future` is emptied so that copying starts again, because records
-    cannot be prepended to a log.
+    periodically. Records cannot be prepended to a log, so if `current` starts before `future`, then `future` is emptied
+    and copying starts again.
     """
     while current.log_start_offset >= future.segments[0].base_offset < future.log_end_offset:
         epoch, end = current.end_offset_for_epoch(min(future.latest_epoch, current.latest_epoch))
@@ -61,8 +61,8 @@ def truncate_to_match(future: Log, current: Log) -> None:
 def append_from(future: Log, current: Log, records: Records) -> None:
     """Append records that were read from the current log to the future log.
 
-    If the future log ends below the current log's start offset, it is emptied and restarted first. The high watermark
-    is copied too.
+    If the future log ends below the current log's start offset, the future log is first emptied and restarted at the
+    first offset to be copied. The high watermark is copied too.
 
     Raises:
         StorageError: The future log rejected the records.
@@ -112,7 +112,7 @@ def _update_paths(log: Log, directory: str) -> None:
 
 
 def _transfer_state(future: Log, current: Log) -> None:
-    """Transfer the in-memory state of `current` to `future`, because the records do not determine all of it."""
+    """Transfer the in-memory state of `current` to `future`, since not all of it can be rebuilt from the records."""
     assert future.log_end_offset == current.log_end_offset, "the future log must have caught up before the swap"
     snapshot_offset = future.producers.snapshot_offset
     future.producers, current.producers = current.producers, future.producers
@@ -128,7 +128,7 @@ def _transfer_state(future: Log, current: Log) -> None:
 def _set_topic_id(log: Log, topic_id: bytes) -> None:
     """Set a log's topic ID if it has none, for example because a crash lost partition.metadata.
 
-    Without a topic ID, the log would become a stray log.
+    Without a topic ID, the log would become a stray log, which is kept on disk but not served.
     """
     if log.topic_id is None:
         log.topic_id, log.names_changed = topic_id, True
@@ -154,7 +154,7 @@ def _contains(log: Log, other: Log) -> bool:
 
 
 def _has_gap(log: Log) -> bool:
-    """Return whether offsets are missing between two segments, because of compaction or a lost file."""
+    """Return whether the log has an offset gap between two segments. Compaction or a lost file can cause one."""
     try:
         check_continuity(log, 0, sys.maxsize)
     except CorruptLog:
@@ -225,7 +225,7 @@ class FutureLogs:
 
     # Startup
     def register_loaded(self, log: Log) -> None:
-        """Register a log found at startup that is a future log or duplicates a current log."""
+        """Register a log found at startup as either a future log or a duplicate of a partition's current log."""
         key = (log.topic, log.partition)
         if not log.directory.endswith(FUTURE):
             self._duplicates.setdefault(key, []).append(log)
@@ -235,14 +235,14 @@ class FutureLogs:
             self._futures[key] = log
 
     def choose(self, topic: str, partition: int, topic_id: bytes, directory_id: bytes) -> None:
-        """Choose a partition's current log if several log directories contain one. May raise OSError.
+        """Choose a partition's current log if several log directories contain a copy of it. May raise OSError.
 
-        Copies with another topic ID are not eligible. The others are ranked by leader epoch, then by end offset, then
-        by size, and the highest is chosen. The chosen copy is flushed before any other is removed, because its records
-        may be durable only in another copy.
+        Copies with a topic ID other than `topic_id` are not eligible. The others are ranked by leader epoch, then by
+        end offset, then by size, and the highest is chosen. The chosen copy is flushed before any other is removed,
+        because until then the only durable version of its records may be in another copy.
 
-        A copy that may have records that the chosen copy lacks becomes a stray log. Of the remaining copies, the one in
-        the log directory `directory_id` becomes the future log, and the others are deleted.
+        If a copy may have records that the chosen copy lacks, it is kept on disk as a stray log. Of the remaining
+        copies, the one in the log directory `directory_id` becomes the future log, and the others are deleted.
         """
         key = (topic, partition)
         future = self._futures.get(key)
@@ -305,13 +305,13 @@ class FutureLogs:
                     log.truncate_to(offset)
 
     def drop_former(self, topic: str, partition: int) -> None:
-        """Delete a partition's former log after its future log has replaced it."""
+        """Delete the log that a partition used before `swap` replaced it with the future log."""
         log = self._former.pop((topic, partition), None)
         if log is not None:
             self._dispose(log, None)
 
     def promote(self, topic: str, partition: int) -> Log | None:
-        """Make a future log the current log of a partition that has no current log.
+        """Promote a partition's future log to its current log. The partition must not have a current log.
 
         Raises StorageError or OSError.
         """

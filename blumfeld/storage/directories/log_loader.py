@@ -4,7 +4,8 @@ Small logs in the page cache are recovered sequentially, because threads would o
 takes over once recovery turns out to be slow or to wait for the disk.
 
 Invariants:
-- A directory that is not named like a partition is ignored. Only `topic-N.<unique>-delete` directories are deleted.
+- A directory that is not named like a partition is never opened. It is deleted only if its name has the form
+  `topic-N.<unique>-delete`.
 - A damaged future log becomes a stray log, and the partition is copied to a new future log.
 """
 
@@ -55,7 +56,7 @@ Logs are grouped because waking a thread costs as much as opening a small log.
 
 
 def deleted_name(topic: str, partition: int, unique: str) -> str:
-    """Return the `topic-N.<unique>-delete` name of a deleted log's directory, shortened to 255 characters."""
+    """Return the `topic-N.<unique>-delete` name of a deleted log's directory, in at most 255 characters."""
     suffix = f"-{partition}.{unique}{_DELETED}"
     return topic[: _MAX_NAME_LENGTH - len(suffix)] + suffix
 
@@ -118,7 +119,7 @@ def _stray(directory: DataDirectory, name: str) -> strays.StrayLog | None:
 
 
 def mark_missing_logs(directories: list[DataDirectory], logs: list[Log]) -> None:
-    """Mark as damaged each partition that has records according to a checkpoint but has no directory."""
+    """Mark a partition as damaged if its directory is missing although a checkpoint shows that it had records."""
     present = {(log.topic, log.partition) for log in logs if not log.directory.endswith(FUTURE)}
     present.update(key for directory in directories for key in directory.damaged)
     for directory in directories:
@@ -134,7 +135,7 @@ def mark_missing_logs(directories: list[DataDirectory], logs: list[Log]) -> None
 def open_intact_part(directory: DataDirectory, key: tuple[str, int], damage: CorruptLog, config: LogConfig) -> Log:
     """Open a damaged log up to its first bad batch. The rest is saved as a stray log.
 
-    Raises `CorruptLog` if even that fails, and OSError if the disk fails.
+    Raises `CorruptLog` if the intact part cannot be opened either, and OSError if the disk fails.
     """
     return Log.open(
         f"{directory.path}/{key[0]}-{key[1]}",
@@ -149,7 +150,7 @@ def open_intact_part(directory: DataDirectory, key: tuple[str, int], damage: Cor
 
 
 def _start_offset(directory: DataDirectory, key: tuple[str, int]) -> int:
-    """Return the checkpointed log start offset of a partition, or 0 if it is missing or corrupt.
+    """Return the checkpointed log start offset of a partition, or 0 if the value is missing or corrupt.
 
     After a clean shutdown, a value beyond the checkpointed log end counts as corrupt. Using it would empty the
     log.

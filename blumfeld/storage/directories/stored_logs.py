@@ -1,4 +1,4 @@
-"""The description of one log on disk, from which the broker decides whether to serve, keep or delete the log."""
+"""Describes a log on disk, so that the broker can decide whether to serve it, keep it unserved or delete it."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ if TYPE_CHECKING:
 
 
 class StoredLog(NamedTuple):
-    """The identity of a partition's log on disk, which may be a current, future or damaged log.
+    """A description of a partition's log on disk. The log can be a current, future or damaged log.
 
     A damaged log is not open, so its `log` is None and its `latest_epoch` is -1.
     """

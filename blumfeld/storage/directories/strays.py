@@ -2,7 +2,7 @@
 
 A log becomes a stray when the broker cannot use it and nothing proves that its records may be deleted. Its directory is
 renamed to `topic-N.<unique>-stray`, as in Apache Kafka. Records that are cut off the end of a log, but may have been
-acknowledged, are saved in a directory with the same kind of name.
+acknowledged, are also saved in a `-stray` directory.
 
 Invariant: the broker never changes or deletes a stray log, except to remove the `.deleted` files that were already
 scheduled for deletion before the rename.
@@ -94,7 +94,7 @@ def rename_to_stray(log_dir: LogDirectory, path: str, topic: str, partition: int
 
 
 def _unused_name(log_dir: LogDirectory, topic: str, partition: int) -> str:
-    """Return an unused stray log name. It is based on the time, so that a partition's strays sort by age."""
+    """Return an unused stray log name. The name is based on the time, so that stray logs sort by age."""
     number = log_dir.clock.time_ms() << 64
     while log_dir.disk.exists(f"{log_dir.path}/{stray_name(topic, partition, f'{number:032x}')}"):
         number += 1

@@ -124,7 +124,10 @@ def append_as_leader(
 
 
 def _find_duplicate(log: Log, batches: list[RecordBatch]) -> AppendResult | None:
-    """Return the original result if one of the batches is a duplicate, and None otherwise (KIP-98)."""
+    """Check whether one of the batches is a retry of a batch that is already in the log (KIP-98).
+
+    If so, return the result of the earlier append. Otherwise return None.
+    """
     for batch in batches:
         if batch.producer_id < 0:
             continue
@@ -142,7 +145,7 @@ def _find_duplicate(log: Log, batches: list[RecordBatch]) -> AppendResult | None
 
 
 def _find_original_batch(log: Log, batch: RecordBatch) -> WrittenBatch | None:
-    """Return the batch among the producer's last five that `batch` duplicates, or None.
+    """Search the producer's last five batches for one that `batch` duplicates. Return that batch, or None.
 
     After a restart, those batches may first have to be recovered from the log.
 
@@ -173,9 +176,10 @@ def _prepare(
     leader_epoch: int,
     now_ms: int,
 ) -> tuple[bytearray | memoryview, list[RecordBatch]]:
-    """Prepare the batches for writing, and return their bytes and the batches.
+    """Prepare the batches for writing, and return a pair: the buffer to write and the batches in that buffer.
 
-    This recompresses them if needed, and sets their offsets, epoch and timestamps.
+    A batch that validation has rewritten (for example, recompressed) is replaced with the new version. Each batch then
+    gets its offsets, leader epoch and timestamp.
     """
     config = log.config
     view = memoryview(records)
@@ -340,7 +344,7 @@ def append_as_follower(log: Log, records: Buffer, now_ms: int) -> AppendResult:
 
 
 def _append_plain_fetched(log: Log, records: memoryview, now_ms: int) -> AppendResult | None:
-    """Append fetched batches that continue the active segment in the same leader epoch and are not transactional.
+    """Append non-transactional fetched batches that start at the log end offset and have the log's latest epoch.
 
     This is the follower's fast path. It updates the producer state directly after the write, without validating the
     batches on a copy of that state, because the update cannot fail for such batches. Return None, without changing the
@@ -439,9 +443,9 @@ def roll(log: Log, base_offset: int) -> Segment:
     """Roll the log to a new active segment, write a producer snapshot, and return the segment.
 
     `base_offset` is the offset of the next batch. It is above the log end offset if compaction on the leader left a
-    gap. Kafka then begins the new segment at `base_offset`. This function begins it at the log end offset, unless the
-    gap is too large for a relative offset. Segments thus have no gaps between them, so recovery can detect a segment
-    that has lost its tail.
+    gap. In that case, Apache Kafka would begin the new segment at `base_offset`. This function instead begins it at the
+    log end offset, unless the gap is too large for a 32-bit relative offset. Segments thus have no gaps between them,
+    so recovery can detect a segment that has lost its tail.
 
     If the active segment is empty and already has the new base offset, it is reused.
     """
@@ -471,7 +475,7 @@ def roll(log: Log, base_offset: int) -> Segment:
 
 
 def roll_back(log: Log, segment: Segment, size: int, error: OSError) -> AppendResult:
-    """Take the directory offline, truncate the failed write, and return KAFKA_STORAGE_ERROR."""
+    """Take the log directory offline, remove a failed write from the segment, and return KAFKA_STORAGE_ERROR."""
     log.log_dir.fail(error, f"appending to {log.topic_partition}")
     segment.size = min(segment.size, size)
     try:
@@ -483,7 +487,10 @@ def roll_back(log: Log, segment: Segment, size: int, error: OSError) -> AppendRe
 
 
 def memory_limit_error(log: Log, bound: MemoryBound) -> AppendResult:
-    """Return the result of an append that exceeds the memory limit. It has the same error code as a full disk."""
+    """Return the error result for an append that exceeds the memory limit.
+
+    The error code is the one that a full disk causes.
+    """
     return AppendResult(
         ErrorCode.KAFKA_STORAGE_ERROR,
         log_start_offset=log.log_start_offset,

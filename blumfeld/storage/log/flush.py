@@ -9,8 +9,8 @@ Invariants:
 - `Log.sealed_to` is the base offset below which all segments are durable, including their indexes. Flushing the active
   segment can move the recovery point beyond `sealed_to`, but recovery must still scan from `sealed_to`. The checkpoint
   file therefore stores `Log.checkpoint_point` instead of the recovery point.
-- If a `GroupCommit` request is for an offset that is not durable yet, only a flush that started after the request
-  completes it. Cancelling one request does not affect the other requests.
+- A `GroupCommit` request for an offset that is not durable yet waits for a new flush. A flush that was already running
+  when the request arrived does not complete the request. Cancelling one request does not affect the other requests.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ def flush(log: Log, up_to: int | None = None) -> int:
 def _has_unsynced_indexes(log: Log, end: int) -> bool:
     """Return whether a segment below `end` has indexes that need syncing.
 
-    That is the case if the segment was sealed after its last sync.
+    That is the case if the segment was sealed (closed for writing) after its last sync.
     """
     return log.segments[-1].base_offset > log.sealed_to < end
 
@@ -97,7 +97,7 @@ def _sync(log: Log, end: int) -> int:
 def _sync_segment(log: Log, segment: Segment, following: int | None) -> None:
     """Sync a segment's data to disk.
 
-    For a sealed segment, also sync its indexes and the producer snapshot at its end.
+    If the segment is no longer the active one, also sync its indexes and the producer snapshot at its end offset.
     """
     try:
         if following is None:

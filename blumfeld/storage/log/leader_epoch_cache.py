@@ -47,10 +47,10 @@ class LeaderEpochs:
         return True
 
     def end_offset_for(self, epoch: int, log_end_offset: int) -> tuple[int, int]:
-        """Return the largest known epoch up to `epoch` and its end offset, as OffsetForLeaderEpoch does.
+        """Find the largest known epoch up to `epoch`, and return it with its end offset (as in OffsetForLeaderEpoch).
 
-        For an epoch older than all entries, return that epoch and the first entry's start offset. For a negative epoch
-        or one newer than all entries, return (-1, -1).
+        If `epoch` is older than all entries, return `epoch` and the first entry's start offset. If it is negative or
+        newer than all entries, return (-1, -1).
         """
         entries = self.entries
         if epoch < 0 or not entries or epoch > entries[-1][0]:

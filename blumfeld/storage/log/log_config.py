@@ -1,4 +1,4 @@
-"""Defines the parsed configuration of one log, which hot paths read as plain attributes.
+"""Defines the parsed configuration of one log. Its values are plain attributes, so hot paths can read them quickly.
 
 The fields are named after Kafka's topic configs, with `_` instead of `.`. A `LogConfig` is immutable: a config change
 replaces it through `Log.update_config`.
@@ -60,7 +60,7 @@ class LogConfig:
 
     @property
     def roll_ms(self) -> int:
-        """The maximum age of the active segment. max.compaction.lag.ms lowers it for compacted logs (KIP-354)."""
+        """The maximum age of the active segment. For compacted logs, max.compaction.lag.ms caps it (KIP-354)."""
         lag = self.max_compaction_lag_ms
         return lag if self.compact and 0 < lag < self.segment_ms else self.segment_ms
 

@@ -1,7 +1,8 @@
 """Validates record batches before a leader appends them (Kafka's `LogValidator`).
 
-These checks do not depend on the log's contents; the producer state checks sequences. This module checks batch headers,
-and `record_validator.py` checks the records. Followers and recovery check neither, so stored batches stay readable.
+These checks do not depend on the log's contents. Producer sequence numbers are checked separately, in
+`state_manager.py`. This module checks batch headers, and `record_validator.py` checks the records. Followers and
+recovery skip both sets of checks, so that they do not reject a batch that a leader has already stored.
 
 Invariant: validation modifies neither the buffer nor the log.
 """
@@ -140,7 +141,7 @@ def check(
     now_ms: int,
     validated: ValidatedRecords | None = None,
 ) -> list[ValidatedRecords | None]:
-    """Validate the batches in the same order as Kafka, and raise `AppendRejected` for the first error.
+    """Validate the batches, running the checks in Kafka's order, and raise `AppendRejected` for the first error.
 
     `validated` is the result of validating the first batch's records, if the caller has already done that. The return
     value has such a result for each batch, or None for a batch whose records were not read.
@@ -217,7 +218,8 @@ def _check_records(
 def _check_append_time(batch: RecordBatch, config: LogConfig, now_ms: int) -> None:
     """Validate a batch whose producer set the timestamp type to LogAppendTime.
 
-    As in Kafka, it is accepted only if the topic uses CreateTime and the batch's max timestamp is in the allowed range.
+    As in Kafka, the batch is accepted only if the topic uses CreateTime and the batch's max timestamp is in the allowed
+    range.
     """
     timestamp = batch.max_timestamp
     if (

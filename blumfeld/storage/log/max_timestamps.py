@@ -1,4 +1,4 @@
-"""Determines the max timestamp of batches whose header does not contain it.
+"""Determines the max timestamp of a batch when the producer left that header field unset.
 
 Some producers (sarama up to 1.45.0) leave the header's max timestamp at -1. A leader corrects the header on append.
 Earlier Blumfeld releases stored such batches unchanged, and a leader that runs such a release still sends them to its
@@ -48,8 +48,9 @@ NO_TIMESTAMP: Final = -1
 def is_unset(attributes: int, base_timestamp: int, max_timestamp: int) -> bool:
     """Return whether a producer left the max timestamp in a batch header unset.
 
-    The max timestamp counts as unset if it is negative, or if it is lower than the base timestamp of a batch without a
-    delete horizon. In a batch with LogAppendTime, it always counts as set.
+    In a batch with LogAppendTime, the max timestamp always counts as set. In other batches, a negative value counts as
+    unset. So does a value below the base timestamp, unless compaction has stored a delete horizon in the base timestamp
+    field (KIP-534).
     """
     if attributes & APPEND_TIME_FLAG:
         return False
@@ -57,7 +58,7 @@ def is_unset(attributes: int, base_timestamp: int, max_timestamp: int) -> bool:
 
 
 def is_unset_in(header: HeaderFields) -> bool:
-    """Return whether the producer left the max timestamp unset in a batch header from a segment scan."""
+    """Return whether the max timestamp is unset in `header`, a tuple of batch header fields."""
     return is_unset(header[ATTRIBUTES], header[BASE_TIMESTAMP], header[MAX_TIMESTAMP])
 
 
@@ -69,9 +70,9 @@ def from_records(batch: RecordBatch, config: LogConfig) -> int:
 
 
 def of_batch(batch: RecordBatch, config: LogConfig) -> int:
-    """Return the max timestamp of a stored batch, reading its records if the header lacks it.
+    """Return the max timestamp of a stored batch. If the header's value is unset, compute it from the records.
 
-    If the records cannot be decoded, return the larger of the two timestamps in the header.
+    If the records cannot be decoded, return the larger of the header's base timestamp and max timestamp.
     """
     if not is_unset(batch.attributes, batch.base_timestamp, batch.max_timestamp):
         return batch.max_timestamp
@@ -82,7 +83,7 @@ def of_batch(batch: RecordBatch, config: LogConfig) -> int:
 
 
 def of_scanned(header: HeaderFields, data: Buffer, config: LogConfig) -> int:
-    """Return the max timestamp of a batch from a segment scan.
+    """Return the max timestamp of a batch, given the header and bytes that a segment scan yielded for it.
 
     If the header lacks the timestamp, it is computed from the records.
     """
@@ -90,7 +91,9 @@ def of_scanned(header: HeaderFields, data: Buffer, config: LogConfig) -> int:
 
 
 def upgrade_time_indexes(directory: LogDirectory, logs: list[Log], *, has_all_logs: bool) -> None:
-    """Rebuild the time indexes that an earlier release built from batch headers without a max timestamp.
+    """Rebuild the indexes of segments in which a batch header has no max timestamp.
+
+    Earlier Blumfeld releases built the time index from the headers alone, so it is wrong for such segments.
 
     This runs once per log directory. Raises OSError.
 

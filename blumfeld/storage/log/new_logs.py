@@ -1,8 +1,8 @@
 """Creates a new log's directory lazily, when its first record is written.
 
-Thousands of partitions can be created at once, and many stay empty. Creating their files would double that work and
-slow every startup. A log that never had a record needs no directory: both Blumfeld and Apache Kafka create the log from
-the metadata.
+Thousands of partitions can be created at once, and many stay empty. Creating their files immediately would double the
+cost of partition creation and slow every startup. A log that never had a record needs no directory: if the directory is
+missing, both Blumfeld and Apache Kafka create the log from the cluster metadata.
 
 Invariant: other code must call `create_on_disk` before writing to the directory, and check `Log.is_on_disk` before
 deleting or syncing it.

@@ -103,7 +103,9 @@ def read(
 
 
 def _read_tail(log: Log, segment: Segment, offset: int, start: int, max_bytes: int, upper: int) -> ReadResult | None:
-    """Read the active segment from `offset`, whose batch is at the file position `start`, up to the offset `upper`.
+    """Read the active segment from `offset` up to the offset `upper` (exclusive).
+
+    `start` is the file position of the batch at `offset`.
 
     Return None if the position of `upper` is unknown, or if the range is too large or not in the page cache.
     """
@@ -296,15 +298,16 @@ class _SegmentRead:
     def _read_size(self, size: int, headers: int) -> int:
         """Return the number of bytes to read from the segment file.
 
-        This is normally `size`. If the records will be sent directly from the file, at most `headers` bytes are read.
+        This is normally `size`. If the records will be sent directly from the file, only batch headers are needed, so
+        at most `headers` bytes are read.
         """
         return min(size, headers) if self.in_file and size > IN_FILE_FROM_BYTES else size
 
     def _find(self) -> tuple[int, int, Buffer]:
         """Locate the batch that contains or follows the requested offset.
 
-        Return a tuple of the file position at which data was read, the batch's position within that data, and the data.
-        The batch's position is -1 if the segment has no such batch.
+        Return a tuple (start, at, data). `data` holds the bytes that were read from the file position `start`, and `at`
+        is the batch's position within `data`. `at` is -1 if the segment has no such batch.
         """
         offset, file_end, read = self.offset, self.file_end, self._read
         max_size = min(self.max_bytes, file_end)
@@ -408,7 +411,7 @@ def aborted_transactions(log: Log, start: int, end: int) -> list[AbortedTransact
 
 
 def preload_aborted(log: Log, start: int, result: ReadResult) -> Callable[[], ReadResult] | None:
-    """Return a function that completes a read and loads the transaction indexes for its offsets.
+    """Return a function that finishes the read `result` and loads the transaction indexes for the offsets read.
 
     Call the function in a worker thread, so that `aborted_transactions` does not block afterwards. Return None if
     neither the read nor the indexes need disk access.

@@ -1,8 +1,8 @@
 """Validates the records inside one batch, and rewrites the batch if it cannot be stored as it is.
 
 This is the part of Kafka's `LogValidator` whose cost depends on the records. The Produce handler runs it before the
-append and passes the result to the log. It runs in a thread if the work exceeds the limit for the event loop
-(`Budget`).
+append and passes the result to the log. The validation moves to a thread if it is too much work for the event loop;
+`Budget` sets that limit.
 
 Invariants:
 - `validate_records` reads only its arguments and modifies only the budget, so it can run in any thread.
@@ -55,7 +55,7 @@ class Budget:
         self.steps_left = _BUDGET_STEPS
 
     def spend(self, steps: int, size: int) -> None:
-        """Charge validation work against the budget, and raise WouldBlock if it is exhausted.
+        """Subtract validation work from the budget, and raise WouldBlock if the budget is exhausted.
 
         `steps` is a number of records or record headers, and `size` is a number of bytes.
         """
@@ -65,9 +65,10 @@ class Budget:
             raise WouldBlock
 
     def pause(self) -> None:
-        """Charge a fixed number of steps to the budget, and raise WouldBlock if it is exhausted.
+        """Subtract `kernel.STEPS_PER_PAUSE` steps from the budget, and raise WouldBlock if the budget is exhausted.
 
-        The validation loop calls this method each time it has processed that many records and headers.
+        A step is one record or one record header. The validation loop calls this method each time it has processed that
+        many steps.
         """
         self.spend(kernel.STEPS_PER_PAUSE, 0)
 
@@ -176,9 +177,9 @@ def _payload_within(batch: RecordBatch, config: LogConfig, budget: Budget) -> by
 def _reject_records(
     batch: RecordBatch, data: bytes, earliest: int, latest: int, pause: Callable[[], None], *, needs_key: bool
 ) -> ValidatedRecords | None:
-    """Return the error result that lists a batch's records with a missing key or an invalid timestamp.
+    """Return an error result that lists the batch's records that lack a required key or have an invalid timestamp.
 
-    Return None if there are no such records. A timestamp of -1 is not invalid.
+    Return None if there are no such records. A timestamp of -1 (no timestamp) is allowed.
     """
     found, has_invalid_timestamp = kernel.find_invalid_records(
         data, batch.record_count, batch.base_timestamp, earliest, latest, needs_key, _MAX_RECORD_ERRORS, pause

@@ -11,10 +11,11 @@ Opening has three steps:
 A gap between two scanned segments also counts as damage: a power failure has lost the tail of the earlier segment.
 Blumfeld itself leaves offset gaps only inside segments.
 
-A bad batch below the recovery point is damage to flushed data, not a torn write. Kafka truncates there and loses the
-rest; this module raises `CorruptLog`, so that the replica stays offline until another replica or an operator restores
-it. Above the recovery point the log is truncated, but intact batches after the bad one are saved as a stray log,
-because they may have been acknowledged. A bad batch below the high watermark is saved too, unless it is only zeros.
+A bad batch below the recovery point is damage to flushed data, not a torn write. Apache Kafka would truncate there and
+lose the rest. This module instead raises `CorruptLog`, so that the replica stays offline until another replica or an
+operator restores it. Above the recovery point the log is truncated, but intact batches after the bad one are saved as a
+stray log, because they may have been acknowledged. A bad batch below the high watermark is saved even if no intact
+batch follows it, unless it consists only of zeros.
 
 Invariant: opening a log twice gives the same result.
 """
@@ -254,11 +255,11 @@ def _detach_below(log: Log, start_offset: int) -> list[Segment]:
 
 
 def _remove_below_start(log: Log, segments: list[Segment], start_offset: int) -> None:
-    """Delete the files of `segments`, which `_detach_below` has removed from the log.
+    """Delete the files of the segments that `_detach_below` has removed from the log.
 
-    If the log ends below its start offset, also empty the log. Either it lost its tail in a power failure, or its start
-    offset is corrupt (the checkpoint file has no checksum). The two cases look alike, so the records are saved as a
-    stray log.
+    If the log ends below its start offset, also empty the log. This happens if the log lost its tail in a power
+    failure, or if its checkpointed start offset is corrupt (the file has no checksum). The two causes cannot be
+    distinguished, so the records are saved as a stray log instead of being deleted.
     """
     if log.segments and log.log_end_offset < start_offset:
         segments = [*segments, *log.segments][::-1]  # Newest first, so that a crash leaves no hole.
@@ -390,9 +391,9 @@ class _Progress:
 
 
 def _prepare_producers(log: Log, first: int, log_start_offset: int) -> None:
-    """Restore the producer state at the base offset of the segment with index `first`, where recovery starts.
+    """Restore the producer state as of the offset at which recovery starts.
 
-    The producer snapshots above that offset are deleted.
+    That offset is the base offset of `log.segments[first]`. The producer snapshots above it are deleted.
     """
     base = log.segments[first].base_offset
     log.snapshots.remove_above(base)
@@ -523,7 +524,7 @@ def _truncate_at_damage(
 
 
 def _save_tail(log: Log, index: int, position: int, end_offset: int, *, is_committed: bool) -> SavedTail | None:
-    """Save the data that recovery is about to truncate in a new stray log.
+    """Create a stray log that preserves the data that recovery is about to truncate.
 
     The data starts at byte `position` of the segment with the given index. It is not saved if it is only a torn last
     write.
@@ -555,7 +556,7 @@ def _has_only_zeros(segment: Segment, start: int) -> bool:
 def _set_offsets(log: Log, clean: bool, log_start_offset: int) -> None:
     """Set the log's start offset, end offset and recovery point.
 
-    A log without segments gets an empty one.
+    If the log has no segments, create an empty segment.
     """
     if not log.segments:
         segment = Segment(log.log_dir, log.directory, log_start_offset, log.config)

@@ -7,8 +7,8 @@ A replacement has three steps, so that a crash at any point leaves either the ol
 1. `prepare_replacement` (in a thread) syncs the new `.cleaned` files. They can still be discarded.
 2. `adopt_replacement` (on the event loop) makes the new segments visible to readers, without touching files.
 3. `finish_replacement` (in a thread) renames the new files to `.swap`, highest base offset first; from then on,
-   recovery completes the replacement instead of undoing it. It then renames the old files to `.deleted` and removes the
-   `.swap` suffix. The directory is synced after each of these stages.
+   recovery completes the replacement instead of undoing it. The function then renames the old files to `.deleted` and
+   removes the `.swap` suffix. The directory is synced after each of these stages.
 
 Invariant: a segment with offsets at or above the high watermark is never deleted.
 """
@@ -31,7 +31,7 @@ _logger = logging.getLogger("blumfeld.storage.removal")
 
 
 def advance_log_start_offset(log: Log, offset: int) -> ErrorCode:
-    """Raise the log start offset to `offset` if it is lower, and return an error code.
+    """Advance the log start offset to `offset`, never backwards, and return an error code.
 
     The code is OFFSET_OUT_OF_RANGE if `offset` is above the high watermark, and KAFKA_STORAGE_ERROR if the log
     directory is offline. No segments are deleted here.
@@ -51,8 +51,8 @@ def advance_log_start_offset(log: Log, offset: int) -> ErrorCode:
 def delete_old_segments(log: Log, deletable: Callable[[Segment, Segment | None], bool], reason: str) -> int:
     """Delete a log's oldest segments while `deletable` accepts them, and return their number.
 
-    `deletable` receives a segment and its successor, or None. A segment with offsets at or above the high watermark is
-    never deleted. The log start offset advances past the deleted segments.
+    `deletable` receives a segment and the next segment, which is None for the active segment. A segment with offsets at
+    or above the high watermark is never deleted. The log start offset advances past the deleted segments.
     """
     count = 0
     segments = log.segments

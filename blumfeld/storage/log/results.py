@@ -1,7 +1,7 @@
 """Defines the results of appends, reads and timestamp lookups.
 
 Failures are reported as an `ErrorCode` in the result, not as exceptions. An append that fails validation leaves the log
-unchanged. After KAFKA_STORAGE_ERROR, its batches may still be in the log.
+unchanged. If an append fails with KAFKA_STORAGE_ERROR, its batches may have been written anyway.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ class AppendResult:
     Attributes:
         base_offset: The first offset of the appended records, or of the original batch if `duplicate` is true.
         last_offset: The last offset of the same records.
-        log_append_time: The append time if the topic uses LogAppendTime, the original batch's max timestamp for a
-            duplicate, and -1 otherwise.
+        log_append_time: For a duplicate, the original batch's max timestamp. Otherwise the append time, or -1 if the
+            topic does not use LogAppendTime.
         record_errors: The batch index and error message of each invalid record.
         must_flush: Whether the flush policy requires flushing up to `last_offset + 1` before acknowledging.
     """
@@ -141,7 +141,7 @@ class LookupResult:
 
     Attributes:
         found: The matching record's timestamp and offset, or None if there is no match.
-        error: OFFSET_NOT_AVAILABLE means that the log changed during the lookup, which should be retried.
+        error: OFFSET_NOT_AVAILABLE means that the log changed during the lookup, so the caller should retry.
         blocking_read: Set if the lookup would have blocked the event loop. Call it in a worker thread to get the real
             result.
     """

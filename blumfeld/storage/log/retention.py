@@ -21,9 +21,10 @@ if TYPE_CHECKING:
 
 
 def apply(log: Log, now_ms: int) -> int:
-    """Advance the log start offset as retention requires, and return the number of segments deleted.
+    """Advance the log start offset as retention requires, then call `remove` and return its count of deleted segments.
 
-    If `has_pending_deletions` is true afterwards, call `remove` once the offset is checkpointed. May raise OSError.
+    `remove` deletes only the segments below the checkpointed start offset. If `has_pending_deletions` is true
+    afterwards, call `remove` again once the new offset is checkpointed. May raise OSError.
     """
     if log.config.delete:
         start = max(_start_offset_by_size(log), _start_offset_by_time(log, now_ms))

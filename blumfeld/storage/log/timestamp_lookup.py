@@ -7,9 +7,10 @@ in a worker thread.
 Invariants:
 - On the event loop, a lookup never waits for the disk. It reads at most `_MAX_INLINE_BYTES` of batches and
   `_MAX_INLINE_INDEX_BYTES` of indexes, and decodes only uncompressed batches of up to `_MAX_INLINE_RECORDS` records.
-- A worker thread sees the log as it was when the lookup began. Its only side effect is caching max timestamps, which it
-  skips if the log has been truncated.
-- A result that a truncation, compaction, deletion or new log start offset has invalidated becomes OFFSET_NOT_AVAILABLE.
+- A worker thread sees the log as it was when the lookup began. The thread's only side effect is to cache the max
+  timestamps of segments. It caches nothing if the log has been truncated.
+- A lookup returns OFFSET_NOT_AVAILABLE if a concurrent truncation, compaction, deletion or change of the log start
+  offset has invalidated its result.
 """
 
 from __future__ import annotations
@@ -82,8 +83,8 @@ def offset_of_max_timestamp(log: Log) -> LookupResult:
 def _look_up(log: Log, timestamp: int | None) -> LookupResult:
     """Find the first record at or after `timestamp`, or the record with the largest timestamp.
 
-    The second case applies if `timestamp` is None. If the lookup would block the event loop, the result holds a
-    function that performs it in a thread.
+    Pass None as `timestamp` to find the largest. If the lookup would block the event loop, the result holds a
+    `blocking_read` function to call in a thread.
     """
     if log.log_dir.error is not None:
         return LookupResult(error=ErrorCode.KAFKA_STORAGE_ERROR)
@@ -125,7 +126,7 @@ def _search(
     """Return the first record at or after `timestamp` in a file range.
 
     Records below the offset `earliest` are skipped. `check_batch` is called before a batch is decoded, and can raise an
-    exception to prevent it.
+    exception to prevent the decoding.
     """
     from blumfeld.protocol.records import find_timestamp
 
@@ -239,7 +240,7 @@ class _ThreadLookup:
         return LookupResult(found)
 
     def _is_stale(self) -> bool:
-        """Return whether the log was truncated, deleted or lost a segment since the lookup began."""
+        """Return whether the log has been truncated or deleted, or has lost a segment, since the lookup began."""
         log = self._log
         return log.generation != self._generation or log.deleted or not set(self._segments) <= set(log.segments)
 

@@ -3,8 +3,9 @@
 Checkpoints beyond the new end are lowered first, and later segments are deleted before earlier ones. A crash during
 truncation can therefore leave a log that is too long, but never one with a hole.
 
-Invariant: the log then ends at the end of its last batch, at or below the requested offset. Kafka's log ends exactly at
-the requested offset, even inside a gap or a batch.
+Invariant: after a truncation, the log end offset is the end of the last remaining batch, which is at or below the
+requested offset. Apache Kafka differs: it sets the log end offset to exactly the requested offset, even inside a gap or
+a batch.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ _logger = logging.getLogger("blumfeld.storage.truncation")
 
 
 def truncate_and_save(log: Log, offset: int) -> str:
-    """Truncate a log to `offset`, save the removed records as a stray log, and return its path.
+    """Truncate a log to `offset`, save the removed records as a stray log, and return the stray log's path.
 
     Whole segments are moved to the stray log; only the tail of a partly truncated segment is copied.
     """

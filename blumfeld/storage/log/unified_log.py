@@ -240,8 +240,8 @@ class Log:
     def checkpoint_point(self) -> int:
         """The recovery point to store in the checkpoint file.
 
-        It can be lower than `recovery_point`, so that recovery scans the first segment whose indexes may not be
-        durable.
+        It can be lower than `recovery_point`, because a segment's data can be durable while its indexes are not. The
+        lower value makes recovery scan such segments and rebuild their indexes.
         """
         point = self.recovery_point
         sealed_to = self.sealed_to
@@ -409,9 +409,9 @@ class Log:
                 self.active.data.use().is_cached(self.active.size - 1, 1)
 
     def append_as_follower(self, records: Buffer) -> AppendResult:
-        """Append batches fetched from the leader unchanged, ignoring an incomplete last batch.
+        """Append batches that were fetched from the leader, without modifying them. Ignore an incomplete last batch.
 
-        The result is OFFSET_OUT_OF_RANGE if they start below the log end offset.
+        The result is OFFSET_OUT_OF_RANGE if the batches start below the log end offset.
         """
         return append.append_as_follower(self, records, self.log_dir.clock.time_ms())
 
@@ -464,7 +464,7 @@ class Log:
         """Return a function that finishes a read in a worker thread.
 
         The function also loads the transaction indexes for the range of the read, so that `aborted_transactions` will
-        not block. It replaces the result's `blocking_read`. Return None if no blocking work is needed.
+        not block. Call the function instead of `result.blocking_read`. Return None if no blocking work is needed.
         """
         return reading.preload_aborted(self, start, result)
 
@@ -485,7 +485,7 @@ class Log:
         return TimestampOffset(-1, self.log_end_offset, self._latest_epoch)
 
     def end_offset_for_epoch(self, leader_epoch: int) -> tuple[int, int]:
-        """Return the largest known epoch up to `leader_epoch`, with its end offset.
+        """Find the largest known epoch up to `leader_epoch`, and return that epoch and its end offset.
 
         Return (-1, -1) if the end offset is unknown.
         """
@@ -509,7 +509,7 @@ class Log:
     def advance_log_start_offset(self, offset: int) -> ErrorCode:
         """Raise the log start offset, or return OFFSET_OUT_OF_RANGE if `offset` is above the high watermark.
 
-        The next retention check deletes the segments below it.
+        The next retention check deletes the segments below the new log start offset.
         """
         return removal.advance_log_start_offset(self, offset)
 
@@ -548,7 +548,8 @@ class Log:
     def replace_segments(self, new: list[Segment], old: list[Segment]) -> None:
         """Replace the `old` segments with sealed `.cleaned` segments, atomically with respect to crashes.
 
-        This blocks. Compaction calls the three steps in `removal.py` separately, to keep syncs off the event loop.
+        This method blocks, because it runs all three replacement steps of `removal.py`. The log cleaner instead calls
+        those steps separately, to keep syncs off the event loop.
         """
         removal.prepare_replacement(self, new)
         removal.adopt_replacement(self, new, old)
@@ -563,7 +564,7 @@ class Log:
         return flushing.flush(self, up_to)
 
     def close(self) -> None:
-        """Seal the active segment, write a producer snapshot, flush the log and close its files."""
+        """Finish the active segment's indexes, write a producer snapshot, flush the log and close its files."""
         flushing.close(self)
 
     def abandon(self) -> None:

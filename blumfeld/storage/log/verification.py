@@ -1,4 +1,4 @@
-"""Checks for records that a log has lost although it opens normally.
+"""Detects lost records in a log that opened without errors.
 
 Opening a log reads only the part that was not flushed. Before a replica can be elected leader, these checks look for
 missing segment files and damaged batches in the flushed part. They read a bounded amount, newest segments first, and
@@ -103,7 +103,10 @@ def check_last_batch(log: Log, leader_epoch: int, *, is_compacted: bool) -> None
 
 
 def check_batches(log: Log, max_bytes: int) -> None:
-    """Raise `CorruptLog` if a batch has a wrong CRC, offset or leader epoch. Reads about `max_bytes`."""
+    """Raise `CorruptLog` if a batch has a wrong CRC, offset or leader epoch.
+
+    Only about `max_bytes` of the log are checked, starting with the newest segment.
+    """
     for segment in reversed(log.segments):
         try:
             _check_segment(log, segment, 0, max_bytes)
@@ -155,8 +158,8 @@ def _damaged(segment: Segment, error: BadBatch) -> CorruptLog:
 def find_intact_batch(segment: Segment, start: int) -> tuple[int, int] | None:
     """Find the first batch with a correct CRC at or after byte `start`.
 
-    Return its position and base offset. The length of a damaged batch cannot be trusted, so every byte that could be a
-    magic byte is tried.
+    Return its position and base offset. The length of a damaged batch cannot be trusted, so the search tries every
+    position whose byte could be a batch's magic byte.
     """
     file = segment.data.use()
     for chunk_start in range(start, segment.size, CHUNK_BYTES):

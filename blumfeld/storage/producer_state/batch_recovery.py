@@ -1,12 +1,15 @@
 """Recovers a producer's recent batches from the log after a restart, so that retries are recognized as duplicates.
 
-A producer snapshot stores only each producer's last batch. A retry of one of the four batches before it would get
-OUT_OF_ORDER_SEQUENCE_NUMBER, which is fatal for an idempotent producer although its records were written. Apache Kafka
-returns that error, but rarely, because another replica usually leads during a restart. The lookup runs at most once per
-producer, and only when it sends an unexpected sequence. It searches only about `MAX_SEARCH_BYTES` of the log before the
-producer's oldest known batch.
+A producer snapshot stores only each producer's last batch. Without this module, a retry of one of the four earlier
+batches would get OUT_OF_ORDER_SEQUENCE_NUMBER. That error is fatal for an idempotent producer, although its records
+were written. Apache Kafka does return the error in this case, but the case is rare there because another replica
+usually leads during a restart.
 
-Invariant: recovered batches precede the known ones and have the same producer epoch. At most `BATCHES_KEPT` are kept.
+The log is searched at most once per producer, and only when that producer sends an unexpected sequence. The search
+covers only about `MAX_SEARCH_BYTES` of the log before the producer's oldest known batch.
+
+Invariant: recovered batches precede the batches already in the producer's state, and have the same producer epoch. The
+state holds at most `BATCHES_KEPT` batches.
 """
 
 from __future__ import annotations
@@ -45,7 +48,7 @@ The batches that were in flight at shutdown are near the end of the log.
 
 
 def recover_batches(log: Log, producer: Producer) -> None:
-    """Read a producer's earlier batches from the log and add them to its state.
+    """Read a producer's earlier batches from the log and add them to the producer's state.
 
     Duplicate detection needs the last five batches, but a snapshot stores only one. Raise `AppendRejected` on a disk
     error.

@@ -1,4 +1,4 @@
-"""Reads and writes producer snapshots, which store the state of all producers below an offset.
+"""Reads and writes producer snapshots, which store the state of all producers as of a given offset.
 
 The files are named `<offset>.snapshot` and use version 1 of Kafka's format: an int16 version, a uint32 CRC-32C of the
 rest, an int32 count and 46 bytes per producer.
@@ -79,7 +79,7 @@ def _producer(
 
 
 class Snapshots:
-    """The producer snapshot files of one log. The event loop writes them, and a thread may `remove` one."""
+    """The producer snapshot files of one log. They are written on the event loop; a thread may call `remove`."""
 
     __slots__ = ("_disk", "_lock", "directory", "offsets")
 
@@ -110,7 +110,7 @@ class Snapshots:
     def load(self, states: ProducerStates, limit: int, lowest: int) -> None:
         """Load the producer state from the newest valid snapshot at or below the offset `limit`.
 
-        If there is no such snapshot, the state is cleared and positioned at the offset `lowest`.
+        If there is no such snapshot, the state is reset to that of an empty log that ends at the offset `lowest`.
         """
         for offset in [offset for offset in reversed(self.offsets) if offset <= limit]:
             try:

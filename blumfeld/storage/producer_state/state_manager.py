@@ -172,7 +172,7 @@ class Producer:
 
 
 class CompletedTransaction:
-    """A transaction that is ended by the marker at `last_offset`."""
+    """A committed or aborted transaction. `last_offset` is the offset of its marker."""
 
     __slots__ = ("aborted", "first_offset", "last_offset", "producer_id")
 
@@ -184,10 +184,10 @@ class CompletedTransaction:
 
 
 class Verification:
-    """A token that allows a transaction's first write once the coordinator has verified it (KIP-890).
+    """A token that allows a transaction's first write once the coordinator has verified the transaction (KIP-890).
 
-    Kafka calls it a verification guard. Guards are compared by identity. `bumped` is true if the producer's epoch
-    increases with each transaction (transaction version 2).
+    Kafka calls this token a verification guard. Guards are compared by identity. `bumped` is true if the producer's
+    epoch increases with each transaction (transaction version 2).
     """
 
     __slots__ = ("bumped", "epoch", "lowest_sequence", "since_ms")
@@ -217,7 +217,10 @@ class ProducerStates:
 
     @property
     def first_unstable_offset(self) -> int:
-        """The first offset of the oldest open or unreplicated transaction, or -1 if there is none."""
+        """The first offset of the oldest unstable transaction, or -1 if there is none.
+
+        A transaction is unstable while it is open, and afterwards until its marker is below the high watermark.
+        """
         first = next(iter(self.ongoing)) if self.ongoing else -1
         if self.unreplicated:
             earliest = min(self.unreplicated)[0]
@@ -277,7 +280,7 @@ class ProducerStates:
     def start_verification(
         self, producer_id: int, epoch: int, sequence: int, now_ms: int, *, bumped: bool = False
     ) -> Verification | None:
-        """Start verifying a transaction, and return the verification guard that its first append must present.
+        """Start verifying a transaction, and return a guard (a token) to pass to the transaction's first append.
 
         Return None if the transaction is already open in this log. `bumped` is true if the producer's epoch increases
         with each transaction.
@@ -353,7 +356,8 @@ class ProducerStates:
 
         `completed` lists the transactions that these batches end. Those transactions stay open until `complete` is
         called. A follower appends many batches at once, so one append can start several transactions and also end them.
-        All started transactions are therefore added to `ongoing` in the order of their first offsets.
+        Every transaction that the batches start, even one in `completed`, is therefore added to `ongoing` (the table of
+        open transactions). They are added in the order of their first offsets.
         """
         begun = [(transaction.first_offset, transaction.producer_id) for transaction in completed]
         for producer_id, producer in staged.items():
@@ -364,7 +368,10 @@ class ProducerStates:
             self.ongoing.setdefault(first_offset, producer_id)
 
     def last_stable_offset_after(self, completed: CompletedTransaction) -> int:
-        """Return the last stable offset after a transaction completes, as stored in the transaction index."""
+        """Return the last stable offset that results from completing a transaction.
+
+        The transaction index stores this value for each aborted transaction.
+        """
         end = completed.last_offset + 1
         for first_offset in self.ongoing:
             if first_offset != completed.first_offset:
@@ -372,7 +379,10 @@ class ProducerStates:
         return end
 
     def complete(self, completed: CompletedTransaction) -> None:
-        """Mark a transaction as completed. It stays unstable until its marker is below the high watermark."""
+        """Mark a transaction as completed.
+
+        The last stable offset does not advance past the transaction until its marker is below the high watermark.
+        """
         self.ongoing.pop(completed.first_offset, None)
         self.unreplicated.append((completed.first_offset, completed.last_offset))
 
@@ -493,7 +503,8 @@ def read_marker(batch: RecordBatch) -> tuple[bool, int, int] | None:
 def replay(states: ProducerStates, batch: RecordBatch) -> tuple[CompletedTransaction, int] | None:
     """Apply a batch that is already in the log to the producer state, without validation.
 
-    If the batch ends a transaction, return that transaction and the last stable offset for the transaction index.
+    If the batch ends a transaction, return that transaction and the resulting last stable offset. The transaction index
+    stores both.
     """
     result = None
     if batch.producer_id >= 0:
@@ -516,7 +527,7 @@ def replay(states: ProducerStates, batch: RecordBatch) -> tuple[CompletedTransac
 def replay_plain(states: ProducerStates, recent: dict[int, list[HeaderFields]]) -> None:
     """Update the producer state from the headers of recovered or replicated non-transactional batches.
 
-    `recent` holds the latest batch headers of each producer ID. It is cleared afterwards.
+    `recent` holds the latest batch headers of each producer ID. This function clears `recent` when it is done.
     """
     for producer_id, headers in recent.items():
         producer = states.get_or_create(producer_id)

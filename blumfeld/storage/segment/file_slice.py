@@ -2,11 +2,11 @@
 
 A slice holds no open file and no buffer, so it can wait for a slow client indefinitely.
 
-Invariant: a slice yields the bytes that the read found, or raises `SliceLost` if the log was truncated or the segment
-was removed.
+Invariant: a slice yields the bytes that the file held when the slice was created, or raises `SliceLost` if the log was
+truncated or the segment was removed.
 
-Only committed records are sent this way. The kernel queues references to the file's pages, so a later overwrite would
-change the data in flight; committed records are overwritten only after an unclean election.
+Only committed records are sent as slices. The operating system queues references to the file's pages, so a later
+overwrite would change the data in flight; committed records are overwritten only after an unclean election.
 """
 
 from __future__ import annotations
@@ -32,7 +32,8 @@ class FileSlice:
     def __init__(self, log: Log, segment: Segment, generation: int, position: int, size: int) -> None:
         """Create the file slice.
 
-        `generation` is the value of the log's truncation counter before the read, which reveals a later truncation.
+        `generation` is the value that the log's truncation counter had before the read. If the counter differs later,
+        the log has been truncated.
         """
         self._log = log
         self._segment = segment
@@ -77,7 +78,7 @@ class FileSlice:
         return data
 
     def check(self) -> None:
-        """Raise `SliceLost` if the slice's bytes may have changed since the read."""
+        """Raise `SliceLost` if the slice's bytes may have changed since the slice was created."""
         log, data = self._log, self._segment.data
         if log.hints is not self._hints:  # The dict is replaced whenever the segments change.
             if log.generation != self._generation or self._segment not in log.segments:

@@ -3,7 +3,7 @@
 The event loop gets a file with `DataFile.use`, and worker threads use `DataFile.pinned`.
 
 Invariants:
-- A pinned file is not closed until its last pin is released.
+- A pinned file (one that is marked as in use) is not closed until its last pin is released.
 - Worker threads never evict files, so a file returned by `use` stays open until the event loop opens another one.
 - Only pinned files can make the number of open files exceed the limit.
 """
@@ -49,7 +49,8 @@ class DataFile:
     def use(self, *, create: bool = False) -> File:
         """Return the open segment file, opening it first if necessary.
 
-        A missing file is created if `create` is true or the log has no directory yet. Call this only on the event loop.
+        The file is created if it is missing and `create` is true. If the log has no directory yet, both the directory
+        and the file are created. Call this only on the event loop.
         """
         self.recent = True
         if self.file is not None:
@@ -79,11 +80,11 @@ class DataFile:
         return self._open_files.pin(self)
 
     def unpin(self) -> None:
-        """Release one pin. This is thread-safe."""
+        """Undo one call to `pin`, so that the file can be closed again. This is thread-safe."""
         self._open_files.unpin(self)
 
     def close(self) -> None:
-        """Close the file now, or when its last pin is released."""
+        """Close the file. If it is pinned (in use), close it when the last pin is released."""
         self._open_files.close(self)
 
 
@@ -100,7 +101,7 @@ class OpenFiles:
         return len(self._queue)
 
     def open(self, data_file: DataFile, *, create: bool = False) -> File:
-        """Open a data file, evicting others if the limit is reached."""
+        """Open a data file. If the limit on open files is reached, close other files first."""
         with self._lock:
             if data_file.file is not None:
                 return data_file.file
@@ -143,7 +144,7 @@ class OpenFiles:
                 file.close()
 
     def pin(self, data_file: DataFile) -> File:
-        """Open and pin a file. This never evicts other files, so it is thread-safe."""
+        """Open a file and keep it open until `unpin` is called. This never evicts other files, so it is thread-safe."""
         with self._lock:
             file = data_file.file if data_file.file is not None else self._open(data_file, create=False)
             data_file.pins += 1
@@ -171,7 +172,7 @@ class OpenFiles:
                 self._close(data_file)
 
     def close(self, data_file: DataFile) -> None:
-        """Close a data file now, or when its last pin is released."""
+        """Close a data file. If it is pinned (in use), close it when the last pin is released."""
         with self._lock:
             if data_file.file is None:
                 return

@@ -4,14 +4,14 @@ An `.index` entry has 8 bytes: a batch's relative last offset and its file posit
 has 12 bytes: the largest timestamp so far (int64) and the relative last offset of its batch (int32).
 
 Index files are neither kept open nor memory-mapped, because truncating a mapped file can crash the process. They are
-read whole on first use and kept in a bounded cache. New entries are written in groups, since recovery rebuilds the
-indexes of unflushed segments anyway.
+read whole on first use and kept in a bounded cache. New entries are buffered and written in groups. A crash can lose
+the buffered entries, but recovery rebuilds the indexes of unflushed segments anyway.
 
 Invariants:
 - Offsets, positions and timestamps are strictly increasing.
 - The index files of an active segment are preallocated with zeros to segment.index.bytes, rounded down to whole
   entries. `seal` trims them.
-- The file contains a prefix of the entries, and `_tail` contains the rest.
+- The file contains the older entries, and the buffer `_tail` contains the newer ones that are not written yet.
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ class LoadedIndexes:
                     self._bytes -= candidate.unload()
 
     def adjust_size(self, size: int) -> None:
-        """Account for a change of `size` bytes, which may be negative, in a loaded index."""
+        """Update the cache's total size after a cached index grew by `size` bytes, or shrank if `size` is negative."""
         with self.lock:
             self._bytes += size
 
@@ -89,7 +89,10 @@ class LoadedIndexes:
 
 
 class Index:
-    """The base class of both indexes: a file of fixed-size entries, its cached contents and its unwritten tail."""
+    """The base class of the offset index and the time index.
+
+    It manages a file of fixed-size entries, a cached copy of that file, and the entries that are not written yet.
+    """
 
     __slots__ = (
         "_body",
@@ -204,7 +207,7 @@ class Index:
         return body
 
     def _read(self, read: Callable[[File, int], Buffer]) -> bytearray:
-        """Read the entries from the file. If their size is not known yet, strip the preallocated zeros."""
+        """Read the entries from the file. If the number of entries is not known yet, strip the preallocated zeros."""
         try:
             file = self._loaded.open(self if self._original is None else self._original, create=False)
         except FileNotFoundError as error:
@@ -259,7 +262,7 @@ class Index:
         self._rebuilding = False
 
     def seal(self, *, sync: bool = False) -> None:
-        """Write all entries and trim the index file to their size.
+        """Write all entries, and trim the unused preallocated space from the index file.
 
         An index without entries gets an empty file.
         """
@@ -396,7 +399,9 @@ class OffsetIndex(Index):
 
 
 class TimeIndex(Index):
-    """The time index of a segment, which maps the largest timestamp so far to the last offset of its batch.
+    """The time index of a segment.
+
+    Each entry holds the largest timestamp so far and the last offset of the batch that contains that timestamp.
 
     Room for one entry is reserved for the final entry that is added when the segment is rolled or closed.
     """
@@ -428,7 +433,7 @@ class TimeIndex(Index):
         return timestamp, self.base_offset + relative
 
     def last_below(self, offset: int) -> tuple[int, int]:
-        """Return the last entry below `offset` as (timestamp, offset).
+        """Return the last entry whose offset is below `offset`, as (timestamp, offset).
 
         Return (-1, base offset) if there is no such entry.
         """
@@ -481,9 +486,9 @@ def _read_blocking(file: File, size: int) -> Buffer:
 
 
 def _floor_int32(data: bytearray, count: int, at: int, bound: int) -> int:
-    """Binary-search 8-byte index entries for the last one whose field is at most `bound`.
+    """Binary-search 8-byte index entries for the last one whose key is at most `bound`.
 
-    The field is the int32 at byte `at` of each entry. Return the entry's index, or -1 if there is none.
+    The key is the int32 at byte `at` of each entry. Return the entry's index, or -1 if there is none.
     """
     low, high = 0, count
     while low < high:

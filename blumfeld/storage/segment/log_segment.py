@@ -70,7 +70,10 @@ class Segment:
         has_txn_index: bool = False,
         suffix: str = "",
     ) -> None:
-        """Initialize the segment. `new` means that its files do not exist; `suffix` is appended to their names."""
+        """Initialize the segment.
+
+        `new` means that its files do not exist yet. `suffix` is appended to the file names.
+        """
         self.log_dir = log_dir
         self.base_offset = base_offset
         self.config = config
@@ -258,7 +261,7 @@ class Segment:
         return None
 
     def end_below(self, offset: int) -> int:
-        """Return the offset that follows the segment's last batch that lies entirely below `offset`.
+        """Find the segment's last batch that lies entirely below `offset`, and return the offset after that batch.
 
         If there is no such batch, return the segment's base offset.
         """
@@ -354,7 +357,7 @@ class Segment:
         self.set_max_timestamp(-1, self.base_offset)
 
     def seal(self, *, sync: bool = False) -> None:
-        """Finish writing to the segment: seal its indexes and trim any preallocated space."""
+        """Finish writing to the segment: write out its indexes and trim any preallocated space."""
         self.seal_indexes(sync=sync)
         if sync:
             self.txn_index.sync()
@@ -365,14 +368,14 @@ class Segment:
                 file.sync()
 
     def seal_indexes(self, *, sync: bool = False) -> None:
-        """Add the final time index entry, and trim both index files to their entries."""
+        """Add the final time index entry, and trim the preallocated space from both index files."""
         if self.size:
             self.time_index.append(self.max_timestamp, self._offset_of_max_timestamp)
         self.offset_index.seal(sync=sync)
         self.time_index.seal(sync=sync)
 
     def sync(self) -> None:
-        """Sync the data file and all indexes of a sealed segment. This is thread-safe."""
+        """Sync the data file and all indexes of a segment that is no longer written. This is thread-safe."""
         with self.data.pinned() as file:
             file.sync()
         self.offset_index.sync()
@@ -399,7 +402,7 @@ class Segment:
     def rename(self, old_suffix: str, new_suffix: str, *, data_path: str | None = None) -> list[str]:
         """Change the suffix of the segment's files, data file first, and return the new paths. This is thread-safe.
 
-        If `data_path` is given, the data file is moved there instead.
+        If `data_path` is given, the data file is moved to that path instead of getting the new suffix.
         """
         disk = self.log_dir.disk
         renamed = []

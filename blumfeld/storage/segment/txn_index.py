@@ -1,4 +1,4 @@
-"""Implements a segment's transaction index, which lists the transactions aborted by markers in the segment.
+"""Implements a segment's transaction index, which lists the transactions whose abort markers are in the segment.
 
 A `.txnindex` entry has 34 bytes: an int16 version (0), then the producer ID, first offset, last offset and last stable
 offset as int64. The file is read on first use and stays cached. `preload` lets a worker thread do that read.
@@ -74,7 +74,7 @@ class TransactionIndex:
         return content
 
     def copy(self) -> bytes:
-        """Return a copy of the index's encoded entries, which another thread can search safely.
+        """Return a copy of the index's encoded entries. Another thread can search the copy safely.
 
         This method is thread-safe and caches nothing.
         """
@@ -87,7 +87,7 @@ class TransactionIndex:
         return [AbortedTransaction(*fields[1:]) for fields in ENTRY.iter_unpack(self._loaded())] if self.exists else []
 
     def collect(self, start: int, end: int, found: list[AbortedTransaction]) -> bool:
-        """Add the aborted transactions that overlap the offsets from `start` up to `end` (exclusive) to `found`.
+        """Append to `found` the aborted transactions that overlap the offsets from `start` up to `end` (exclusive).
 
         Return True if the indexes of later segments need not be searched.
         """
