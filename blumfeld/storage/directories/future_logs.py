@@ -18,7 +18,6 @@ Invariants:
 from __future__ import annotations
 
 import logging
-import sys
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from typing import TYPE_CHECKING
@@ -28,7 +27,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.errors import CorruptLog, StorageError
 from blumfeld.storage.log.leader_epoch_cache import LeaderEpochs
 from blumfeld.storage.log.unified_log import FUTURE
-from blumfeld.storage.log.verification import check_continuity
+from blumfeld.storage.log.verification import check_continuity, check_start
 
 if TYPE_CHECKING:
     from blumfeld.protocol.primitives import Records
@@ -36,6 +35,8 @@ if TYPE_CHECKING:
     from blumfeld.storage.log.unified_log import Log
 
 _logger = logging.getLogger("blumfeld.storage.future_logs")
+
+_UNLIMITED = 1 << 62
 
 
 # Copying
@@ -144,22 +145,28 @@ def _newest_epoch(log: Log) -> int:
 
 
 def _contains(log: Log, other: Log) -> bool:
-    """Return whether the leader epochs and sizes show that `log` has every record of `other`."""
+    """Return whether the leader epochs and segment boundaries prove that `log` has every record of `other`."""
     if not other.size:
         return True
     epoch, end = log.end_offset_for_epoch(other.latest_epoch)
-    if epoch != other.latest_epoch or end < other.log_end_offset:
-        return False
-    return log.size == other.size or (log.size > other.size and not _has_gap(log))
+    return epoch == other.latest_epoch and end >= other.log_end_offset and _has_all_segments(log)
 
 
-def _has_gap(log: Log) -> bool:
-    """Return whether the log has an offset gap between two segments. Compaction or a lost file can cause one."""
+def _has_all_segments(log: Log) -> bool:
+    """Return whether a log found at startup certainly lacks no segment file.
+
+    The result can be false for a complete log, because compaction can also leave a gap between two segments.
+    """
     try:
-        check_continuity(log, 0, sys.maxsize)
+        check_start(log)
+        check_continuity(log, from_offset=0, max_bytes=_UNLIMITED)
     except CorruptLog:
-        return True
-    return False
+        return False
+    return True
+
+
+def _rank(log: Log) -> tuple[int, int, bool]:
+    return _newest_epoch(log), log.log_end_offset, _has_all_segments(log)
 
 
 class FutureLogs:
@@ -238,7 +245,7 @@ class FutureLogs:
         """Choose a partition's current log if several log directories contain a copy of it. May raise OSError.
 
         Copies with a topic ID other than `topic_id` are not eligible. The others are ranked by leader epoch, then by
-        end offset, then by size, and the highest is chosen. The chosen copy is flushed before any other is removed,
+        end offset, then by whether they have all segments. The chosen copy is flushed before any other is removed,
         because until then the only durable version of its records may be in another copy.
 
         If a copy may have records that the chosen copy lacks, it is kept on disk as a stray log. Of the remaining
@@ -257,10 +264,7 @@ class FutureLogs:
         candidates = [log for log in copies if log.topic_id in (None, topic_id) and log.log_dir.error is None]
         best = None
         if candidates:
-            best = max(
-                candidates,
-                key=lambda log: (_newest_epoch(log), log.log_end_offset, log.size, log.log_dir.id == directory_id),
-            )
+            best = max(candidates, key=lambda log: (_rank(log), log.log_dir.id == directory_id))
             self._current[key] = best
             copies.remove(best)
             _logger.info("Using %s as the log of %s-%d", best.directory, topic, partition)
@@ -271,7 +275,7 @@ class FutureLogs:
             elif log.log_dir.id == directory_id and key not in self._futures:
                 self._futures[key] = log
                 _set_topic_id(log, topic_id)
-                if _has_gap(log):  # Copying only appends, so it would never fill the gap.
+                if not _has_all_segments(log):  # Copying only appends, so it would never fill a gap.
                     log.truncate_and_start_at(best.segments[0].base_offset)
             else:
                 self._dispose(log, None)

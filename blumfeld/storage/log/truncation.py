@@ -67,7 +67,7 @@ def truncate_to(log: Log, offset: int, saved: SavedTail | None = None) -> bool:
         log.epochs_changed()
         return False
     if offset < log.segments[0].base_offset:
-        truncate_and_start_at(log, offset)
+        truncate_and_start_at(log, offset, saved)
         return True
     _logger.info("Truncating %s from offset %d to %d", log.topic_partition, log.log_end_offset, offset)
     try:

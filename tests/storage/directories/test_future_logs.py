@@ -84,9 +84,10 @@ def test_longest_of_duplicate_logs_becomes_current(two: LogManagerHarness) -> No
 
 
 @pytest.mark.parametrize("damaged", [0, 1])
-@pytest.mark.parametrize("extra", [0, 4])
+@pytest.mark.parametrize("extra", [0, 3, 4])
+@pytest.mark.parametrize("missing", [0, 1], ids=["first segment", "middle segment"])
 def test_duplicate_with_a_missing_segment_does_not_replace_the_complete_log(
-    two: LogManagerHarness, damaged: int, extra: int
+    two: LogManagerHarness, damaged: int, extra: int, missing: int
 ) -> None:
     """The damaged copy is the source or the destination of the move, and may have `extra` newer records."""
     copies = moving(two, count=0, copied=0)
@@ -97,7 +98,7 @@ def test_duplicate_with_a_missing_segment_does_not_replace_the_complete_log(
     fill(copies[damaged], extra, clock=two.clock)
     future_logs.prepare(copies[1])
     two.manager.close(1)
-    two.disk.remove(copies[damaged].segments[-2].data.path)
+    two.disk.remove(copies[damaged].segments[missing].data.path)
     second = two.open().directories[1]
     two.manager.futures.choose("t", 0, ID_A, second.id)
     if extra:
@@ -108,6 +109,24 @@ def test_duplicate_with_a_missing_segment_does_not_replace_the_complete_log(
     assert all_offsets(two.manager.get("t", 0)) == [*range(9)]
     if damaged == 1:
         assert all_offsets(two.manager.futures.get("t", 0)) == []
+
+
+@pytest.mark.parametrize("extra", [0, 1])
+def test_records_deleted_after_the_swap_stay_deleted_after_a_crash(two: LogManagerHarness, extra: int) -> None:
+    log, future = moving(two, copied=5)
+    for copy in (log, future):
+        copy.roll()
+        fill(copy, 1, clock=two.clock)
+    log.update_high_watermark(6)
+    future_logs.prepare(future)
+    two.manager.swap_future("t", 0)
+    fill(future, extra, clock=two.clock)
+    future.advance_log_start_offset(5)
+    future.delete_old_segments(lambda segment, following: following is not None, "test")
+    future.flush()
+    two.kill().futures.choose("t", 0, ID_A, two.manager.directories[1].id)
+    assert two.manager.get("t", 0).log_start_offset == 5
+    assert names(two, 0) == []
 
 
 def test_a_log_of_an_earlier_topic_of_that_name_becomes_a_stray(two: LogManagerHarness) -> None:
