@@ -144,7 +144,8 @@ def sync_file(fd: int) -> None:
 
 def remove(path: str) -> None:
     with _names_lock:
-        _retry(os.remove, _move_aside_if_open(path) or path)
+        path = _move_aside_if_open(path) or path
+    _retry(os.remove, path)  # Waiting under the lock would block every thread that opens a file.
 
 
 def remove_directory(path: str) -> None:

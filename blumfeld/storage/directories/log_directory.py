@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 _logger = logging.getLogger("blumfeld.storage.log_directory")
 
 DISK_FULL = (errno.ENOSPC, errno.EDQUOT)
+_IN_USE = (errno.EACCES, errno.ENOTEMPTY)
+"""The errors with which Windows rejects a deletion while another program has a file open."""
 _DELETION_BACKOFF_MS = 60_000
 
 
@@ -160,11 +162,11 @@ class LogDirectory:
                     self.disk.remove(path)
             except FileNotFoundError:
                 continue
-            except PermissionError as error:  # Windows raises this while another program has the file open.
-                _logger.warning("Cannot delete %s, retrying in %d s: %s", path, _DELETION_BACKOFF_MS // 1000, error)
-                self.schedule_deletion(path, now_ms + _DELETION_BACKOFF_MS)
-                return count
             except OSError as error:
-                self.fail(error, f"deleting {path}")
+                if error.errno in _IN_USE:
+                    _logger.warning("Cannot delete %s, retrying in %d s: %s", path, _DELETION_BACKOFF_MS // 1000, error)
+                    self.schedule_deletion(path, now_ms + _DELETION_BACKOFF_MS)
+                else:
+                    self.fail(error, f"deleting {path}")
                 return count
             count += 1
