@@ -854,4 +854,4 @@ def _blocked_loop_hint() -> str:
         asyncio.get_running_loop()
     except RuntimeError:
         return ""
-    return "this wait blocked the event loop: in a coroutine, use `await kafka.aio.wait_until_consumed(...)` instead"
+    return "this wait blocked the event loop: in a coroutine, await the same method of `kafka.aio` instead"
