@@ -46,4 +46,4 @@ def _compile_without_re2(pattern: str) -> Callable[[str], bool] | str:
     try:
         return Automaton(pattern).matches
     except Unsupported as error:
-        return f"cannot be used: {error}. For all of RE2's syntax, install google-re2 in the broker's environment"
+        return f"cannot be used: {error}. For full RE2 syntax support, install google-re2 in the broker's environment"

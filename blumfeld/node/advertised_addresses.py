@@ -61,8 +61,8 @@ async def own_host(config: Config, listeners: Listeners, names: Resolver) -> str
         return LOOPBACK
     host = socket.gethostname()
     _log.warning(
-        "Advertising this node to other nodes as %s, which does not resolve on this host. Set "
-        "advertised.listeners to addresses that the other nodes can reach",
+        "Advertising this node to other nodes as %s, although no non-loopback address was found for that host "
+        "name. Set advertised.listeners to addresses that the other nodes can reach",
         host,
     )
     return host

@@ -104,8 +104,8 @@ def parse_acl(line: str, entropy: Entropy) -> AccessControlEntryRecord:
         rule = AclBinding.from_display_fields(line.split("\t"))
     except (KeyError, ValueError):
         raise StartError(
-            f"blumfeld.create.acls: {line!r} must have a principal, allow or deny, an operation, a resource type, a"
-            " name, literal or prefixed, and a host, with tabs between them"
+            f"blumfeld.create.acls: {line!r} must have seven tab-separated fields: principal, permission (allow or"
+            " deny), operation, resource type, resource name, pattern type (literal or prefixed) and host"
         ) from None
     return AccessControlEntryRecord(id=entropy.uuid(), **rule._asdict())
 
@@ -115,7 +115,9 @@ def parse_user(text: str, entropy: Entropy) -> UserScramCredentialRecord:
     match = _USER.fullmatch(text.strip())
     kind = SCRAM_MECHANISMS.get(match["mechanism"]) if match else None
     if match is None or kind is None:
-        raise StartError(f"--add-scram must be {_SCRAM_SYNTAX}, with one of {', '.join(SCRAM_MECHANISMS)}")
+        raise StartError(
+            f"--add-scram must be {_SCRAM_SYNTAX}. The mechanism must be one of {', '.join(SCRAM_MECHANISMS)}"
+        )
     fields = {}
     for part in match["parts"].split(","):
         name, equals, value = part.partition("=")
@@ -132,7 +134,7 @@ def parse_user(text: str, entropy: Entropy) -> UserScramCredentialRecord:
             "--add-scram: iterations must be an integer, and salt and saltedpassword must be base64"
         ) from None
     if not MIN_ITERATIONS <= iterations <= MAX_ITERATIONS:
-        raise StartError(f"--add-scram: iterations must be {MIN_ITERATIONS} to {MAX_ITERATIONS}")
+        raise StartError(f"--add-scram: iterations must be from {MIN_ITERATIONS} to {MAX_ITERATIONS}")
     user, password = fields.get("name"), fields.get("password")
     if not user or (password is None and not (salt and salted)):
         raise StartError("--add-scram requires name and either password, or salt and saltedpassword")

@@ -92,7 +92,11 @@ class BrokerListeners:
             try:
                 self._desired = dynamic_listeners(self._static, config).broker
             except ConfigError as error:
-                _log.warning("Using the static listeners. Correct or delete this dynamic config: %s", error)
+                _log.warning(
+                    "Ignoring an invalid dynamic listener config and using the static listeners: %s. Correct or "
+                    "delete the dynamic config",
+                    error,
+                )
         self._schedule()
 
     async def stop(self) -> None:
@@ -131,7 +135,7 @@ class BrokerListeners:
         try:
             await self._add(endpoint, self._config)
         except (StartError, ConfigError) as error:
-            _log.error("Cannot open the listener %s of the dynamic config `listeners`: %s", endpoint, error)
+            _log.error("Cannot open the listener %s while applying the dynamic config `listeners`: %s", endpoint, error)
             return False
         return True
 

@@ -216,7 +216,7 @@ class BrokerRole:
             self.broker.controller,
             self._lifecycle.registration_error or self.broker.controller.last_error,
         )
-        return f"controller {controller.leader_id} to register it{f': {reason}' if reason else ''}"
+        return f"controller {controller.leader_id} to register this broker{f': {reason}' if reason else ''}"
 
     @property
     def last_epoch(self) -> int:

@@ -187,7 +187,7 @@ def _runtime_directory() -> Path:
     path.mkdir(mode=0o700, exist_ok=True)
     found = path.lstat()
     if path.is_symlink() or (os.name == "posix" and (found.st_uid != user or found.st_mode & 0o077)):
-        raise PermissionError(13, "The directory is owned by or accessible to another user", str(path))
+        raise PermissionError(13, "The directory must be owned by the current user and have mode 0700", str(path))
     return path
 
 

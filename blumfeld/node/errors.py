@@ -56,15 +56,18 @@ def explain_os_error(error: OSError) -> str:
     message = f"{error.filename}: {error.strerror or error}"
     if error.errno in PERMISSION_ERRNOS:
         return (
-            f"{message}. The broker needs write access there. Change the permissions or the mount, or choose "
-            "another directory"
+            f"{message}. The broker needs write access to that path. Change its permissions, mount the file "
+            "system read-write, or choose another directory"
         )
     if error.errno in NO_SPACE_ERRNOS:
         return (
             f"{message}. Free space on that file system or enlarge it, then start again. The stored data is unchanged"
         )
     if error.errno in WRONG_FILE_TYPE_ERRNOS:
-        return f"{message}. The broker found a file where it needs a directory, or the reverse. Move it out of the way"
+        return (
+            f"{message}. The path is a file where the broker needs a directory, or a directory where the broker needs "
+            "a file. Move it out of the way"
+        )
     return message
 
 

@@ -125,7 +125,7 @@ class Plan:
                     f"{hint}or choose another --data"
                 )
             if cluster_id not in (None, saved.cluster_id):
-                raise PlanError(f"{data} holds the cluster {saved.cluster_id}, not {cluster_id}: choose another --data")
+                raise PlanError(f"{data} has cluster ID {saved.cluster_id}, not {cluster_id}: choose another --data")
             nodes = tuple(
                 replace(n, port=port + i if port else n.port, addresses={}) for i, n in enumerate(saved.nodes)
             )
@@ -178,7 +178,7 @@ class Plan:
             for node in found["nodes"]
         )
         if not nodes:
-            raise ValueError("the plan has no nodes")
+            raise ValueError("the list of nodes is empty")
         config_file = found.get("config_file")
         return cls(
             str(found["cluster_id"]),

@@ -67,7 +67,8 @@ async def create_raft(
     if not directory_id:
         if "controller" in config.list("process.roles"):
             raise StartError(
-                f"Cannot read this controller's directory ID from {config.log_dirs[0]}. Repair that directory"
+                f"Cannot read this controller's directory ID from {config.log_dirs[0]}. Make sure that this "
+                "directory has a valid, readable meta.properties file, then restart the node"
             )
         directory_id = logs.directory_ids()[0]
     others = [(node.host, node.controller_port) for node in plan.nodes if node.id != node_id]

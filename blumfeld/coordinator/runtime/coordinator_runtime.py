@@ -274,7 +274,7 @@ class CoordinatorRuntime(Generic[M]):
             if offset >= shard.log.log_end_offset:
                 shard.activate()
                 _log.info(
-                    "Loaded %s-%d: %d offsets in %.0f ms",
+                    "Loaded %s-%d: replayed %d log offsets in %.0f ms",
                     self._topic,
                     shard.index,
                     offset - shard.log.log_start_offset,

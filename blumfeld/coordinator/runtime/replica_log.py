@@ -124,7 +124,7 @@ class ReplicaLog:
     @property
     def _partition(self) -> Partition:
         partition = self._find()
-        assert partition is not None, "a shard outlived its partition"
+        assert partition is not None, "the coordinator used a partition that was removed from this broker"
         return partition
 
     def _find(self) -> Partition | None:

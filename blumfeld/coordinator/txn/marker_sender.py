@@ -220,7 +220,7 @@ class MarkerSender:
         try:
             self._on_results(pending, await reply)
         except Exception:  # noqa: BLE001  - a bug must not leave a transaction open forever
-            _log.exception("Failed to write the transaction markers of %r", _id(pending))
+            _log.exception("Failed to write the markers of transactional ID %r", _id(pending))
             self._schedule_retry(pending, partitions & pending.remaining)
 
     async def _drain_queue(self, broker_id: int, queue: _Batch) -> None:
@@ -270,7 +270,7 @@ class MarkerSender:
                 pending.remaining.discard(topic_partition)
             elif error is ErrorCode.TRANSACTION_COORDINATOR_FENCED:
                 _log.info(
-                    "%s-%d rejected the marker of %r because a newer coordinator has taken over",
+                    "%s-%d rejected the marker of transactional ID %r because a newer coordinator has taken over",
                     *topic_partition,
                     _id(pending),
                 )
@@ -278,7 +278,9 @@ class MarkerSender:
                 pending.finish()
                 return
             else:
-                _log.debug("%s-%d rejected the marker of %r: %s", *topic_partition, _id(pending), error.name)
+                _log.debug(
+                    "%s-%d rejected the marker of transactional ID %r: %s", *topic_partition, _id(pending), error.name
+                )
                 failed.add(topic_partition)
         if failed:
             self._schedule_retry(pending, failed)

@@ -504,8 +504,8 @@ def _check_tasks(configured: ConfiguredTopology, reported: Target | None) -> Non
             count = configured.task_counts.get(name, 0)
             if partitions[0] < 0 or partitions[-1] >= count:
                 text = (
-                    f"Subtopology {name} has {count} tasks, but the member reports owning partitions "
-                    f"{list(partitions)}."
+                    f"Subtopology {name} has {count} tasks, but the member reports owning the tasks of partitions "
+                    f"{list(partitions)}, not all of which exist."
                 )
                 raise RequestRejected(ErrorCode.INVALID_REQUEST, text)
 

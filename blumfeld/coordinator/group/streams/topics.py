@@ -123,7 +123,7 @@ class _PartitionCounts:
         for index, subtopology in enumerate(self._subtopologies):
             for info in subtopology.repartition_source_topics:
                 if info.partitions < 0:
-                    raise _invalid(f"Repartition topic {info.name} cannot have {info.partitions} partitions.")
+                    raise _invalid(f"Repartition topic {info.name} has a negative partition count: {info.partitions}.")
                 if info.partitions:
                     counts[info.name] = info.partitions
                 readers.setdefault(info.name, []).append(index)
