@@ -32,7 +32,9 @@ async def listen(
     known: Callable[[], CredentialStore],
     on_closed: Callable[[int], None] | None = None,
 ) -> Listener:
-    """Bind a listener and append its stop action to `undo`. `known` returns the current credentials for SASL.
+    """Bind a listener, and append the callback that stops it to the list `undo`.
+
+    `known` is a function that returns the current SASL credentials.
 
     Raises StartError if the address cannot be bound, and ConfigError if the TLS or SASL configuration is invalid.
     """

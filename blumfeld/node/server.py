@@ -158,7 +158,10 @@ class Node:
 
     @property
     def overriding_min_isr(self) -> str | None:
-        """The cluster-wide `min.insync.replicas` if it differs from this broker's static value, or else None."""
+        """The cluster-wide `min.insync.replicas` if it overrides a different value in this broker's static config.
+
+        Otherwise the value is None.
+        """
         cluster_value = self._loader.image.configs.cluster_defaults.get(MIN_IN_SYNC)
         is_other = (
             cluster_value is not None

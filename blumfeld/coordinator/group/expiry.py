@@ -128,7 +128,7 @@ class Expiry:
     def _expired(
         self, group: ClassicGroup | ModernGroup[Any], topic: str, offsets: Mapping[int, CommittedOffset], now_ms: int
     ) -> list[int]:
-        """Return the partitions of a topic whose committed offsets have expired.
+        """Return the partitions of `topic` for which the group's committed offset has expired.
 
         The list ends with -1 if the topic also has offsets that have not expired.
         """

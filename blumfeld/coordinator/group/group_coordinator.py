@@ -331,7 +331,7 @@ class GroupCoordinator:
         return [self._delete(partition, ids) for partition, ids in by_partition.items()]
 
     def share_groups_of(self, group_ids: Collection[str]) -> list[str]:
-        """Return the given group IDs that are share groups on this coordinator."""
+        """Return the subset of `group_ids` that identify share groups on this coordinator."""
 
         def is_share_group(group_id: str) -> bool:
             return self.read(group_id, lambda machine: machine.is_share_group(group_id), lambda _: False)

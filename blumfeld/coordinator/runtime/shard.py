@@ -145,7 +145,7 @@ class ShardTimers:
         self._deadlines.clear()
 
     def expired(self, key: tuple[str, ...]) -> None:
-        """Drop the entry of a timer that has expired."""
+        """Remove an expired timer from this shard's table of deadlines."""
         self._deadlines.pop(key, None)
 
 

@@ -246,8 +246,8 @@ class ShareMachine:
     def _renew_snapshots(self, now_ms: int) -> Decision:
         """Append a new snapshot for each share partition whose latest snapshot is old, so that the log can be pruned.
 
-        Nothing is written if this method wrote the latest snapshot of every share partition. Without this check, an
-        idle coordinator would rewrite the same snapshots forever.
+        Nothing is written if the latest snapshot of every share partition is already such a periodic copy. Without this
+        check, an idle coordinator would rewrite the same snapshots forever.
         """
         oldest_ms = now_ms - self._config.snapshot_interval_ms
         old: list[LogRecord] = []

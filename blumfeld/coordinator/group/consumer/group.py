@@ -135,7 +135,7 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
         return partition in self.partition_owners.get(topic_id, ())
 
     def has_unreleased_partitions(self, member: ConsumerMember) -> bool:
-        """Return whether `member` is waiting for another member to revoke one of `member`'s target partitions."""
+        """Return whether `member` is waiting for a target partition that another member has not revoked yet."""
         return member.state is MemberState.UNRELEASED_PARTITIONS and any(
             partition not in member.owned.get(topic_id, ()) and self.has_owner(topic_id, partition)
             for topic_id, partitions in self.targets.get(member.member_id, NO_PARTITIONS).items()

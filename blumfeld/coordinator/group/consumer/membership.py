@@ -315,7 +315,10 @@ def assignor(name: str) -> Assignor:
 
 
 def check_instance(member: ConsumerMember, member_id: str, instance_id: str) -> None:
-    """Raise RequestRejected with FENCED_INSTANCE_ID if the instance ID's owner, `member`, is not `member_id`."""
+    """Raise RequestRejected with FENCED_INSTANCE_ID unless the instance ID belongs to `member_id`.
+
+    `member` is the current owner of the instance ID.
+    """
     if member.member_id != member_id:
         raise RequestRejected(
             ErrorCode.FENCED_INSTANCE_ID,

@@ -46,7 +46,7 @@ class _Resolution(NamedTuple):
 
 
 class Regexes:
-    """Matches the regular expression subscriptions of consumer groups against the topic names.
+    """The service that matches the regular expression subscriptions of consumer groups against the topic names.
 
     Each `__consumer_offsets` partition has one instance.
     """

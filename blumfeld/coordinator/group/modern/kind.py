@@ -70,7 +70,7 @@ class GroupShardState(NamedTuple):
     def ensure(self, group_id: str) -> None:
         """Create an empty classic group with this ID if the ID is unused.
 
-        Groups of all types share the same IDs.
+        Group IDs are unique across all group types.
         """
         if group_id not in self.modern:
             self.classic.setdefault(group_id, ClassicGroup(group_id))

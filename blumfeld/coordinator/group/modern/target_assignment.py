@@ -29,7 +29,7 @@ G_contra = TypeVar("G_contra", bound=ModernGroup[Any], contravariant=True)
 
 
 class Assignments(Protocol[G_contra]):
-    """The steps of computing and storing a target assignment that each group type implements differently."""
+    """The operations that each group type implements to compute and store its target assignments."""
 
     def spec(self, group: G_contra, members: Mapping[str, Any]) -> GroupSpec:
         """Return the assignor's input for the group with the given members."""

@@ -101,7 +101,7 @@ class _PartitionCounts:
         return count
 
     def _task_count(self, subtopology: Subtopology) -> int:
-        """Return a subtopology's task count, which is the partition count of its largest source topic."""
+        """Return a subtopology's task count, which is the highest partition count among its source topics."""
         counts = [self._partition_count(name) for name in _sources(subtopology)]
         if not counts:
             raise _invalid(f"Subtopology {subtopology.subtopology_id} has no source topic.")
