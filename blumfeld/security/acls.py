@@ -121,7 +121,7 @@ class AclBinding(NamedTuple):
             Permission[permission.upper()],
         )
         if rule.pattern_type <= PatternType.MATCH or min(rule.resource_type, rule.operation, rule.permission_type) <= 1:
-            raise ValueError("the values any, match and unknown are not allowed in an ACL")
+            raise ValueError("the values 'any', 'match' and 'unknown' are not allowed in an ACL")
         return rule
 
 

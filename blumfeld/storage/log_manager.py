@@ -296,7 +296,7 @@ class LogManager:
         log.update_config(config)
         self._unconfigured.discard(log)
         for stored in self._damaged_logs(key):
-            self.set_aside(stored, f"it is damaged and {log.directory} is the log of the partition")
+            self.set_aside(stored, f"it is damaged and the partition uses {log.directory} instead")
         return log
 
     # Logs that have lost records.
@@ -367,7 +367,7 @@ class LogManager:
             log = open_intact_part(log_dir, key, log_dir.damaged[key], self._log_configs.default)
             self._before_truncation(log, log.log_end_offset)
         except CorruptLog as error:
-            _logger.warning("No part of %s-%d can be opened: %s", *key, error)
+            _logger.warning("Cannot recover any part of the damaged log of %s-%d: %s", *key, error)
         except OSError as error:
             log_dir.fail(error, f"recovering {key[0]}-{key[1]}")
             raise

@@ -112,7 +112,7 @@ def _set_versions(context: ssl.SSLContext, config: Config, *, ceiling: str | Non
         known.index(item) for item in names if ceiling is None or known.index(item) <= known.index(ceiling)
     )
     if not indexes:
-        raise config_error(config, name, f"a list with at least one version that ssl.protocol={ceiling} allows")
+        raise config_error(config, name, f"a list with at least one TLS version that ssl.protocol={ceiling} allows")
     if indexes != list(range(indexes[0], indexes[-1] + 1)):
         raise config_error(config, name, "a contiguous range of TLS versions")
     context.minimum_version = _VERSIONS[known[indexes[0]]]

@@ -43,7 +43,8 @@ _SERVER_FAILURES = {
         "the listener does not use TLS; set security.protocol to PLAINTEXT or SASL_PLAINTEXT, or use another port"
     ),
     "CERTIFICATE_REQUIRED": (
-        "the server requires a client certificate; set ssl.keystore.location to one that the server trusts"
+        "the server requires a client certificate; set ssl.keystore.location to a key store with a certificate that "
+        "the server trusts"
     ),
     "ALERT_HANDSHAKE_FAILURE": (
         "the server requires a client certificate (ssl.keystore.location) or supports none of the client's "

@@ -83,7 +83,7 @@ def _decrypt(algorithm: Element, data: bytes, password: str) -> bytes:
     try:
         from cryptography.hazmat.decrepit.ciphers.algorithms import TripleDES
     except ImportError as error:
-        raise ValueError("3DES needs cryptography 43 or newer") from error
+        raise ValueError("3DES decryption requires version 43 or newer of the cryptography package") from error
     return bytes(Cipher(TripleDES(_derive(1, 24, *seed)), modes.CBC(vector)).decryptor().update(data))
 
 

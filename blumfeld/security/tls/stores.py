@@ -327,8 +327,8 @@ def _pkcs12_trusted(data: bytes, password: str | None) -> tuple[bytes, ...]:
         try:
             others = trusted_certificates(data, password or "")
         except ValueError as error:
-            cause = f"it holds a private key, and its trusted entries cannot be identified ({error})"
-            raise ValueError(f"{cause}; put the trusted certificates into a store of their own") from error
+            cause = f"the trust store holds a private key, and its trusted entries cannot be identified ({error})"
+            raise ValueError(f"{cause}; put the trusted certificates into a separate trust store") from error
     return tuple(dict.fromkeys((*trusted, *others)))
 
 

@@ -271,7 +271,7 @@ class FutureLogs:
             best.flush()
         for log in copies:
             if best is None or log not in candidates or not _contains(best, log):
-                self._dispose(log, "another log directory has a newer log of the same partition")
+                self._dispose(log, "its topic ID is outdated or another log directory has a newer log of the partition")
             elif log.log_dir.id == directory_id and key not in self._futures:
                 self._futures[key] = log
                 _set_topic_id(log, topic_id)

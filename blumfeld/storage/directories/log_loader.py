@@ -158,7 +158,9 @@ def _start_offset(directory: DataDirectory, key: tuple[str, int]) -> int:
     start, end = directory.written[checkpoint.LOG_START_OFFSETS].get(key, 0), directory.checkpointed_end(key)
     if directory.clean_epoch is not None and 0 < end < start - 1:
         path = f"{directory.path}/{checkpoint.LOG_START_OFFSETS}"
-        _logger.warning("Ignoring start offset %d of %s-%d in %s: the log ended at %d", start, *key, path, end)
+        _logger.warning(
+            "Ignoring log start offset %d of %s-%d in %s: it is beyond the log end offset %d", start, *key, path, end
+        )
         return 0
     return start
 
@@ -182,7 +184,7 @@ def _open(directory: DataDirectory, name: str, config: LogConfig) -> Log:
     except CorruptLog as error:
         if not name.endswith(FUTURE):
             raise
-        _logger.warning("Restarting the copy of a damaged future log: %s", error)
+        _logger.warning("A future log is damaged, so its partition will be copied again: %s", error)
         strays.rename_to_stray(directory, path, *key, "the log is a damaged copy from an unfinished move")
         return Log.open(path, config, directory.disk, directory.clock, log_dir=directory)
 

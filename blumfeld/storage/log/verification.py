@@ -145,7 +145,7 @@ def _check_segment(log: Log, segment: Segment, start: int, max_bytes: int) -> No
             raise BadBatch(position, f"offset {offset} in leader epoch {epoch} is out of order")
         recorded = log.epochs.epoch_at(offset)
         if epoch != recorded and -1 not in (epoch, recorded):
-            raise BadBatch(position, f"the leader epoch is {epoch}, but the leader epoch file has {recorded}")
+            raise BadBatch(position, f"the batch's leader epoch is {epoch}, but the leader epoch file has {recorded}")
         if position + len(data) - start > max_bytes:
             return
         expected, latest_epoch = offset + header[LAST_OFFSET_DELTA] + 1, epoch

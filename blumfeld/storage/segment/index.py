@@ -226,7 +226,7 @@ class Index:
                     f"{self.path} has {size} bytes, which is not a multiple of the entry size {self.entry_size}"
                 )
         elif len(body) < self._size:
-            raise CorruptIndex(f"{self.path} has {size} bytes, but {self._size} were written")
+            raise CorruptIndex(f"{self.path} has {size} bytes, but at least {self._size} bytes were expected")
         return body
 
     def _check(self, body: bytearray) -> None:
