@@ -45,10 +45,13 @@ MAX_RECORDED: Final = 1_000
 """The number of most recently injected faults that a broker keeps for the chaos report."""
 MOVE_TIMEOUT_S: Final = 2.0
 _FAULTS: Final[dict[Effect, tuple[dict[str, Any], str]]] = {
-    Effect.LOST_RESPONSE: ({"close": REPLY}, "written, but the connection closed before the response"),
+    Effect.LOST_RESPONSE: (
+        {"close": REPLY},
+        "the records were written, but the connection closed before the response was sent",
+    ),
     Effect.TIMEOUT_AFTER_WRITE: (
         {"error": ErrorCode.REQUEST_TIMED_OUT, "applied": True},
-        "written, but the response was REQUEST_TIMED_OUT",
+        "the records were written, but the response was REQUEST_TIMED_OUT",
     ),
     Effect.NOT_ENOUGH_REPLICAS: ({"error": ErrorCode.NOT_ENOUGH_REPLICAS}, "rejected with NOT_ENOUGH_REPLICAS"),
     Effect.LEADER_MOVE: ({"error": ErrorCode.NOT_LEADER_OR_FOLLOWER}, "rejected with NOT_LEADER_OR_FOLLOWER"),

@@ -75,7 +75,7 @@ def add(
     if not 0 <= probability <= 1:
         raise BadRequest(f"probability must be between 0 and 1, got {probability!r}")
     if any(fault.id == id for fault in injector.faults):
-        raise BadRequest(f"a fault with the ID {id!r} is already active: remove it, or omit id")
+        raise BadRequest(f"a fault with the ID {id!r} is already active: remove it, or omit the `id` argument")
     apis = parse_apis(api)
     without_group = sorted(key.name for key in apis if group is not None and not can_name_group(key))
     if without_group:

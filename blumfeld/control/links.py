@@ -20,7 +20,9 @@ if TYPE_CHECKING:
 def cut(node: Node, *, to: int | None = None, lost: str | None = None) -> FaultDescription:
     """Cut the link to one node or to all nodes. Requests and responses are held until the fault is removed."""
     if lost not in (None, "requests", "answers"):
-        raise BadRequest(f"the `lost` argument must be 'requests' or 'answers', got {lost!r}; omit it to drop both")
+        raise BadRequest(
+            f"the `lost` argument must be 'requests' or 'answers', got {lost!r}; omit it to cut both directions"
+        )
     undo = node.component(NetworkFaults).add(LinkFault(_check_peer(node, to), lost != "answers", lost != "requests"))
     return node.component(ClusterFaults).add({"trouble": "cut", "to": to, **({"lost": lost} if lost else {})}, undo)
 

@@ -96,7 +96,7 @@ class ControlServer(HttpServer):
         if self._secret:
             secret, _, name = name.partition("/")
             if not compare_digest(secret.encode(), self._secret.encode()):
-                message = "the path must start with the secret: use the control URL from the ready file"
+                message = "the path must start with the secret of this port: use the control URL from the ready file"
                 raise HttpError(HTTPStatus.FORBIDDEN, message)
         return name
 

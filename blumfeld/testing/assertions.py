@@ -74,7 +74,7 @@ class _Search:
         count = "no record" if not found else "one record" if found == 1 else f"{found} records"
         expected = "" if times is None else f" (expected {times})"
         if times is not None and found > times and len(records) > MAX_SHOWN_RECORDS:
-            contents = f"the matching records {_listing(self.found, self._matcher)}"
+            contents = f"the matching records are {_listing(self.found, self._matcher)}"
         elif records:
             contents = f"the topic contains {_listing(records, self._matcher)}"
         else:

@@ -58,7 +58,8 @@ def configure(config: pytest.Config, *, is_external: bool) -> None:
     if is_external:
         if given is not None:
             raise pytest.UsageError(
-                "--kafka-chaos cannot inject faults into the external cluster given by --kafka: remove one option"
+                "--kafka-chaos cannot inject faults into the external cluster given by --kafka: "
+                "remove --kafka-chaos or --kafka"
             )
         return
     source = "--kafka-chaos"

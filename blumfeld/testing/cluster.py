@@ -266,7 +266,9 @@ class Cluster:
         self._timeout_s = arguments.seconds("timeout_s", timeout_s)
         self._seed = None if seed is None else _read_seed(seed)
         if not isinstance(registry, bool):
-            raise TypeError("registry: expected True or False; for another registry, set cluster.kafka.registry = URL")
+            raise TypeError(
+                "registry: expected True or False; to use an external schema registry, set cluster.kafka.registry = URL"
+            )
         self._uses_registry = registry or bool(self._seed and self._seed.schemas)
         self._registry: SchemaRegistry | None = None
         self._registry_process: RegistryProcess | None = None

@@ -273,7 +273,7 @@ class ClusterEndpoints:
         """
         found = [broker for broker in self._select(node_id) if node_id is not None or _read_ready(broker)]
         if not found:
-            raise BadRequest("no broker is running: start them with brokers/start")
+            raise BadRequest("no broker is running: start the brokers with POST /brokers/start")
         return sorted(found, key=lambda broker: broker.is_paused)
 
     def _all_controls(self) -> list[Control]:

@@ -99,7 +99,7 @@ def _requests(cluster: Cluster) -> Iterable[str]:
     except (ControlError, RuntimeError) as error:
         return [f"requests: {error}"]
     if not found:
-        return ["no client requests, apart from the test kit's own"]
+        return ["no client requests were logged (requests from blumfeld.testing are not shown)"]
     routine = Counter(f"{request.api} by {request.client_id}" for request in found if _is_routine(request))
     found = [request for request in found if not _is_routine(request)]
     lines = []

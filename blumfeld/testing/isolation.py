@@ -72,7 +72,8 @@ class _SharedCluster:
         except ControlError as error:
             if not cluster._plan.is_temporary:
                 pytest.fail(
-                    f"cannot reset the cluster: {error}. Its data directory is never deleted: remove data=, or use "
+                    f"cannot reset the cluster: {error}. The cluster cannot be recreated either, because a data "
+                    "directory given with data= is never deleted. Remove the data= argument, or use "
                     "the kafka_cluster fixture in tests that restart brokers",
                     pytrace=False,
                 )

@@ -75,7 +75,7 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
         "--seeds",
         metavar="7|0-99",
         type=_seeds,
-        help="Run each simulated test with these seeds instead of its own.",
+        help="Run each @simulated test with these random seeds instead of the seeds in its decorator.",
     )
 
 
@@ -257,7 +257,8 @@ def _kafka_made_so(request: pytest.FixtureRequest) -> Iterator[Callable[[dict[st
 
         if request.config.option.blumfeld != BUILTIN:
             pytest.skip(
-                "this test's mark configures its own cluster, so it cannot use the external cluster given by --kafka"
+                "this test configures its own cluster with @pytest.mark.kafka, so it cannot use the external cluster "
+                "given by --kafka"
             )
         if marks.POSITIONAL in arguments:
             pytest.fail(

@@ -170,7 +170,7 @@ class SchemaRegistry:
         """Deserialize a key or value in Confluent's wire format. Raises ValueError if it has no known schema ID."""
         decoded = self._serde.decode(data)
         if decoded is None:
-            raise ValueError(f"cannot decode {data!r:.60}: it does not start with a schema ID that {self!r} knows")
+            raise ValueError(f"cannot decode {data!r:.60}: it does not start with a schema ID registered in {self!r}")
         return decoded.value
 
     @contextmanager

@@ -46,7 +46,7 @@ class _RunNotice:
         if self._has_own_broker:
             terminalreporter.write_line(
                 f"Note: the `kafka` fixtures and $KAFKA_BOOTSTRAP_SERVERS ({self._servers}) name different brokers, "
-                "because the fixtures ignore that variable and start their own.\n"
+                "because the fixtures ignore that variable and start their own brokers.\n"
                 "Pass `kafka.bootstrap_servers` to the code under test, or use one cluster for both: "
                 "blumfeld run -- sh -c 'pytest --kafka=$KAFKA_BOOTSTRAP_SERVERS'",
                 yellow=True,

@@ -58,7 +58,7 @@ class UnfiredFaults:
         misplaced = [fault.what for fault in unfired if self._isolation.is_session_broker(fault._cluster)]
         if misplaced and marks.cluster_arguments(item) is not None:
             message = (
-                f"the fault on kafka_broker never fired ({'; '.join(misplaced)}): this test's kafka mark gives it a "
+                f"the fault on kafka_broker never fired ({'; '.join(misplaced)}): this test's kafka mark selects a "
                 "different cluster. Use kafka.cluster.fault(...), which always acts on the test's cluster"
             )
             warnings.warn_explicit(pytest.PytestWarning(message), None, str(item.path), (item.location[1] or 0) + 1)

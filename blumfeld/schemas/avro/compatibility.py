@@ -70,7 +70,7 @@ def _keys(written: Type) -> list[tuple[str, str]]:
 
 def _mismatch(reader: Type, written: Type) -> str:
     if reader.kind == "union":
-        return "but no branch of the reader's union can read that"
+        return "but no branch of the reader's union can read that type"
     if reader.kind == written.kind:
         return f"but the reader's {reader.label} has neither that name nor that alias"
     return f"which the reader's {reader.label} cannot read"

@@ -37,7 +37,10 @@ class Parser:
         root = self._type(document, "", "the schema")
         for name, named in self.defined.items():
             if name in self._known and _signature(named) != _signature(self._known[name]):
-                raise InvalidSchemaError(f"The type {name} differs from the type of that name in a reference.")
+                raise InvalidSchemaError(
+                    f"The type {name} differs from the type of the same name in a referenced schema. "
+                    "Rename the type, or make the definitions match."
+                )
         check_defaults(self.defined.values(), self._budget)
         self._known |= self.defined
         return root
@@ -87,7 +90,7 @@ class Parser:
         if node.get("namespace") is not None:
             namespace = node["namespace"]
         if not isinstance(name, str) or not isinstance(namespace, str):
-            raise InvalidSchemaError(f'The {kind} in {where} needs a "name"; it and "namespace" must be strings.')
+            raise InvalidSchemaError(f'The {kind} in {where} needs a string "name". Any "namespace" must be a string.')
         full_name = _qualify(name, namespace)
         _check_name(full_name, f"the {kind} in {where}", dotted=True)
         if full_name in PRIMITIVES or full_name in self.defined:

@@ -53,7 +53,7 @@ class JsonCodec(Codec):
         try:
             mismatch = best_match(self._validator.iter_errors(json.loads(text)))
         except Exception as error:  # noqa: BLE001  jsonschema raises many exception types on an invalid schema
-            raise ValueError(f"the schema cannot be applied: {str(error)[:300]}") from None
+            raise ValueError(f"cannot validate the value against the JSON schema: {str(error)[:300]}") from None
         if mismatch is not None:
             path = ".".join(map(str, mismatch.absolute_path))
             raise ValueError(f"{f'field {path}: ' if path else ''}{mismatch.message[:300]}")

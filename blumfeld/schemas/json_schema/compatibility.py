@@ -24,8 +24,8 @@ from blumfeld.schemas.schema import Budget, ComparisonLimitError
 _Key: TypeAlias = tuple[Node, tuple[Node, ...]]
 _STRING: Final = Node({"type": frozenset({"string"})})
 _ADDED: Final = (
-    "is declared only in the reader's schema, but the writer's object is open and allows other values for it."
-    ' Properties can be added to an object that has "additionalProperties": false'
+    "is declared only in the reader's schema, but the writer's schema allows it as an additional property, with values"
+    ' that the reader rejects. Properties can be added to an object that has "additionalProperties": false'
 )
 _REMOVED: Final = "is allowed by the writer's schema, but not by the reader's"
 
@@ -116,7 +116,11 @@ class _Comparison:
         yield from self._conditions(reader, written)
         for keyword, type_name in (("unevaluatedProperties", "object"), ("unevaluatedItems", "array")):
             if reader.single.get(keyword, ANYTHING) is not ANYTHING and type_name in written.types:
-                yield _Problem("", f"has changed, which cannot be checked where {keyword} depends on subschemas")
+                yield _Problem(
+                    "",
+                    "has a changed schema, and the change cannot be checked because the reader's schema combines "
+                    f"{keyword} with a keyword such as allOf or $ref",
+                )
 
     def _alternatives(self, branches: list[Node], written: Written) -> list[_Problem]:
         """Compare the writer's schema with the alternative branches of the reader's schema.
@@ -135,7 +139,7 @@ class _Comparison:
             if not any(problem.is_type_mismatch and not problem.path for problem in problems):
                 failures.append(problems)
         types = " or ".join(sorted(written.types))
-        text = f"can have the type {types} in the writer's schema, but no alternative of the reader allows that"
+        text = f"can have the type {types} in the writer's schema, but no alternative in the reader's schema allows it"
         return min(failures, key=len, default=[_Problem("", text, is_type_mismatch=True)])
 
     def _properties(self, reader: Node, written: Written) -> Iterator[_Problem]:
@@ -165,7 +169,9 @@ class _Comparison:
             problems = self.check(additional, writers)
             if problems and additional is NOTHING:
                 yield _Problem(
-                    "", 'has "additionalProperties": false in the reader\'s schema, but the writer allows more'
+                    "",
+                    'has "additionalProperties": false in the reader\'s schema, '
+                    "but the writer's schema allows additional properties",
                 )
             else:
                 yield from _below(".*", problems)
@@ -183,7 +189,11 @@ class _Comparison:
             implied = {item for mapping in written.values("dependentRequired") for item in mapping.get(name, ())}
             for item in needed:
                 if item != name and item not in implied and item not in written.required:
-                    yield _Problem(f".{item[:100]}", f"is required with '{name[:100]}' only in the reader's schema")
+                    yield _Problem(
+                        f".{item[:100]}",
+                        f"is required with '{name[:100]}' (a property dependency) in the reader's schema, "
+                        "but not in the writer's",
+                    )
         for name, schema in reader.maps.get("dependentSchemas", {}).items():
             if NOTHING not in written.property(name):
                 yield from self.check(schema, [*written.nodes, *written.named_schemas("dependentSchemas", name)])
@@ -198,7 +208,9 @@ class _Comparison:
             problems = self.check(prefix[index] if index < len(prefix) else rest, written.item(index))
             yield from _below(f"[{index}]" if index < longest else "[]", problems)
         if "contains" in reader.single and not any(self._implies_contains(reader, node) for node in written.nodes):
-            yield _Problem("", "has a contains in the reader's schema that the writer's schema does not guarantee")
+            yield _Problem(
+                "", "has a \"contains\" constraint in the reader's schema that the writer's schema does not guarantee"
+            )
 
     def _implies_contains(self, reader: Node, writer: Node) -> bool:
         if "contains" not in writer.single or writer.values.get("minContains", 1) < reader.values.get("minContains", 1):
@@ -214,7 +226,9 @@ class _Comparison:
             excluded = reader.single["not"]
             is_possible = Written([*written.nodes, excluded], self._budget).types
             if is_possible and all(self.check(node, [excluded]) for node in written.schemas("not")):
-                yield _Problem("", "has a \"not\" in the reader's schema that excludes more than the writer's schema")
+                yield _Problem(
+                    "", 'has a "not" constraint in the reader\'s schema that may reject values that the writer allows'
+                )
         if "if" in reader.single:
             condition = reader.single["if"]
             same = [node for node in written.nodes if "if" in node.single and self._equal(condition, node.single["if"])]

@@ -68,7 +68,10 @@ class _Parser:
         try:
             TopologicalSorter(graph).prepare()
         except CycleError:
-            raise InvalidSchemaError("A $ref leads back to itself without entering a property or an item.") from None
+            raise InvalidSchemaError(
+                "A $ref leads back to itself, so validation would never end. "
+                "A recursive $ref must be inside the schema of an object property or an array item."
+            ) from None
         for node, children in graph.items():
             if not children:
                 _replace_unevaluated(node)

@@ -111,7 +111,10 @@ class _Printer:
             item = nested.get(field.type_name)
             if field.type == Field.TYPE_GROUP:
                 if item is None or field.name != item.name.lower() or field.type_name in implicit:
-                    raise InvalidSchemaError(f"The group {scope}.{field.name} has no nested message of its own.")
+                    raise InvalidSchemaError(
+                        f"The group field {scope}.{field.name} needs a nested message type of the same name "
+                        "that no other group field uses."
+                    )
                 implicit[field.type_name] = item
             elif item is not None and item.options.map_entry and not keep_entries:
                 implicit[field.type_name] = item

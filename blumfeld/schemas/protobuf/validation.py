@@ -28,7 +28,10 @@ def validate(file: Proto) -> None:
             _check_map_entry(full_name, message)
         for field in message.field:
             if field.number in _INTERNAL_NUMBERS:
-                raise InvalidSchemaError(f"{full_name}.{field.name} has a number that Protobuf reserves for itself.")
+                raise InvalidSchemaError(
+                    f"{full_name}.{field.name} has a field number that Protobuf reserves for itself. "
+                    "Use a number outside the range 19000 to 19999."
+                )
             entry = messages.get(field.type_name[1:])
             if entry is not None and entry.options.map_entry and not _is_map_field(full_name, field):
                 raise InvalidSchemaError(

@@ -95,8 +95,8 @@ def _how_to_repeat(test: Callable[..., object], seed: int) -> str:
         command = f"pytest --seeds {seed} '{running.rpartition(' ')[0].partition('[')[0]}'"
     if sys.flags.hash_randomization and not has_fixed_hashes():
         command += (
-            "\nIf that passes, the failure depends on the order of a string set, which varies between "
-            "processes unless\nPYTHONHASHSEED=0 or --seeds is used. Search for a reproducible seed with "
+            "\nIf the rerun passes, the failure depends on the iteration order of a set of strings, which varies "
+            "between processes\nunless PYTHONHASHSEED=0 or --seeds is used. Search for a reproducible seed with "
             "`pytest --seeds 0-99`."
         )
     return f"Seed {seed}. To reproduce: {command}"
