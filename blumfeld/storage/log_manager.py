@@ -7,8 +7,8 @@ directly, and may be called in another thread while the manager is otherwise unu
 Invariants:
 - A partition has one current log, in one directory. `futures` holds the logs that will replace current ones.
 - After a disk error a directory is offline until restart. Its logs are no longer returned; other directories continue.
-- A log with damaged flushed data is neither opened nor recreated. `create` raises the error until the caller accepts
-  the loss or removes the log.
+- A log with damaged flushed data is neither opened nor recreated. `create` raises `CorruptLog` until the caller
+  accepts the loss or removes the log.
 - Retention and compaction skip a log found at startup until `create` has given it its topic's configuration.
 """
 
@@ -644,7 +644,7 @@ class LogManager:
 
     @property
     def has_futures(self) -> bool:
-        """Whether any partition has had a future log or a duplicate log directory at some point since startup."""
+        """Whether any partition has had a future log or a duplicate `topic-N` directory since startup."""
         return self._futures is not None
 
     def _extra_logs(self) -> Iterable[Log]:

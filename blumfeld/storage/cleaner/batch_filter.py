@@ -95,7 +95,7 @@ class BatchFilter:
         self.small_records_dropped = 0
 
     def retained_offsets(self) -> set[int]:
-        """Return the offsets that identify the data batches that compaction must keep even when they are empty.
+        """Return the last offsets of the data batches that compaction must keep even when they are empty.
 
         A data batch must be kept if its last offset is in the returned set.
         """

@@ -138,7 +138,7 @@ class DataDirectory(LogDirectory):
 
     # Checkpoints
     def next_version(self) -> int:
-        """Return a new sequence number with which to label the checkpoint contents that are collected now.
+        """Return a new version number for the checkpoint offsets that the caller is collecting.
 
         Worker threads write checkpoints later, and use this number to avoid overwriting newer contents.
         """

@@ -153,7 +153,7 @@ def _contains(log: Log, other: Log) -> bool:
 
 
 def _has_all_segments(log: Log) -> bool:
-    """Return whether a log found at startup certainly lacks no segment file.
+    """Return whether a log found at startup is known to have all of its segment files.
 
     The result can be false for a complete log, because compaction can also leave a gap between two segments.
     """

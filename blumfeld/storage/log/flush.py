@@ -1,8 +1,8 @@
 """Flushes and closes logs, and lets concurrent flush requests share one fsync.
 
 A flush writes the leader epoch file and `partition.metadata` if they have changed, and syncs the data files, the
-indexes of sealed (no longer written) segments, the producer snapshots, the log's directory and finally its parent. It
-can run in any thread, but only one runs per log at a time.
+indexes of sealed (no longer written) segments, the producer snapshots, the log's directory and finally its parent. A
+flush can run in any thread, but only one flush runs per log at a time.
 
 Invariants:
 - The recovery point advances only after all of these steps have succeeded, and not if the log was truncated meanwhile.
