@@ -68,14 +68,14 @@ _START = (
         help="Store data in this directory.  [default: in memory, unless log.dirs is set]",
     ),
     click.option(
-        "--node", type=int, help="Use only the node with this ID, out of the cluster stored in the --data directory."
+        "--node", type=int, help="Select only the node with this ID from the cluster in the --data directory."
     ),
     click.option(
         "--metrics-port",
         metavar="[HOST:]PORT",
         help=(
-            "Serve Prometheus metrics. The first broker uses this port, and the other brokers use the following "
-            "ports; 0 picks free ports.  [default: disabled]"
+            "Serve Prometheus metrics. The first broker uses PORT, the second uses PORT+1, and so on; "
+            "0 picks free ports.  [default: disabled]"
         ),
     ),
     click.option(
@@ -83,8 +83,8 @@ _START = (
         type=profile_type,
         default=None,
         help=(
-            "Set of default values for the broker properties. A data directory keeps its saved profile. The "
-            "container image, and a node that is configured only by broker properties, default to durable.  "
+            "Named set of defaults for the broker properties. A data directory saves its profile for later starts. "
+            "The default is `durable` in the container image and for a node configured only by broker properties.  "
             "[default: dev]"
         ),
     ),

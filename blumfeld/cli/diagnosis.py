@@ -289,7 +289,10 @@ class Diagnosis:
         finally:
             link.close()
         if response.cluster_id != self._cluster_id:
-            other = f"{name} advertises this address, but it belongs to another cluster ({response.cluster_id})"
+            other = (
+                f"{name} advertises this address, but the broker there belongs to another cluster "
+                f"({response.cluster_id})"
+            )
             return Finding(address, "broker", other, cure)
         return Finding(address, "broker", f"{name} is reachable")
 

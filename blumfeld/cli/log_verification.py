@@ -181,8 +181,8 @@ def _verify_directory(
         if segments and segment.base_offset < segments[-1].end_offset:
             yield Problem(
                 segment.path,
-                f"the segment starts below offset {segments[-1].end_offset}, overlapping the earlier segments "
-                f"from {data[0]} on",
+                f"the segment starts below offset {segments[-1].end_offset}, so it overlaps an earlier segment "
+                f"(the first segment is {data[0]})",
             )
         segments.append(segment)
         yield from _verify_snapshot(disk, directory, segment.base_offset, states, complete=segments[0].base_offset == 0)
@@ -276,18 +276,22 @@ def _batch_problems(batch: RecordBatch, segment: SegmentSummary) -> Iterator[str
     ):
         yield f"record offsets {offsets[:1]}…{offsets[-1:]} are out of order or outside the batch"
     if records and batch.max_timestamp != max(record.timestamp for record in records):
-        yield f"the largest timestamp of the records is not {batch.max_timestamp}, as the batch header states"
+        yield f"the header's max timestamp {batch.max_timestamp} differs from the largest timestamp of the records"
 
 
 def _verify_indexes(disk: RealDisk, segment: SegmentSummary) -> Iterator[Problem]:
     stem = segment.path.removesuffix(_LOG_SUFFIX)
     for item in _items(disk, stem + ".index"):
         if segment.last_offset_by_position.get(item["position"]) != item["offset"]:
-            yield Problem(stem + ".index", f"no batch that ends at {item['offset']} starts at byte {item['position']}")
+            yield Problem(
+                stem + ".index",
+                f"invalid index entry: no batch that ends at offset {item['offset']} starts at byte {item['position']}",
+            )
     for item in _items(disk, stem + ".timeindex"):
         if segment.max_timestamp_by_offset.get(item["offset"]) != item["timestamp"]:
             yield Problem(
-                stem + ".timeindex", f"{item['timestamp']} is not the largest timestamp up to {item['offset']}"
+                stem + ".timeindex",
+                f"invalid entry: {item['timestamp']} is not the largest timestamp up to offset {item['offset']}",
             )
     yield from _verify_aborted(disk, segment, stem + ".txnindex")
 
@@ -301,10 +305,17 @@ def _verify_aborted(disk: RealDisk, segment: SegmentSummary, path: str) -> Itera
     listed = {(item["producer_id"], item["last_offset"]): item["first_offset"] for item in _items(disk, path)}
     for producer_id, first, last in segment.aborted:
         if listed.get((producer_id, last), last) > first:
-            yield Problem(path, f"producer {producer_id}: offsets {first} to {last} were aborted, but are not listed")
+            yield Problem(
+                path,
+                f"producer {producer_id}: offsets {first} to {last} were aborted, but are not listed in this index",
+            )
     for (producer_id, last), first in sorted(listed.items()):
         if (producer_id, last) not in segment.abort_markers:
-            yield Problem(path, f"producer {producer_id}: no marker at {last} aborts offsets {first} to {last}")
+            yield Problem(
+                path,
+                f"producer {producer_id}: no marker at {last} aborts offsets {first} to {last}, "
+                "but this index lists them",
+            )
 
 
 def _items(disk: RealDisk, path: str) -> list[Item]:
@@ -331,8 +342,8 @@ def _verify_snapshot(
             if later or (producer.last_offset == last and producer.last_sequence != sequence):
                 yield Problem(
                     path,
-                    f"producer {producer_id} wrote sequence {producer.last_sequence} at {producer.last_offset}, "
-                    f"not {sequence} at {last}",
+                    f"producer {producer_id} wrote sequence {producer.last_sequence} at offset {producer.last_offset}, "
+                    f"but the snapshot has sequence {sequence} at offset {last}",
                 )
 
 
@@ -347,8 +358,14 @@ def _verify_epochs(disk: RealDisk, directory: str, segments: list[SegmentSummary
             if epoch not in entries:
                 # epochs below the first entry belong to deleted records
                 if epoch < max(entries) and offset >= min(entries.values()):
-                    yield Problem(path, f"epoch {epoch}, which wrote offset {offset}, is not listed")
+                    yield Problem(
+                        path, f"leader epoch {epoch} of the batch at offset {offset} is not listed in this checkpoint"
+                    )
                 continue
             end = ends[list(entries).index(epoch)]
             if end is not None and offset >= end:
-                yield Problem(path, f"epoch {epoch} wrote offset {offset}, but the next one begins at {end}")
+                yield Problem(
+                    path,
+                    f"leader epoch {epoch} has a batch at offset {offset}, but this checkpoint starts the next epoch "
+                    f"at offset {end}",
+                )

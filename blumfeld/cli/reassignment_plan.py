@@ -32,8 +32,8 @@ F = TypeVar("F", bound=Callable[..., Any])
 MAX_ERRORS_SHOWN: Final = 10
 _UNITS: Final = {"": 1, "K": 1 << 10, "M": 1 << 20, "G": 1 << 30}
 _STILL_RUNNING: Final = (
-    "The reassignment continues in the cluster. `blumfeld reassign --wait` follows it and"
-    " `blumfeld reassign --cancel` reverts it; both remove the throttle."
+    "The reassignment continues in the cluster. `blumfeld reassign --wait` follows it until it completes, and"
+    " `blumfeld reassign --cancel` reverts it. Both commands remove the throttle."
 )
 
 

@@ -72,8 +72,8 @@ def registry_options(function: Callable[..., None]) -> Callable[..., None]:
         help=(
             "Encode and decode records with the schema registry at this URL. For basic authentication, put "
             f"USER:PASSWORD in the URL or in ${USER_INFO}. If this option is not set, the registry at ${SHARED_URL} "
-            "is used, but only to decode records for human-readable output and to encode records when a schema "
-            "option such as --value-schema is given."
+            "is used in two cases only: to decode records for human-readable output, and to encode records when a "
+            "schema option such as --value-schema is given."
         ),
     )
     @click.option("--no-registry", is_flag=True, help="Do not use a schema registry, even if one is configured.")

@@ -64,8 +64,8 @@ class ReplicationChecks:
             yield Problem(
                 "dead-broker",
                 f"broker {broker} is down and holds {len(self._partitions_by_broker[broker])} replica(s)",
-                f"start it (in a cluster of `up --data DIR`: `blumfeld up --data DIR --node {broker}`);"
-                f" if it is gone for good: {self._decommission(broker)}",
+                f"start it (if the cluster runs from a --data directory, use `blumfeld up --data DIR --node {broker}`);"
+                f" if the broker is permanently lost, run: {self._decommission(broker)}",
                 None if registration is None else registration.address,
             )
 
@@ -103,7 +103,7 @@ class ReplicationChecks:
         for broker, partitions in sorted(behind.items()):
             if broker in self._running:
                 fix = (
-                    f"wait while broker {broker} catches up; if it does not, its log names the cause."
+                    f"wait while broker {broker} catches up; if it does not, check that broker's output for the cause."
                     f" To move its replicas to other brokers: {self._decommission(broker)}"
                 )
             else:
@@ -123,8 +123,8 @@ class ReplicationChecks:
             factor = min(INTERNAL_REPLICATION_FACTOR, len(self._running))
             yield Problem(
                 "internal-topics",
-                f"internal topics have only one replica, so consumer groups or transactions stop when one of the"
-                f" {len(self._running)} brokers does: {', '.join(topics)}",
+                f"internal topics have only one replica, so consumer groups or transactions stop if one of the"
+                f" {len(self._running)} brokers fails: {', '.join(topics)}",
                 "replicate them: "
                 + self._command(f"reassign {_topic_options(topics)} --replication-factor {factor} --execute"),
             )

@@ -74,7 +74,9 @@ class Search:
         self.at = self.query.get("at", "").strip()
         only = self.query.get("only", "")
         if self.start_mode not in START_MODES or self.view not in VIEWS or only not in OUTCOMES:
-            raise ValueError("The link has an unsupported value for the from, as or only parameter.")
+            raise ValueError(
+                "The link has an unsupported value in one of its query parameters: 'from', 'as' or 'only'."
+            )
         self.only = Outcome(only) if only else None
         self.columns = parse_columns(self.query.get("columns", ""))
         self.partition = self._number("partition")

@@ -85,7 +85,11 @@ CONNECT_TIMEOUT_MS = 3_000
     help="File descriptor of a listening socket inherited from the parent process.",
 )
 @click.option("--stop-with-stdin", is_flag=True, hidden=True)
-@click.option("--registry-credentials", hidden=True, help="File with USER:PASSWORD that displayed commands read.")
+@click.option(
+    "--registry-credentials",
+    hidden=True,
+    help="File with the schema registry's USER:PASSWORD. The CLI commands shown in the console refer to this file.",
+)
 @registry_options
 @click.pass_context
 def command(
@@ -162,7 +166,9 @@ def _create_registry_client(registry: RegistryOptions | None, *, may_hold_creden
         return None
     client = registry.create_optional_client()
     if client is not None and client.has_credentials and not (registry.is_selected or may_hold_credentials):
-        warn_of_ignored_registry("The registry has credentials, so the console needs a password to use it.")
+        warn_of_ignored_registry(
+            "The registry connection uses credentials, which requires a password-protected console."
+        )
         return None
     return client
 

@@ -52,7 +52,8 @@ POLL_INTERVAL_S: Final = 0.2
     "--unclean",
     is_flag=True,
     help=(
-        "Make an out-of-sync or empty replica the leader of each offline partition on BROKER. This can lose records."
+        "Run an unclean leader election for each offline partition that has a replica on BROKER. The new leader is "
+        "an out-of-sync or empty replica, so records can be lost."
     ),
 )
 @click.option(
@@ -117,7 +118,9 @@ async def command(
         if throttle is not None:
             await plan.remove_throttle()
         if (await _plan(cluster, await read_layout(cluster), broker, factor)).moves:
-            raise click.ClickException(f"Broker {broker} received new replicas meanwhile. Run the command again.")
+            raise click.ClickException(
+                f"Broker {broker} received new replicas during the reassignment. Run the command again."
+            )
         if not is_running and registration is not None:
             await unregister_broker(cluster, broker)
     voter_step = await _voter_step(cluster, broker)
@@ -156,8 +159,9 @@ async def command(
         click.echo(f"  {number}. {step}", err=True)
     if execute and not is_running and data is None:
         click.echo(
-            f"For a cluster of `up --data DIR`, also run `blumfeld decommission {broker} --data DIR --execute` and"
-            " restart it. Until then `up` starts the node again, and default replication factors still count it.",
+            "If the cluster was started with `blumfeld up --data DIR`, also run"
+            f" `blumfeld decommission {broker} --data DIR --execute` and restart the cluster. Otherwise `blumfeld up`"
+            " starts the removed broker again and counts it when choosing default replication factors.",
             err=True,
         )
 
@@ -181,7 +185,9 @@ async def _wait_until_fenced_if_stopped(cluster: ClusterClient, broker: int) -> 
 
 async def _plan(cluster: ClusterClient, layout: Layout, broker: int, factor: int | None) -> ReassignmentPlan:
     if not set(layout.destinations) - {broker}:
-        raise click.ClickException(f"No other running broker can take the replicas of broker {broker}. Add one first.")
+        raise click.ClickException(
+            f"No other running broker can take the replicas of broker {broker}. Add a broker first."
+        )
     targets = {key: move.target for key, move in layout.in_progress.items() if broker in move.removing}
     try:
         targets |= drain(layout.partitions, layout.racks, layout.destinations, broker, factor)
@@ -214,8 +220,8 @@ async def _voter_step(cluster: ClusterClient, broker: int) -> str | None:
     remove = f"`blumfeld quorum --remove {broker}`"
     if len(voters) == 1:
         step = (
-            f"Node {broker} is the only controller, so the cluster is unavailable without it. Add another one with"
-            f" `blumfeld quorum --add ID@HOST:PORT`, then run {remove}."
+            f"Node {broker} is the only controller, so the cluster is unavailable without it. Add another controller"
+            f" with `blumfeld quorum --add ID@HOST:PORT`, then run {remove}."
         )
     else:
         step = f"Node {broker} is also a controller. Remove it from the quorum: {remove}."

@@ -114,12 +114,13 @@ def _explain(partition: TopicPartition, state: PartitionState, result: ElectionR
         fix = (
             "`blumfeld doctor` shows how to bring the partition back"
             if state.is_offline
-            else "Retry when it is in sync"
+            else "Retry when that replica is in sync"
         )
         return f"The preferred replica of {partition}, on broker {preferred}, is down or out of sync. {fix}."
     if result.code == ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE:
         return (
             f"No replica of {partition} is on a running broker. Start broker {' or '.join(map(str, state.replicas))},"
-            f" or give up its records with `blumfeld decommission {preferred} --unclean --execute`."
+            " or accept the loss of the partition's records and run"
+            f" `blumfeld decommission {preferred} --unclean --execute`."
         )
     return f"{partition}: {result.code.name}: {result.message}"

@@ -46,8 +46,8 @@ def command() -> None:
     "--close",
     type=FAULT_STAGE,
     help=(
-        "Close the connection: `request` closes it before the request is applied, and `reply` applies the "
-        "request and then closes it without a response."
+        "Close the connection: `request` closes it before the request is applied, and `reply` closes it after "
+        "the request is applied but before the response is sent."
     ),
 )
 @click.option(

@@ -89,7 +89,7 @@ async def command(
             err=True,
         )
     if updates and not execute and not as_json:
-        click.echo("Nothing was changed. Once all brokers are upgraded, add --execute to apply this.", err=True)
+        click.echo("Nothing was changed. Once all brokers are upgraded, add --execute to apply the changes.", err=True)
 
 
 async def _enable_dynamic_quorum(

@@ -68,7 +68,7 @@ def _credentials(users: Sequence[str], env: Env) -> Sequence[Record]:
     "--profile",
     type=broker_options.profile_type,
     default=None,
-    help="Set of default values for the broker properties.  [default: the same as for `blumfeld up`]",
+    help="Named set of defaults for the broker properties.  [default: the same as for `blumfeld up`]",
 )
 @broker_options.config_file
 @broker_options.settings

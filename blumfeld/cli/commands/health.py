@@ -20,7 +20,7 @@ from blumfeld.cli.startup_errors import report_startup_errors
     type=broker_options.profile_type,
     default="durable",
     show_default=True,
-    help="Set of default values for the broker properties.",
+    help="Named set of defaults for the broker properties.",
 )
 @broker_options.config_file
 @broker_options.settings

@@ -350,8 +350,8 @@ def _from_json(
         elif found.partition is not None and found.partition >= partitions:
             if not has_warned:
                 click.echo(
-                    f"Partition {found.partition} does not exist. Records for missing partitions are "
-                    "partitioned by key.",
+                    f"Partition {found.partition} does not exist. Records that name a missing partition are "
+                    "partitioned by key instead.",
                     err=True,
                 )
                 has_warned = True

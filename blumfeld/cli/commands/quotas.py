@@ -36,7 +36,7 @@ def _entity_options(function: F) -> F:
             ),
         ),
         (CLIENT_ID, "Select a client ID, or * for the default client quota. This option can be combined with --user."),
-        (USER, "Select a user. Use * to select the default quota, which applies to users without their own."),
+        (USER, "Select a user, or * for the default user quota, which applies to users that have no quota set."),
     ):
         function = click.option(f"--{name}", metavar="NAME", help=text)(function)
     return function

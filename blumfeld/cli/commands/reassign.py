@@ -134,7 +134,7 @@ async def command(
     elif execute:
         await plan.start(throttle)
         if no_wait:
-            report("Reassignment started. `blumfeld reassign --wait` follows it and removes the throttle.")
+            report("Reassignment started. Run `blumfeld reassign --wait` to wait for it and then remove the throttle.")
         else:
             await plan.wait(timeout_s)
             if throttle is not None:
@@ -185,5 +185,5 @@ def _targets(
     try:
         return rebalance(layout.partitions, racks, brokers or layout.destinations, factor)
     except NotEnoughBrokers as error:
-        hint = "Start more brokers" if brokers is None else "Name more --brokers"
+        hint = "Start more brokers" if brokers is None else "List more brokers in --brokers"
         raise click.ClickException(f"{error}.\n{hint}, or use --replication-factor {error.available}.") from error

@@ -151,7 +151,7 @@ def quorum(node: int | None, metadata: str | None, execute: bool, **where: Any) 
 @click.option(
     "--cluster-id",
     callback=check_cluster_id,
-    help="Make the node join a copied cluster. Pass the cluster ID that `blumfeld recover copy` gave to the copy.",
+    help="Make the node join a copied cluster. Pass the new cluster ID that `blumfeld recover copy` assigned.",
 )
 def rejoin(node: int | None, cluster_id: str | None, execute: bool, **where: Any) -> None:
     """Clear a former voter's metadata so that it can join the rebuilt quorum. Its partition logs are kept.

@@ -164,8 +164,8 @@ def command(
         tls, requires_certificate = _tls(tls_cert, tls_key, listener, variables)
         if has_credentials and not (password or requires_certificate or no_password):
             raise StartError(
-                "The registry needs a password because its clients would otherwise act with its cluster credentials: "
-                f"set ${PASSWORD} or use --password-file. To accept that risk, use --no-password."
+                "The registry needs a password because any client could otherwise act with the registry's Kafka "
+                f"credentials: set ${PASSWORD} or use --password-file. To accept that risk, use --no-password."
             )
         has_mutable_mode = variables.flag("MODE_MUTABILITY", default=True)
         is_in_container = servers == variables.text("KAFKASTORE_BOOTSTRAP_SERVERS")

@@ -205,8 +205,9 @@ def _open_control_port(broker: _UpProcess, ready: Ready, cleanup: ExitStack) -> 
     from blumfeld.testing.cluster_port import ClusterPort
 
     restart_problem = (
-        "cannot stop or restart a single broker with TLS, authentication or a console, or with a registry, because "
-        "its process also owns the client files, the console and the registry: use --brokers 3"
+        "cannot stop or restart a single broker with TLS, authentication or a console, or with a schema registry, "
+        "because the broker's process also manages the generated client config files, the console and the "
+        "registry: use --brokers 3"
     )
     is_restartable = not (ready.clients or ready.console or ready.registry)
     port = ClusterPort([broker], ready.control.values(), None if is_restartable else restart_problem)
@@ -237,7 +238,7 @@ def _report_chaos(control_url: str, seed: int, *, has_failed: bool) -> None:
         click.echo(f"Cannot list the faults of chaos seed {seed}: {error}", err=True)
         return
     if report is None:
-        click.echo(f"The command stopped chaos mode with seed {seed}.", err=True)
+        click.echo(f"No faults to report: your command stopped chaos mode itself (seed {seed}).", err=True)
     elif has_failed:
         click.echo(f"{chaos.format_report(report, seed)}\nTo repeat the run, use --chaos={seed}", err=True)
     else:

@@ -197,7 +197,10 @@ def command(
         raise click.UsageError("--node requires --data with the directory of an existing cluster.")
     settings = broker_options.with_options(settings, metrics_port, as_version)
     if grow and (brokers is None or data is None or node is not None or not is_cluster_directory(data)):
-        raise click.UsageError("--grow needs --brokers and the --data of an existing cluster, without --node")
+        raise click.UsageError(
+            "--grow requires --brokers, and --data with the directory of an existing cluster. "
+            "It cannot be combined with --node."
+        )
     config_file = broker_options.check_removals(config_file, settings, unset, no_config=no_config)
     request = StartOptions(
         brokers, port, data, profile, config_file, settings, unset=unset, grow=grow, default_profile=default_profile

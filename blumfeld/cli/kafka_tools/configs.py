@@ -96,7 +96,7 @@ def _entities(options: Namespace) -> Entities:
     if entities and (kinds or names):
         raise ValueError("--entity-type and --entity-name cannot be combined with options such as --topic")
     if len(names) > len(kinds) or len(set(kinds)) < len(kinds):
-        raise ValueError("each --entity-name requires a different --entity-type")
+        raise ValueError("each --entity-name requires its own --entity-type, and a type cannot be repeated")
     entities = entities or dict.fromkeys(kinds) | dict(zip(kinds, names, strict=False))
     if not entities:
         raise ValueError("--entity-type is required")

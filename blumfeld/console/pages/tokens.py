@@ -75,4 +75,4 @@ async def expire(visit: Visit) -> Response:
     """Expire a delegation token immediately."""
     requested = await _requested_token(visit)
     await expire_token(visit.cluster, requested)
-    return visit.redirect("/access/tokens", f"Token {requested.id} has been expired.")
+    return visit.redirect("/access/tokens", f"Expired token {requested.id}.")

@@ -101,7 +101,7 @@ async def transaction(visit: Visit) -> Response:
             "blocked groups",
             lambda row: ", ".join(row.groups),
             link=lambda row: group_url(row.groups[0]) if len(row.groups) == 1 else "",
-            hint="groups that have consumed everything before the transaction",
+            hint="groups that must wait for this transaction to end, such as read_committed consumers that reached it",
         ),
     )
     return visit.render(
