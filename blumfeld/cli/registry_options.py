@@ -1,7 +1,7 @@
 """The options that select a schema registry. The registry client is imported on first use.
 
-Invariant: `$SCHEMA_REGISTRY_URL` alone never makes a command fail or changes data that programs read, because it is
-often set for other tools.
+Invariant: setting only `$SCHEMA_REGISTRY_URL` never makes a command fail, and never changes produced records or
+machine-readable output. The variable is often set for other tools.
 """
 
 from __future__ import annotations

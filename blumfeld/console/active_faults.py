@@ -1,7 +1,7 @@
 """Track the active faults and clock changes on all nodes, so that every page can show and undo them.
 
-The list is refreshed when a page is rendered, with one request shared by all browsers. A page waits for it for at most
-`REFRESH_WAIT_S` seconds.
+Rendering a page refreshes the list of faults, and all browsers share one refresh request. A page waits at most
+`REFRESH_WAIT_S` seconds for the response.
 """
 
 from __future__ import annotations

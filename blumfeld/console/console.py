@@ -31,8 +31,8 @@ class Console:
         is_read_only: Whether to reject all changes to the cluster.
         controls: The nodes' control ports, if they have any.
         schemas: The Avro and Protobuf schemas for decoding records.
-        command_config: The client properties file that the displayed commands need to reach the cluster, if any.
-        registry_credentials: The file from which the displayed commands read the registry's `USER:PASSWORD`, if any.
+        command_config: The client properties file, if any, to name in the CLI commands that pages display.
+        registry_credentials: The file with the registry's `USER:PASSWORD`, if any, to name in those commands.
     """
 
     def __init__(

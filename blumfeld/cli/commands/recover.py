@@ -203,7 +203,7 @@ def strays(topics: tuple[str, ...], new_name: str | None, execute: bool, **where
 )
 @click.option("--cluster-id", callback=check_cluster_id, help="The new cluster ID.  [default: a new base64 UUID]")
 def copy(port: int | None, cluster_id: str | None, execute: bool, **where: Any) -> None:
-    """Give a copied data directory its own cluster ID, quorum and ports, so that it can run alongside the original.
+    """Give a copied data directory its own cluster ID, quorum and ports, so that it can run beside the source cluster.
 
     \b
     Example:

@@ -271,7 +271,7 @@ def _seed_loader(
 
 
 def _console(address: str, security: ClusterSecurity | None, registry: RegistryProcess | None) -> ConsoleProcess:
-    """Create the console process with superuser access. The process is stopped when the command ends."""
+    """Create the console process, which connects to the cluster as a superuser and stops when this command ends."""
     from blumfeld.launch.console import ConsoleProcess
     from blumfeld.launch.seed.seed_file import superuser_properties
 

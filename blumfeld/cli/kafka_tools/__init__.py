@@ -1,8 +1,8 @@
 """Emulations of the Apache Kafka command-line tools that health checks and init jobs call.
 
-The image installs them at the paths of the originals (see `container.py`). Each one accepts the common options of the
-original, prints the same format, and rejects every other option. They wait for a broker as long as the originals do,
-because scripts use them to wait.
+The container image installs them at the same paths as Kafka's tools (see `container.py`). Each emulation accepts the
+common options of the Kafka tool, prints the same format, and rejects every other option. It also waits for a broker as
+long as the Kafka tool does, because scripts run these tools to wait until a broker has started.
 
 Each tool is a module with a function `main(arguments) -> exit code`, and is imported only when it runs.
 """

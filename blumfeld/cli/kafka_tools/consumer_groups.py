@@ -1,6 +1,6 @@
 """`kafka-consumer-groups`: `--list`, `--describe`, `--reset-offsets`, `--delete` and `--delete-offsets`.
 
-Unlike the original, the tool exits with 1 when it reports an error, so that a failed init job is noticed.
+Unlike Kafka's tool, this emulation exits with 1 when it reports an error, so that a failed init job is noticed.
 """
 
 from __future__ import annotations
