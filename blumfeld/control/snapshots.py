@@ -183,7 +183,7 @@ def _removal_records(image: MetadataImage, saved: MetadataImage) -> Iterator[Rec
 
 
 def _restore_records(saved: MetadataImage, epoch: int) -> Iterator[Record]:
-    """Yield the records that recreate the saved metadata. `epoch` must exceed every earlier leader epoch."""
+    """Yield the metadata records that restore a snapshot. `epoch` must exceed every earlier leader epoch."""
     for topic in saved.topics.by_id.values():
         yield TopicRecord(name=topic.name, topic_id=topic.id)
         for index, registration in topic.partitions.items():

@@ -117,7 +117,7 @@ class RegistryClient:
         return self._schema(self.request("GET", "subjects", subject, "versions", version, deleted=deleted or None))
 
     def schema(self, schema_id: int | str, subject: str | None = None) -> RegisteredSchema:
-        """Return the schema with an ID or a GUID. `subject` selects the context in which an ID is looked up."""
+        """Return the schema with an ID or a GUID. `subject` selects the schema context in which to look up an ID."""
         if isinstance(schema_id, str):
             return self._schema(self.request("GET", "schemas", "guids", schema_id))._replace(guid=schema_id)
         return self._schema(self.request("GET", "schemas", "ids", schema_id, subject=subject))._replace(id=schema_id)

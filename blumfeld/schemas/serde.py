@@ -142,7 +142,7 @@ class Serde:
         references: Sequence[Mapping[str, Any]] = (),
         message: str = "",
     ) -> Encoder:
-        """Register a schema and return its encoder. The type is guessed from the text if it is None."""
+        """Register a schema and return its encoder. If `schema_type` is None, it is guessed from `text`."""
         schema_id = self.client.register(subject, text, schema_type or guess_schema_type(text), references)
         return Encoder(self._compile(self.client.schema(schema_id, subject)._replace(subject=subject)), message)
 

@@ -148,7 +148,7 @@ class ClusterEndpoints:
         return self.list_brokers()
 
     def start(self, *, broker: int | None = None) -> list[dict[str, Any]]:
-        """Start one or all stopped brokers. If a majority then runs, wait until every running broker is ready."""
+        """Start one or all stopped brokers. If a majority of brokers is up, wait until all running ones are ready."""
         with self._start_lock:
             if self._is_closed:
                 raise BadRequest("the cluster is shutting down")

@@ -35,7 +35,7 @@ def register(config: pytest.Config, own_plugin: ModuleType) -> None:
 
 
 def is_own_fixture(name: str) -> bool:
-    """Return whether a fixture name looks like one of this plugin's."""
+    """Return whether a fixture name starts with one of this plugin's prefixes, `blumfeld` and `kafka`."""
     return name.startswith((LONG, SHORT))
 
 

@@ -1,4 +1,4 @@
-"""Check JSON Schema compatibility: the reader's schema must accept every value that the writer's accepts.
+"""Check JSON Schema compatibility: the reader's schema must accept every value that the writer's schema accepts.
 
 Invariants:
 - A schema change is accepted only if this module can prove that it is compatible, apart from the exceptions that

@@ -27,7 +27,7 @@ _IN_PLACE: Final = ("allOf", "anyOf", "oneOf", "not", "if", "then", "else", "dep
 
 
 class _Scope(NamedTuple):
-    """The schema resource that contains a subschema."""
+    """The context of a subschema: the root, base URI and draft of the schema resource that contains it."""
 
     root: Any
     uri: str

@@ -67,7 +67,7 @@ def imports_of(text: str) -> list[str]:
 
 
 def compile_file(text: str, references: Mapping[str, str]) -> Compiled:
-    """Compile a file.
+    """Compile a Protobuf file and its imports to descriptors.
 
     Args:
         text: The file's text or base64 descriptor.

@@ -121,9 +121,9 @@ class _Printer:
         return implicit
 
     def _members(self, message: Proto) -> list[list[Proto]]:
-        """Group a message's fields for printing, and return the groups in order.
+        """Split a Protobuf message's fields into lists, and return the lists in the order in which they are printed.
 
-        The fields of a oneof form one group. Every other field is a group of its own.
+        The fields of a oneof share one list. Every other field is in a list of its own.
         """
         members: dict[str | int, list[Proto]] = {}
         # A group declares a message, so sorting groups would change message indexes.

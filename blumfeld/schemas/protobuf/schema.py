@@ -41,7 +41,7 @@ class ProtobufSchema(Schema):
 
     @property
     def file(self) -> Any:
-        """The `FileDescriptor`, in a pool of its own that also holds the imports."""
+        """The schema's `FileDescriptor`. Its descriptor pool holds only this file and its imports."""
         return self._compiled.file
 
     def render(self, format_name: str | None = None) -> str:

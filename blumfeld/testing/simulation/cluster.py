@@ -40,7 +40,7 @@ class SimulatedNode:
         host: The `Host` that the node runs on.
         config: The node's configuration.
         faults: The fatal errors that prevented the node from starting or forced it to stop.
-        leaks: The tasks and open files that clean shutdowns left behind.
+        leaks: The tasks and open files that still existed after a clean shutdown of the node.
     """
 
     def __init__(self, host: Host, plan: Plan, node_id: int, config: Config) -> None:

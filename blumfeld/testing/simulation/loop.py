@@ -41,7 +41,7 @@ DEFAULT_THREADS = 8
 
 
 class SimulatedFuture(asyncio.Future[T]):
-    """A future that hashes by sequence number instead of address, so that set order is deterministic."""
+    """A future that is hashed by sequence number, not memory address, so that sets iterate deterministically."""
 
     def __init__(self, *, loop: SimulatedLoop) -> None:
         super().__init__(loop=loop)
@@ -52,7 +52,7 @@ class SimulatedFuture(asyncio.Future[T]):
 
 
 class SimulatedTask(asyncio.Task[T]):
-    """A task that hashes by sequence number instead of address, so that set order is deterministic."""
+    """A task that is hashed by sequence number, not memory address, so that sets iterate deterministically."""
 
     def __init__(self, coro: Any, *, loop: SimulatedLoop, **kwargs: Any) -> None:
         self._number = loop.universe.next_number()

@@ -1,7 +1,7 @@
 """The simulation's core: virtual time, seeded randomness and one ordered event queue for all hosts.
 
-Virtual time jumps from one event to the next. An event is a scheduled callable, such as a loop iteration, a timer, a
-segment's arrival or a thread's completion. This module has no knowledge of brokers.
+Virtual time jumps from one event to the next. An event is a scheduled callable, such as a loop iteration, a timer, the
+arrival of a TCP segment or a thread's completion. This module has no knowledge of brokers.
 
 Invariants:
 - A run depends on its seed, never on real time, object addresses or real threads. Code that iterates over a set of
@@ -53,7 +53,7 @@ class Universe:
 
     Args:
         seed: Determines every random choice in the simulation.
-        log_level: The level from which Blumfeld's log messages are added to the event log.
+        log_level: The minimum level of the Blumfeld log messages that are added to the event log.
 
     Attributes:
         hosts: The hosts by name.
