@@ -47,7 +47,9 @@ async def forward(broker: Broker, context: Context, request: Request, timeout_ms
         return error_response(request, ErrorCode.REQUEST_TIMED_OUT, ErrorCode.REQUEST_TIMED_OUT.text)
     except EnvelopeRejected as error:
         _log.warning(
-            "Failed to forward a request: %s (the controller's super.users must include this node's principal)", error
+            "Failed to forward a request to the controller: %s. "
+            "Check that super.users on the controller includes this node's principal",
+            error,
         )
         is_old = error.code == ErrorCode.UNSUPPORTED_VERSION
         code = ErrorCode.UNSUPPORTED_VERSION if is_old else ErrorCode.UNKNOWN_SERVER_ERROR

@@ -153,8 +153,8 @@ def _groups(topics: TopicsImage, sample: ClusterSample) -> Iterator[str]:
         (
             "lag",
             (
-                "Number of records in the partition that the group has not yet consumed or, for a share group, "
-                "completed."
+                "Number of records in the partition that the group has not yet consumed. For a share group, this is "
+                "the number of records whose delivery is not complete."
             ),
             lags,
         ),

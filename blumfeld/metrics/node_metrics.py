@@ -24,12 +24,20 @@ if TYPE_CHECKING:
 
 BY_TOPIC: Final = (
     ("messagesin", "messages_in", "Number of records produced by clients."),
-    ("bytesin", "bytes_in", "Bytes of records produced by clients."),
-    ("bytesout", "bytes_out", "Bytes of records fetched by clients."),
-    ("totalproducerequests", "produces", "Number of produce requests. Each partition in a request adds one."),
-    ("totalfetchrequests", "fetches", "Number of client fetch responses. Each partition in a response adds one."),
-    ("failedproducerequests", "failed_produces", "Number of partitions that failed unexpectedly in produce requests."),
-    ("failedfetchrequests", "failed_fetches", "Number of partitions that failed unexpectedly in fetch requests."),
+    ("bytesin", "bytes_in", "Total size in bytes of the records produced by clients."),
+    ("bytesout", "bytes_out", "Total size in bytes of the records fetched by clients."),
+    ("totalproducerequests", "produces", "Number of produce requests. A request for N partitions counts N times."),
+    ("totalfetchrequests", "fetches", "Number of client fetch responses. A response with N partitions counts N times."),
+    (
+        "failedproducerequests",
+        "failed_produces",
+        "Number of partition-level errors in produce responses, except routine errors such as NOT_LEADER_OR_FOLLOWER.",
+    ),
+    (
+        "failedfetchrequests",
+        "failed_fetches",
+        "Number of partition-level errors in fetch responses, except routine errors such as NOT_LEADER_OR_FOLLOWER.",
+    ),
 )
 """The per-topic metrics, as (part of the metric name, `Counts` attribute, help text) tuples."""
 
@@ -42,7 +50,7 @@ BY_PARTITION: Final = (
         "kafka_cluster_partition_atminisr",
         "1 if this broker leads the partition and its ISR size equals min.insync.replicas.",
     ),
-    ("kafka_cluster_partition_underreplicated", "1 if this broker leads the partition and it is under-replicated."),
+    ("kafka_cluster_partition_underreplicated", "1 if the partition is under-replicated and this broker leads it."),
     (
         "kafka_cluster_partition_insyncreplicascount",
         "Number of in-sync replicas if this broker leads the partition, otherwise 0.",
@@ -217,11 +225,19 @@ class NodeMetrics:
             ("current_vote", "Node ID that this node voted for in the current epoch, or -1.", _or_none(raft.vote)),
             ("high_watermark", "High watermark of the metadata log on this node.", raft.high_watermark),
             ("log_end_offset", "Log end offset of the metadata log on this node.", raft.log_end_offset),
-            ("append_records_rate", "Metadata records appended per second as the leader.", rate if is_leader else 0.0),
-            ("fetch_records_rate", "Metadata records fetched per second from the leader.", 0.0 if is_leader else rate),
+            (
+                "append_records_rate",
+                "Number of metadata records that this node appends per second as the quorum leader.",
+                rate if is_leader else 0.0,
+            ),
+            (
+                "fetch_records_rate",
+                "Number of metadata records that this node fetches per second from the quorum leader.",
+                0.0 if is_leader else rate,
+            ),
             (
                 "commit_latency_avg",
-                "Average time in milliseconds to commit recent metadata appends on the leader.",
+                "Average commit latency of recent metadata log appends on the quorum leader, in milliseconds.",
                 round(seconds * 1000 / commits, 3) if commits else 0.0,
             ),
         )

@@ -68,7 +68,7 @@ class ClientConnection(asyncio.BufferedProtocol):
             max_version = next((a.max_version for a in response.api_keys if a.api_key == ApiKey.API_VERSIONS), 0)
             response = await self.send_request(request, min(max_version, API_VERSIONS_VERSION - 1), timeout_s)
         if response.error_code != ErrorCode.NONE:
-            raise ProtocolError(f"{self._name} responded to ApiVersions with error {response.error_code}")
+            raise ProtocolError(f"{self._name} responded to ApiVersions with error code {response.error_code}")
         self._versions = {a.api_key: (a.min_version, a.max_version) for a in response.api_keys}
 
     async def authenticate(self, login: ClientLogin, timeout_s: float) -> int:
@@ -121,7 +121,7 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def close(self) -> None:
         """Close the connection and fail all in-flight requests with `Closed`."""
-        self._fail(Closed(f"{self._name}: the connection was closed locally"))
+        self._fail(Closed(f"{self._name}: this client closed the connection"))
 
     def _fail(self, error: Exception) -> None:
         transport, self._transport = self._transport, None
@@ -196,7 +196,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         pending = self._waiting.pop(correlation_id, None)
         if pending is None:
             raise ProtocolError(
-                f"{self._name} sent a response with correlation ID {correlation_id}, which is not in flight"
+                f"{self._name} sent a response with correlation ID {correlation_id}, which matches no in-flight request"
             )
         future, key, version = pending
         if key is ApiKey.API_VERSIONS and version and frame[4:6] == b"\x00\x23":

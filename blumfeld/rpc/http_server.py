@@ -47,7 +47,8 @@ class HttpRequest(NamedTuple):
         length = self.headers.get("content-length", "0")
         if not (length.isascii() and length.isdecimal() and len(length) < 10 and int(length) <= max_bytes):
             raise HttpError(
-                HTTPStatus.REQUEST_ENTITY_TOO_LARGE, f"Content-Length must be a number of at most {max_bytes} bytes"
+                HTTPStatus.REQUEST_ENTITY_TOO_LARGE,
+                f"Content-Length must be a non-negative integer, at most {max_bytes}",
             )
         return int(length)
 

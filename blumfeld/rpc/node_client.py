@@ -189,7 +189,7 @@ class NodeClient:
             task = asyncio.current_task()
             if task is not None and task.cancelling():
                 raise
-            raise Closed(f"the connection to {self.host}:{self.port} was closed locally while connecting") from None
+            raise Closed(f"the attempt to connect to {self.host}:{self.port} was cancelled by this client") from None
 
     def _connected(self, task: asyncio.Task[ClientConnection]) -> None:
         if self._connecting is task:
@@ -256,7 +256,7 @@ class NodeClient:
                 self._raise_if_tls_error(name, error.__cause__)
             raise
         if connection.is_closed:  # after a stall, the last response and the close can arrive together
-            raise Closed(f"{name}: the connection was lost during setup")
+            raise Closed(f"{name}: the connection was lost during version negotiation or authentication")
         self._connection = connection
         return connection
 

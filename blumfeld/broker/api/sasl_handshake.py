@@ -26,7 +26,7 @@ def sasl_handshake(_: object, context: Context, request: SaslHandshakeRequest) -
     if context.principal == ANONYMOUS and request.mechanism != PROBE_MECHANISM:
         _log.warning(
             "Client %s (client ID %r) requested SASL mechanism %r on listener %s, which does not use SASL. "
-            "Set the client's security.protocol to PLAINTEXT or SSL, or use another port",
+            "Set the client's security.protocol to PLAINTEXT or SSL, or connect to a SASL listener",
             context.client_host,
             context.client_id[:100],
             request.mechanism[:50],

@@ -42,7 +42,9 @@ def dynamic_listeners(static: Config, config: Config) -> Listeners:
     before, after = parse_listeners(static), parse_listeners(config)
     if set(after.controller) != set(before.controller):
         controllers = ",".join(map(str, before.controller)) or "none"
-        raise _error(config, LISTENERS, f"a list with the same controller listeners as at the start: {controllers}")
+        raise _error(
+            config, LISTENERS, f"a list with the same controller listeners as at broker startup: {controllers}"
+        )
     if after.inter_broker != before.inter_broker:
         raise _error(config, LISTENERS, f"a list that contains the inter-broker listener {before.inter_broker}")
     _check_protocols(before.broker, after.broker, config)
@@ -81,7 +83,7 @@ def _check_protocols(before: Iterable[Endpoint], after: Iterable[Endpoint], conf
     for endpoint in after:
         protocol = protocols.get(endpoint.name, endpoint.security_protocol)
         if protocol != endpoint.security_protocol:
-            allowed = f"a map that keeps {endpoint.name}:{protocol}; add a new listener to use another protocol"
+            allowed = f"a map that keeps the entry {endpoint.name}:{protocol}; to use another protocol, add a listener"
             raise _error(config, PROTOCOL_MAP, allowed)
 
 

@@ -41,7 +41,12 @@ async def create_missing_topics(broker: Broker, context: Context, names: Sequenc
             CreateTopicsRequest(topics=[_topic(broker, name) for name in ordinary]), timeout_ms=CREATION_WAIT_MS
         )
     except ControllerUnavailable as error:
-        _log.warning("Failed to auto-create %s for %s: %s", ", ".join(ordinary), context.client_id or "a client", error)
+        _log.warning(
+            "Failed to auto-create topics %s, requested by %s: %s",
+            ", ".join(ordinary),
+            context.client_id or "a client",
+            error,
+        )
         return
     expected = []
     for result in response.topics:

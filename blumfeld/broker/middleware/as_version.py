@@ -80,7 +80,10 @@ class AsVersion(Middleware):
                 error_code=ErrorCode.UNSUPPORTED_VERSION, error_message=message, member_epoch=0, heartbeat_interval_ms=0
             )
         if key is ApiKey.UPDATE_FEATURES:  # the client sees limited levels, so it cannot tell what it would change
-            message = "Features cannot be changed while --as-version is set. Restart with --unset blumfeld.as.version."
+            message = (
+                "Feature levels cannot be changed while --as-version is set. "
+                "Restart the broker with --unset blumfeld.as.version."
+            )
             return UpdateFeaturesResponse(error_code=ErrorCode.INVALID_REQUEST, error_message=message)
         return handler(broker, context, request)
 

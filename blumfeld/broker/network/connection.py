@@ -356,7 +356,8 @@ class Connection(asyncio.BufferedProtocol):
             return
         self._listener.warnings.add(
             "frame size",
-            "Closing connection from %s: a request size of %d bytes is outside %d..%d (socket.request.max.bytes)",
+            "Closing connection from %s: the request size of %d bytes is outside the allowed range of %d to %d bytes "
+            "(socket.request.max.bytes sets the maximum)",
             self._peer.host,
             size,
             MIN_FRAME_BYTES,

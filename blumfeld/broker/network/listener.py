@@ -226,7 +226,7 @@ class Listener:
         host = str((transport.get_extra_info("peername") or ("", 0))[0])
         socket = transport.get_extra_info("socket")
         if socket is not None and is_reserved_descriptor(socket.fileno()) and not self._disable_poller():
-            limit: str | None = "the limit of open files (ulimit -n)"
+            limit: str | None = "the open file limit (ulimit -n)"
         else:
             rates = self._admission.rates
             # a TLS connection was rate-checked before its handshake

@@ -122,7 +122,7 @@ class SaslAuthenticator:
         if self._state is State.TOKENS:
             return self._handle_raw_token(bytes(frame)) if self._uses_raw_tokens else self._handle_token(frame)
         if self._state is State.FAILED:
-            raise ProtocolError("the client kept sending after authentication failed")
+            raise ProtocolError("the client sent more data after authentication failed")
         if len(frame) < _KEY_AND_VERSION.size:
             raise ProtocolError("the client's first message is too short to be a request")
         key, version = _KEY_AND_VERSION.unpack_from(frame)

@@ -116,7 +116,7 @@ class SaslConnection(Connection):
             return
         if self._arrived or self._replies:
             if len(unread) > self._sasl.max_bytes:
-                self._reject(ProtocolError("the client sent too much data without waiting for authentication"))
+                self._reject(ProtocolError("the client sent too much data before authentication completed"))
             return
         if len(unread) < SIZE_BYTES:
             return

@@ -67,7 +67,8 @@ class TlsListener:
         if self.credentials.ignores_client_auth:
             prefixed = f"listener.name.{name.lower()}.ssl.client.auth"
             _log.warning(
-                "Listener %s does not request client certificates. A SASL_SSL listener requests them only if %s is set",
+                "Listener %s does not request client certificates. "
+                "A SASL_SSL listener ignores the broker-wide ssl.client.auth; set %s instead",
                 name,
                 prefixed,
             )

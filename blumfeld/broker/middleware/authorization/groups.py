@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 _GROUP = ResourceType.GROUP
 _DENIED = ErrorCode.GROUP_AUTHORIZATION_FAILED
-_HIDDEN = "The group uses topics that you may not describe."
+_HIDDEN = "The group uses topics that the client is not authorized to describe."
 
 
 def find_coordinator(call: AuthorizedRequest) -> Any:
