@@ -234,7 +234,7 @@ def _describe_offline(partitions: Sequence[tuple[str, int]], absent: Sequence[in
     problem = f"{_counted(len(partitions), 'partition')} offline ({names})"
     start = f"Start broker{'s' if len(absent) > 1 else ''} {', '.join(map(str, absent))}"
     if not can_elect:
-        return f"{problem}: no replica is on a running broker. {start if absent else 'Start their brokers'}."
+        return f"{problem}: no replica is on a running broker. {start if absent else 'Start a broker with a replica'}."
     topic, index = partitions[0]
     command = f"blumfeld elect-leaders --unclean --topic {topic} --partition {index}"
     if len(partitions) > 1:

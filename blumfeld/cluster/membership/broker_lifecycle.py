@@ -219,7 +219,7 @@ class BrokerLifecycle:
         addresses = ", ".join(f"{endpoint.host}:{endpoint.port}" for endpoint in registration.listeners.values())
         self._on_superseded(
             f"Another process ({addresses}) has registered as broker {registration.id}, so this process is "
-            "fenced and stops. Run only one process per node.id. Do not restart this one from its data "
+            "fenced and stops. Run only one process per node.id. Do not restart the fenced process from its data "
             "directory: its logs lack the records that the other process has acknowledged."
         )
         return True
@@ -473,7 +473,7 @@ class BrokerLifecycle:
                 self._registration_request(), timeout_ms=self._interval_s * 1000
             )
         except ControllerUnavailable as error:
-            _log.info("New listeners are not registered yet: %s", error)
+            _log.info("Could not register this broker's new listeners with the controller; retrying: %s", error)
             return False
         if response.error_code != ErrorCode.NONE:
             _log.warning("The controller rejected the new listeners: %s", ErrorCode(response.error_code).name)

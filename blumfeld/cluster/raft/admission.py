@@ -45,14 +45,18 @@ _Opened: TypeAlias = "tuple[LogOutline, ElectionState | None]"
 _DAMAGE = (InconsistentLogError, CorruptBatch, CorruptLog, CorruptQuorumStateError)
 _SUPERSEDED = (
     "the metadata quorum was rebuilt without this controller, so its metadata log in {directory} is outdated."
-    " Run `blumfeld recover rejoin --execute` with this node's configuration, which keeps its partition logs, and start"
-    " it again"
+    " Run `blumfeld recover rejoin --execute` with this node's configuration, then start the node again. That command"
+    " keeps the node's partition logs"
 )
-_REBUILT = "the metadata quorum was rebuilt. Start this node again: it backs up its metadata and fetches the new log"
+_REBUILT = (
+    "the metadata quorum was rebuilt. Start this node again. At startup, it will back up its old metadata and fetch"
+    " the new metadata log"
+)
 _DIFFERENT = (
-    "the active controller has a different metadata history than {directory}: controllers that lost their disks have"
-    " started a new one. To back up this node's metadata and join that quorum, run `blumfeld recover rejoin`. To keep"
-    " it instead, stop all nodes and run `blumfeld recover quorum` on a controller that has it"
+    "the active controller has a different metadata history than the log in {directory}: controllers that lost their"
+    " disks have formed a new quorum. To back up this node's metadata and join the new quorum, run"
+    " `blumfeld recover rejoin`. To keep the old metadata instead, stop all nodes and run `blumfeld recover quorum` on"
+    " a controller that still has the old metadata"
 )
 
 
@@ -188,10 +192,10 @@ class Admission:
             _log.warning("The metadata quorum was rebuilt. This node's metadata log was moved to %s", backup)
         else:
             _log.error(
-                "The active controller has a different metadata history: controllers that lost their disks have started"
-                " a new one. This node's metadata log was moved to %s, and logs of topics that the new metadata lacks"
-                " are kept as -stray directories. To return to the former topics, stop all nodes and run"
-                " `blumfeld recover quorum --metadata %s` on a controller",
+                "The active controller has a different metadata history: controllers that lost their disks have formed"
+                " a new quorum. This node's metadata log was moved to %s. The logs of topics that are missing from the"
+                " new metadata are kept as -stray directories. To restore the old metadata and its topics, stop all"
+                " nodes and run `blumfeld recover quorum --metadata %s` on a controller",
                 backup,
                 backup,
             )

@@ -404,7 +404,10 @@ class RaftDriver:
         core = self._core
         if core is None or not core.may_vote:
             return None
-        fix = "start them, or if they are lost, run `blumfeld recover quorum` on the node with the newest metadata"
+        fix = (
+            "start the other controllers or, if their data is lost, run `blumfeld recover quorum` on the node with"
+            " the newest metadata"
+        )
         if core.awaited_voters:
             return (
                 "this controller's metadata log is empty, so it does not vote before it has heard from the"

@@ -54,7 +54,7 @@ def check_on_leader(partition: Partition, replica_id: int, offset: int) -> None:
 def _advice(partition: Partition) -> str:
     command = UNCLEAN_ELECTION.format(topic=partition.topic, index=partition.index)
     return (
-        f"Stop broker {partition.leader_id}, then restore that file from a backup or move its partition directory out "
-        "of the log directory, and start the broker again. A complete replica then takes over. If there is none, "
-        f"accept the loss with `{command}`"
+        f"Stop broker {partition.leader_id}, then either restore the segment file from a backup or move the "
+        "partition's directory out of the log directory. Start the broker again. A replica with a complete log then "
+        f"becomes the leader. If no such replica exists, accept the loss of records with `{command}`"
     )

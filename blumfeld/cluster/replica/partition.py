@@ -546,7 +546,7 @@ class Partition:
                 path = log.truncate_and_save(offset)
                 _log.error(
                     "Leader %d of %s lacks the committed offsets %d to %d, because of an unclean election or lost "
-                    "files. This replica follows the leader and has saved those records in %s",
+                    "files. This replica has truncated its log to match the leader and saved the removed records in %s",
                     self.leader_id,
                     log.topic_partition,
                     offset,

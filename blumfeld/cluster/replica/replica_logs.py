@@ -40,8 +40,8 @@ def recovery_advice(topic: str, index: int, registration: PartitionRegistration)
     command = UNCLEAN_ELECTION.format(topic=topic, index=index)
     accept = f"restore the files and restart this broker, or accept the loss with an unclean election: `{command}`"
     if len(registration.replicas) == 1:
-        return f"It is the only replica: {accept}"
-    return f"It is copied again once another replica leads. If none can, {accept}"
+        return f"The partition has no other replica: {accept}"
+    return f"The partition is replicated again once another replica leads. If no other replica can lead, {accept}"
 
 
 class ReplicaLogs:
@@ -117,7 +117,7 @@ class ReplicaLogs:
         if damage is None:
             was_lost = registration.directory(node_id) == LOST_DIRECTORY and logs.get(topic, index) is None
             if was_lost and is_replicated and not registration.has_leader:
-                raise StorageError(f"the log of {topic}-{index} was lost before this start")
+                raise StorageError(f"the log of {topic}-{index} was lost before this broker started")
         elif registration.has_leader and node_id not in (*registration.isr, *registration.elr):
             _log.warning("Copying %s-%d from broker %d again: %s", topic, index, registration.leader, damage)
             for stored in logs.stored_logs((topic, index)):
@@ -153,7 +153,7 @@ class ReplicaLogs:
                 # The id itself may be corrupt. An empty log must not lead in place of the records that were set aside.
                 is_in_doubt = not self._removals.allows_deletion(stored) and stored.directory_id == directory
                 if is_in_doubt and len(registration.replicas) > 1 and self._may_lead(registration):
-                    logs.mark_lost(stored, f"the log of {topic}-{index} had another topic id and is a stray log now")
+                    logs.mark_lost(stored, f"the log of {topic}-{index} had the wrong topic ID and is now a stray log")
             elif stored.directory_id != directory and self._removals.was_abandoned(stored):
                 logs.set_aside(stored, "an unclean election recreated the partition while this directory was missing")
         if logs.has_futures:
@@ -171,7 +171,7 @@ class ReplicaLogs:
         A log is deleted if the metadata log recorded its removal, and kept as a stray log otherwise.
         """
         for stored in self._logs.stored_logs((topic, index)):
-            self._remove(stored, "the cluster metadata no longer has this replica, but no record of its removal")
+            self._remove(stored, "the replica is not in the cluster metadata, but its removal was not recorded")
 
     def remove_unassigned(self, topics: TopicsImage) -> int:
         """Remove the unassigned logs that were found at startup, and return their number.

@@ -121,8 +121,8 @@ def on_fetch_snapshot_response(core: RaftCore, response: FetchSnapshotResponse, 
         or not response.position < end <= response.size
     ):
         core.warn(
-            f"received bytes {response.position}–{end} of {response.size} of snapshot {response.id}, which do "
-            "not match the request"
+            f"a FetchSnapshot response does not match the request: it has bytes {response.position}–{end} "
+            f"(total size {response.size}) of snapshot {response.id}"
         )
         core.abandon_download(role)
         return False

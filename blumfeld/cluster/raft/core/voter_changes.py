@@ -235,7 +235,7 @@ def _check_change_allowed(core: RaftCore) -> _Rejection | None:
     if log.kraft_version == 0:
         return (
             ErrorCode.UNSUPPORTED_VERSION,
-            "this cluster has a static voter set, configured in controller.quorum.voters",
+            "cannot change the voters: this cluster has a static voter set, configured in controller.quorum.voters",
         )
     if log.voters_offset >= role.high_watermark:
         return ErrorCode.REQUEST_TIMED_OUT, "the previous voter change is not committed yet; try again"

@@ -49,8 +49,8 @@ def discard_damaged_log(
     backups.clear(disk, directory, keep=[marks.VOTE_FLOOR, *(() if is_state_damaged else (quorum_state.FILE_NAME,))])
     _remove_outdated_backups(disk, directory, backup)
     _log.warning(
-        "The metadata log is damaged: %s. It was moved to %s and is fetched again from the other controllers."
-        " If none of them has it, stop all nodes and run `blumfeld recover quorum` on this one",
+        "The metadata log is damaged: %s. The log was moved to %s and will be fetched again from the other controllers."
+        " If no other controller has the log, stop all nodes and run `blumfeld recover quorum` on this node",
         error,
         backup,
     )
