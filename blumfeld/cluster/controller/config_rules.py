@@ -70,7 +70,7 @@ class ConfigRules:
         """A cache that is replaced atomically, because worker threads also use it, possibly with an older image."""
 
     def for_elections(self, image: MetadataImage, topic: str) -> ElectionRules:
-        """Return the effective election configs of a topic."""
+        """Return the min.insync.replicas and unclean.leader.election.enable values in effect for a topic."""
         rules, overrides = self._effective(image).elections, image.configs.of_topic(topic)
         if _MIN_IN_SYNC in overrides:
             rules = rules._replace(min_in_sync=int(overrides[_MIN_IN_SYNC]))

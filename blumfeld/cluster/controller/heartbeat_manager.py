@@ -238,7 +238,7 @@ class BrokerSessions:
         return min(deadlines, default=None)
 
     def lowest_active_offset(self, cluster: ClusterImage) -> int | None:
-        """Return the lowest metadata offset that an active broker has applied.
+        """Return the last applied metadata offset of the active broker that is furthest behind.
 
         Return None if no broker is active.
         """

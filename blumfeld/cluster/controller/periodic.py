@@ -6,7 +6,7 @@ expired delegation tokens. This module does no I/O: `next_deadline` returns the 
 `due_tasks` yields the task functions to run.
 
 Invariants:
-- An idle cluster with one node and one broker has no deadline, unless it has delegation tokens.
+- An idle cluster of one combined broker and controller schedules no task, unless it has delegation tokens.
 - There is no timer per broker or partition.
 - A pause of the controller's process does not expire broker sessions: if `due_tasks` is called late, it extends every
   session by the delay.

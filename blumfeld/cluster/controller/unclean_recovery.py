@@ -75,7 +75,7 @@ def collect_log_states(
     replica_ids: Sequence[int],
     acceptable: Callable[[int, bytes], bool],
 ) -> list[Replica]:
-    """Return the state of the given replicas of a partition, in the same order."""
+    """Return the log state of each of the given replicas of a partition, in the order given."""
     replicas = []
     for replica_id in replica_ids:
         broker, directory = cluster.brokers.get(replica_id), partition.directory(replica_id)

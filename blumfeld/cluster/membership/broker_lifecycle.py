@@ -495,7 +495,7 @@ class BrokerLifecycle:
         return 0.0
 
     async def _shut_down(self) -> None:
-        """Move the broker to SHUTTING_DOWN without approval, because no controller is available."""
+        """Move the broker to SHUTTING_DOWN without a controlled shutdown, because no controller is available."""
         async with self._state_changed:
             self.state = BrokerState.SHUTTING_DOWN
             self._state_changed.notify_all()

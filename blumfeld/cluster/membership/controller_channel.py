@@ -276,7 +276,7 @@ class NoLeader(Exception):
 def is_not_controller_error(response: Any) -> bool:
     """Return whether a response has the error NOT_CONTROLLER.
 
-    A response without a top-level error code is judged by its first entry.
+    If the response has no top-level error code, the code of its first topic or resource is checked.
     """
     code = getattr(response, "error_code", None)
     if code is not None:

@@ -99,7 +99,7 @@ class MetadataLoader:
         self._precomputed.append((delta, image))
 
     def _publish_precomputed(self, batches: Sequence[CommittedBatch]) -> Sequence[CommittedBatch]:
-        """Publish the metadata images that the local controller has already computed for the first batches.
+        """Publish the metadata images that the local controller precomputed for a prefix of the committed `batches`.
 
         Return the remaining batches, which must still be replayed.
         """

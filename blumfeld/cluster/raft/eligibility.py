@@ -58,7 +58,7 @@ class Eligibility:
             self.floor, self.is_blank = START, False
 
     def note_voter(self, node_id: int, end: OffsetAndEpoch) -> None:
-        """Record that another voter has been heard from, and raise the vote floor to its log end.
+        """Record another voter's reported log end, and raise this replica's vote floor to that position.
 
         The vote floor is the position that a candidate's log must reach to get this replica's vote.
         """

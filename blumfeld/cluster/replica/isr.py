@@ -97,7 +97,7 @@ class Isr:
     def on_brokers_changed(self, brokers: Iterable[int]) -> None:
         """Let the leader propose the given brokers for the ISR again, because their registrations have changed.
 
-        A broker that the controller rejected as ineligible is not proposed until then.
+        A broker that the controller rejected as ineligible is not proposed again until its registration changes.
         """
         if self.ineligible:
             self.ineligible = self.ineligible.difference(brokers)

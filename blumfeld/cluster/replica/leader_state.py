@@ -82,7 +82,10 @@ class LeaderState:
     # Leadership changes
 
     def assign(self, registration: PartitionRegistration) -> bool:
-        """Update the replica assignment and return whether it changed. Remaining followers keep their progress."""
+        """Update the replica assignment and return whether it changed.
+
+        The tracked progress of the followers that are still assigned is kept.
+        """
         before, self.registration = self.registration, registration
         if before.replicas == registration.replicas:
             return False

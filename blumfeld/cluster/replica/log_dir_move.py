@@ -55,7 +55,7 @@ class Stage(Enum):
 
 
 class Throttle:
-    """The base class for throttling copies between log directories. It applies no limit itself."""
+    """The base class of throttles that limit the copy rate between log directories. It applies no limit itself."""
 
     def wait_s(self, now: float) -> float:
         """Return the number of seconds to wait before copying more data."""

@@ -1,6 +1,6 @@
 """Runs the moves of replicas between a broker's log directories, with one task per move.
 
-Moves copy one at a time, so that each finishes as early as possible.
+Only one move copies data at a time, so that each move finishes as early as possible.
 
 Invariants:
 - A replica has at most one move. A request for another destination replaces the move, or waits for it if its logs have

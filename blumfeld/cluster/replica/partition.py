@@ -408,7 +408,7 @@ class Partition:
         at_least_one: bool,
         now: float | None,
     ) -> PartitionReadResult:
-        """Read records up to the log end offset for a follower.
+        """Read records for a follower's Fetch request, up to this leader's log end offset.
 
         If `now` is given, the follower's progress is recorded. This can advance the high watermark or propose an ISR
         change, so the caller must call `ReplicaManager.notify_waiters`. Pass None when completing a delayed fetch,

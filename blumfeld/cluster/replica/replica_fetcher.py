@@ -449,7 +449,7 @@ class ReplicaFetcherManager:
     def drop_idle(self) -> None:
         """Stop the fetchers that have no partitions left. Called after each metadata delta.
 
-        Fetchers with newly added partitions are also made to fetch them soon.
+        In addition, each fetcher that has newly added partitions sends its next Fetch request early.
         """
         for fetcher in self._fetchers.values():
             fetcher.send_changes_soon()

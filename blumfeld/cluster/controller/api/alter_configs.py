@@ -56,7 +56,7 @@ class Operation(IntEnum):
 def incremental_alter_configs(
     state: ControllerState, request: IncrementalAlterConfigsRequest
 ) -> Decision[IncrementalAlterConfigsResponse]:
-    """Set, delete, append to and subtract from configs (KIP-339)."""
+    """Apply the SET, DELETE, APPEND and SUBTRACT operations of an IncrementalAlterConfigs request (KIP-339)."""
     records: list[Record] = []
     responses: list[IncrementalAlterConfigsResponse.Resource] = []
     counts = Counter((requested.resource_type, requested.resource_name) for requested in request.resources)

@@ -364,7 +364,7 @@ def _elect_leader(state: ControllerState, name: str, index: int, election_type: 
 
 
 def _recreate(cluster: ClusterImage, entry: PartitionEntry) -> PartitionChangeRecord | None:
-    """Return the change that restarts a partition with an empty log after all of its logs were lost.
+    """Return the record that recreates a partition with an empty log after every replica has lost its log.
 
     A replica on an active broker is elected and assigned to a working log directory, where the broker creates the log.
     This happens only when an operator requests an unclean election, because logs that appear lost may be on a disk that

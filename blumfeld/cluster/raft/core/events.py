@@ -92,7 +92,7 @@ class SnapshotRejected(NamedTuple):
 
 
 class CleanLog(NamedTuple):
-    """An event that asks the Raft replica to delete the log and snapshots older than this snapshot."""
+    """An event that asks the Raft replica to delete the records and snapshots that precede the snapshot `id`."""
 
     id: OffsetAndEpoch
 
@@ -198,7 +198,7 @@ class Truncate(NamedTuple):
 
 
 class ResetLog(NamedTuple):
-    """An instruction to empty the log and restart it at the end offset of this snapshot.
+    """An instruction to empty the log and restart it at the end offset of the given snapshot.
 
     Older snapshots are deleted.
     """

@@ -45,7 +45,7 @@ class RequestManager:
     def is_ready(self, peer: PeerKey, now: float) -> bool:
         """Return whether a request may be sent to `peer` now.
 
-        A request in flight or an active backoff prevents it.
+        The result is False while a request to that peer is in flight or its retry backoff has not ended.
         """
         return peer not in self._busy and self._backoff_until.get(peer, 0) <= now
 

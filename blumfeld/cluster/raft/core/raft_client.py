@@ -314,7 +314,7 @@ class RaftCore:
         self.send(voter.id, voter.id, self.pick_endpoint(voter.endpoints), request)
 
     def pick_endpoint(self, endpoints: tuple[Endpoint, ...]) -> Endpoint:
-        """Return the entry of `endpoints` whose listener name is the one that this replica uses to reach peers.
+        """Return the entry of `endpoints` for the listener that this replica uses to connect to its peers.
 
         If no endpoint matches, return the first one.
         """

@@ -215,7 +215,7 @@ def _record_fetch(core: RaftCore, role: Leader, request: FetchRequest) -> None:
 
 
 def _can_track(core: RaftCore, role: Leader, replica: ReplicaKey) -> bool:
-    """Return whether the leader has room to track the progress of this replica.
+    """Return whether the leader can track the progress of `replica` without exceeding its limit on observers.
 
     If it already tracks MAX_OBSERVERS observers, the inactive ones are evicted first.
     """

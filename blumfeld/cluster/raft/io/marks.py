@@ -55,9 +55,9 @@ def read(disk: Disk, directory: str, name: str) -> OffsetAndEpoch | None:
 
 
 def overwrite(disk: Disk, directory: str, name: str, position: OffsetAndEpoch, *, sync: bool) -> None:
-    """Overwrite the log offset and epoch in a file, in place.
+    """Replace the log offset and epoch that a marker file stores, by overwriting the file in place.
 
-    The line fits in one disk sector, so a power failure leaves either the old or the new value.
+    The contents fit in one disk sector, so a power failure leaves either the old or the new value.
     """
     line = encode(position)
     file = disk.open(paths.join(directory, name), create=True)
