@@ -179,7 +179,7 @@ class PendingResponse:
 
 
 class Pause(PendingResponse):
-    """A placeholder in the response queue that delays later requests and sends nothing."""
+    """A placeholder in a connection's response queue that sends nothing but delays the connection's later requests."""
 
     __slots__ = ()
 

@@ -74,7 +74,7 @@ class Scheduler:
 
     Args:
         monotonic: The clock, in seconds.
-        on_often_late: A callback that is called once, after the loop has lagged repeatedly from load or CPU contention.
+        on_often_late: A callback that is called once, after load or CPU contention has repeatedly delayed the loop.
     """
 
     def __init__(self, monotonic: Callable[[], float], on_often_late: Callable[[], None] | None = None) -> None:

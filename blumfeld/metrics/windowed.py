@@ -32,8 +32,8 @@ class CounterWindow:
     def growth(self, now: float, values: Sequence[float]) -> tuple[float, list[float]]:
         """Return the window's length in seconds and the increase of each counter during the window.
 
-        `values` are the current counter values. They become the newest sample if `apart_s` seconds have passed since
-        the previous one.
+        `values` are the current counter values. They are stored as a new sample if `apart_s` seconds have passed since
+        the previous sample.
         """
         since, before = self._older
         if now - self._newer[0] >= self._apart_s:

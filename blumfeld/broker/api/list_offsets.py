@@ -210,7 +210,7 @@ def _readable_end(partition: Partition, request: ListOffsetsRequest) -> int:
 
 
 def _is_behind_its_epoch(partition: Partition, request: ListOffsetsRequest) -> bool:
-    """Return whether a new leader's high watermark is still below its epoch's start offset (KIP-207)."""
+    """Return whether the high watermark is still below the start offset of the current leader epoch (KIP-207)."""
     return request.replica_id == CONSUMER and partition.high_watermark < partition.leader_state.epoch_start_offset
 
 

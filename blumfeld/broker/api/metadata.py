@@ -6,7 +6,7 @@ cluster only up to version 10), and versions 10 and 12 add topic IDs (KIP-516).
 Differences from Apache Kafka:
 - The response waits briefly for an automatically created topic, instead of returning UNKNOWN_TOPIC_OR_PARTITION
   immediately.
-- The reported controller is this broker, if it is alive, instead of a random broker. The client then sends its admin
+- An unfenced broker reports itself as the controller, instead of a random broker. The client then sends its admin
   requests to this broker, which forwards them to the active controller.
 """
 
@@ -258,7 +258,7 @@ def _describe(image: MetadataImage, cache_key: _CacheKey) -> MetadataResponse:
 def controller_id(node: NodeContext, addresses: Iterable[Address]) -> int:
     """Return the controller ID to report to clients.
 
-    This broker reports itself if it is alive. Otherwise it reports any live broker, or -1 if there is none.
+    This broker reports itself if it is unfenced. Otherwise it reports any unfenced broker, or -1 if there is none.
     """
     ids = [address.node_id for address in addresses]
     return node.node_id if node.node_id in ids else next(iter(ids), -1)

@@ -9,7 +9,7 @@ transactional requests may need verification by the coordinator first (`broker/p
 Compressed and large batches are validated first (`broker/produce/record_validation.py`).
 
 Differences from Apache Kafka:
-- A partition that is listed twice is appended to twice.
+- If a request lists a partition twice, both batches are appended.
 """
 
 from __future__ import annotations

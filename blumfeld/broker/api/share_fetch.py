@@ -232,8 +232,8 @@ class ShareFetchOperation:
     def acquire_records(self, *, is_last: bool = False) -> Generator[None, None, FetchedPartitions | None]:
         """Acquire records from the share session's partitions and return the results by partition.
 
-        Return None if there are no records and no errors to report yet. If `is_last` is set, the request's `min_bytes`
-        is ignored.
+        Return None if there are no records and no errors to report yet. `is_last` marks the final attempt, which
+        ignores the request's `min_bytes`.
         """
         fetched: FetchedPartitions = {}
         self._share_partitions = []

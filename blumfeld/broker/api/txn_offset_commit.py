@@ -133,7 +133,7 @@ def _build_response(
 ) -> TxnOffsetCommitResponse:
     """Build a TxnOffsetCommit response with a result for every requested partition.
 
-    A partition that has no result in `known` gets UNKNOWN_TOPIC_OR_PARTITION.
+    `known` holds the results for the partitions that exist. Any other partition gets UNKNOWN_TOPIC_OR_PARTITION.
     """
     errors = {(topic.name, p.partition_index): p.error_code for topic in known.topics for p in topic.partitions}
 

@@ -278,8 +278,8 @@ class FetchSessionCache:
         slots: The value of `max.incremental.fetch.session.cache.slots`.
         follower_fetching: Whether consumers may read from followers (KIP-392). If so, a follower's fetch returns as
             soon as the high watermark changes.
-        prompt_update_threshold_ms: A follower whose `max_wait_ms` exceeds this value also gets a response as soon as
-            the high watermark changes.
+        prompt_update_threshold_ms: Even without follower fetching, a follower's fetch returns as soon as the high
+            watermark changes if the fetch's `max_wait_ms` exceeds this value.
     """
 
     def __init__(

@@ -2,7 +2,7 @@
 
 After a failure, all clients request the same metadata at once and retry when they time out. A response with thousands
 of partitions takes many milliseconds to build but almost no time to copy. The cache key must contain everything that
-the response depends on, other than the image's topics and cluster.
+the response depends on, other than the topics and brokers in the metadata image.
 
 Invariants:
 - A response is based on the image that was current when it was requested, or on a later one.
@@ -55,7 +55,8 @@ class ResponseCache:
         """Return the cached response, or a future for it if it must be built.
 
         Args:
-            cache_key: Everything that the response depends on, other than `version` and the image's topics and cluster.
+            cache_key: Everything that the response depends on, other than `version` and the topics and brokers in the
+                metadata image.
             build: A function that builds the response. It runs in a worker thread and must not use mutable state.
         """
         basis = (image.topics, image.cluster)

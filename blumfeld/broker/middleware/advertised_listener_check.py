@@ -171,8 +171,8 @@ class AdvertisedListenerCheck(Middleware):
     def _has_connected(self, tracked: _TrackedClient) -> bool:
         """Return whether the client has probably connected to the advertised address.
 
-        A client with exactly two connections is assumed to have one to the bootstrap address and one to the advertised
-        address.
+        If a client has exactly two connections, the check assumes that one uses the bootstrap address and the other
+        uses the advertised address.
         """
         if self._is_single_broker or len(tracked.connections) == 2:
             return len(tracked.connections) == 2

@@ -275,7 +275,8 @@ def _frame_bytes(request: ProduceRequest) -> int:
 def _empty_fetch_response(broker: Broker, request: FetchRequest, response: AnyResponse, version: int) -> FetchResponse:
     """Return an empty Fetch response to replace a response that is withheld because the client is over its quota.
 
-    An existing fetch session is marked to resend its data. A fetch session that this request created is dropped.
+    If the fetch session existed before this request, its next response will include all partitions. If this request
+    created the session, the session is dropped.
     """
     session_id = 0
     if version >= SESSIONS_VERSION:

@@ -103,7 +103,7 @@ class FileSender:
             self._socket = None
 
     def write(self) -> None:
-        """Write queued data up to this connection's limit per event loop iteration, and schedule the rest."""
+        """Write as much queued data as this connection may send in one event loop iteration, and schedule the rest."""
         try:
             is_loaded = self._write_share()
         except BlockingIOError:
@@ -123,7 +123,7 @@ class FileSender:
             self._socket.unwatch()
 
     def _write_share(self) -> bool:
-        """Write queued data up to this connection's limit per event loop iteration.
+        """Write as much queued data as this connection may send in one event loop iteration.
 
         Return False if the next data must first be read from disk. Raise BlockingIOError if the socket's send buffer is
         full.

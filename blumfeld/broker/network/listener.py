@@ -136,7 +136,7 @@ class Listener:
         return self._connect(self)
 
     def hold(self) -> None:
-        """Queue incoming requests without starting them until `serve` is called."""
+        """Queue incoming requests, and do not start them until `serve` is called."""
         self.is_holding = True
 
     def serve(self) -> None:

@@ -1,7 +1,7 @@
 """Rate-limited warnings about clients, so that bad input cannot flood the log.
 
 Each kind of warning is logged at most `BURST` times per `INTERVAL_S`. The number of suppressed warnings is logged with
-the next one.
+the next warning of that kind that is not suppressed.
 """
 
 from __future__ import annotations

@@ -193,7 +193,7 @@ class SaslConnection(Connection):
         """Take the next step of the SASL exchange after a SASL response has been queued for sending.
 
         If authentication failed, close the connection. If it has completed, store the new SASL session and its
-        principal. Unless it failed, queue the next frame.
+        principal. Unless authentication failed, queue the next frame.
         """
         if authenticator.has_failed:
             self._later(self.close)  # kafka-python misses a response that is followed by an immediate close

@@ -157,7 +157,7 @@ class _Acquisition:
         return offset
 
     def _parts(self, first: int, last: int) -> Iterable[tuple[int, int]]:
-        """Split a range at log batch boundaries into parts of about `batch_size` records."""
+        """Split an offset range at record batch boundaries into parts of about `batch_size` records."""
         if last - first + 1 > self._request.batch_size:
             for base, _ in self._batches:
                 if base > last:
@@ -220,7 +220,7 @@ class _Acquisition:
 
 
 def _without(acquired: Iterable[Acquired], aborted: Sequence[tuple[int, int]]) -> Iterable[Acquired]:
-    """Yield the acquired ranges with the aborted ranges removed."""
+    """Yield the acquired offset ranges, without the offsets that belong to aborted transactions."""
     for part in acquired:
         first = part.first
         for low, high in aborted:

@@ -79,7 +79,7 @@ class Run:
             self.deliveries, self.batch = 0, None
 
     def tail(self, first: int) -> Run:
-        """Return a copy of this record range that starts at offset `first`."""
+        """Return a copy of the part of this record range from offset `first` to its end."""
         return Run(
             first,
             self.last,

@@ -9,7 +9,7 @@ if TYPE_CHECKING:
     from blumfeld.config.kafka_config import Config
 
 MIN_HALVING_DELIVERIES: Final = 2
-"""The delivery count from which records are redelivered in smaller groups.
+"""The delivery count at which the broker starts to redeliver fewer records at a time.
 
 Smaller groups isolate a poison record.
 """
@@ -46,5 +46,5 @@ class ShareGroupLimits(NamedTuple):
 
     @property
     def halving_from(self) -> int:
-        """The delivery count from which records are redelivered in smaller groups."""
+        """The delivery count at which the broker starts to redeliver fewer records at a time."""
         return max(MIN_HALVING_DELIVERIES, -(-self.max_deliveries // 2))

@@ -283,7 +283,7 @@ class SharePartition:
         )
 
     def _when(self, reply: object, then: Callable[..., None]) -> None:
-        """Call `then` with the result of `reply`, immediately or once the future completes.
+        """Call `then` with the result of `reply`. If `reply` is a future, make the call once the future completes.
 
         The call is skipped if the share-partition closes while the future is pending.
         """

@@ -173,7 +173,7 @@ class SharePartitionManager:
     # Leadership changes.
 
     def on_elected(self, partition: Partition) -> None:
-        """Update the leader epoch of the partition's share-partitions after this broker has been elected."""
+        """Update the leader epoch in the share-partitions of a partition after this broker has become its leader."""
         for share_partition in list(self._by_partition.get((partition.topic, partition.index), ())):
             share_partition.update_leader_epoch()
 

@@ -1,7 +1,7 @@
 """The request wrapper that the ACL checks use, and helpers that split requests and merge responses.
 
-A part of a request is one item that is authorized separately, such as a topic or a group. In the response, each
-authorization error has the position that its denied part had in the request.
+A part of a request is one item that is authorized separately, such as a topic or a group. The response lists the
+results, including the authorization errors of denied parts, in request order.
 """
 
 from __future__ import annotations
