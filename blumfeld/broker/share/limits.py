@@ -9,9 +9,9 @@ if TYPE_CHECKING:
     from blumfeld.config.kafka_config import Config
 
 MIN_HALVING_DELIVERIES: Final = 2
-"""The delivery count at which the broker starts to redeliver fewer records at a time.
+"""The lowest delivery count at which the broker may start to redeliver fewer records at a time.
 
-Smaller groups isolate a poison record.
+Redelivering fewer records isolates a poison record.
 """
 
 
