@@ -93,5 +93,6 @@ def config_warnings(config: Config) -> Iterator[str]:
                 yield f"{ignored} has no effect without {AUTHORIZER}: all operations are allowed for all users"
     elif ",User:" in config.unknown.get(SUPER_USERS, ""):
         yield (
-            f"{SUPER_USERS} must be separated by semicolons; this comma-separated value is read as a single principal"
+            f"The principals in {SUPER_USERS} must be separated by semicolons; this comma-separated value is read as "
+            "a single principal"
         )

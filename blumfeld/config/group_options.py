@@ -72,7 +72,7 @@ _ROWS: Final = (
         "share.isolation.level",
         Type.STRING,
         "read_uncommitted",
-        "Whether the share group reads only committed records, or also those of open and aborted transactions.",
+        "Whether the share group reads only committed records, or also the records of open and aborted transactions.",
         OneOf(("read_committed", "read_uncommitted")),
     ),
     _number(

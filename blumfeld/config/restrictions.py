@@ -65,7 +65,7 @@ def _check_listener(own: Config, endpoint: Endpoint) -> None:
         )
     if is_secured and _is_custom(own, "security.providers"):
         reason = (
-            "Java classes cannot be loaded, so the provider would not authenticate clients of listener "
+            "Java classes cannot be loaded, so the security provider would not authenticate clients of listener "
             f"{endpoint.name}. Remove the property"
         )
         raise _error(own, "security.providers", reason=reason)

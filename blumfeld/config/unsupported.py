@@ -92,7 +92,7 @@ def _check_zookeeper(config: Config, *, alone: bool) -> None:
         "listeners": f"{clients},CONTROLLER://:9093",
         "controller.listener.names": "CONTROLLER",
     }
-    cause = f"ZooKeeper is not supported, as in Apache Kafka since 4.0, and {_ROLES} is missing"
+    cause = f"ZooKeeper is not supported (Apache Kafka removed it in 4.0), and {_ROLES} is missing"
     if hint:
         cause += f". {hint} suggests several brokers, which must all have the same controller.quorum.voters"
         lines["controller.quorum.voters"] = "1@HOST:9093,2@HOST:9093,…"

@@ -84,9 +84,7 @@ class ForkedProcess:
         """The process ID. Blocks until the fork server has reported it."""
         self._receive_pid(FORK_TIMEOUT_S)
         if not self._pid:
-            raise ProcessLookupError(
-                "The fork server exited or did not respond before it reported the child's process ID"
-            )
+            raise ProcessLookupError("Cannot get the child's process ID: the fork server exited or did not respond")
         return self._pid
 
     def poll(self) -> int | None:

@@ -76,9 +76,9 @@ class Settings(NamedTuple):
         """Raise PlanError if the properties file whose path is saved in `directory` no longer exists."""
         if self.config_file and not os.path.isfile(self.config_file):
             raise PlanError(
-                f"{directory} was last started with --config {self.config_file}, and that file no longer exists."
-                " Starting with defaults could delete records. Restore the file, give its new path with --config,"
-                " or start without it with --no-config"
+                f"{directory} was last started with --config {self.config_file}, and that file no longer exists. "
+                "Without the file, the default retention could delete records. Restore the file, give its new "
+                "path with --config, or start without it with --no-config"
             )
 
     def describe(self, scope: str = "") -> list[str]:

@@ -26,7 +26,9 @@ def check_node(data: str, node_id: int, cluster_id: str | None) -> None:
     if node_id not in nodes:
         raise PlanError(f"{data} has no node {node_id}: its nodes are {', '.join(map(str, nodes))}")
     if len(nodes) == 1:
-        raise PlanError(f"node {node_id} is the only node of {data}: leave --data out, and stop using the directory")
+        raise PlanError(
+            f"node {node_id} is the only node of {data}: run this command without --data, and stop using that directory"
+        )
 
 
 def remove_node(data: str, node_id: int) -> str | None:

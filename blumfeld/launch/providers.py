@@ -130,8 +130,8 @@ def _check_resolved(name: str, text: str, resolved: str, origin: str) -> None:
 
         if not is_jaas(resolved):
             reason = (
-                "After its placeholders are resolved, the value is not a valid JAAS configuration. Check the "
-                "quotes, including those in the provided values"
+                "After its placeholders are resolved, the value is not a valid JAAS configuration. Check the quotes, "
+                "including those in the values that replace the placeholders"
             )
             raise ConfigError(name, redact_value(name, text), origin, reason=reason)
 

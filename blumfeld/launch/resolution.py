@@ -279,14 +279,19 @@ def _resolve_single_with_saved(sources: _Sources, given: Config, *, dry: bool) -
 def _unset_warnings(request: StartOptions, values: tuple[str, ...]) -> list[str]:
     """Return a warning for each `--unset` name that is not among the saved `values`."""
     names = parse_settings(values)
-    return [f"--unset {name} has no effect: no such setting is kept" for name in request.unset if name not in names]
+    return [
+        f"--unset {name} has no effect: no such setting is kept in the data directory"
+        for name in request.unset
+        if name not in names
+    ]
 
 
 def _override_warnings(given: Config) -> list[str]:
     """Return a warning for each environment or properties file value that a saved setting overrides."""
     kept = next((layer.properties for layer in given.layers if layer.origin == _KEPT), {})
     return [
-        f"{name} from {layer.origin} is overridden by a kept setting: remove that with --unset {name}"
+        f"{name} from {layer.origin} is overridden by a kept setting from an earlier start: remove that setting with "
+        f"--unset {name}"
         for layer in given.layers
         for name, value in layer.properties.items()
         if layer.origin != IMAGE and kept.get(name, value) != value

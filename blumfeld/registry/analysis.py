@@ -67,7 +67,7 @@ class Parser:
         try:
             return parse(source.schema_type, source.text, dict(source.references), normalize=normalize)
         except MissingDependencyError as error:
-            raise RegistryError(Code.INVALID_SCHEMA, f"The registry cannot parse this format. {error}") from None
+            raise RegistryError(Code.INVALID_SCHEMA, f"The registry cannot parse this schema format. {error}") from None
 
     def canonical_digest(self, source: Source, *, normalize: bool) -> bytes | None:
         """Return the digest of a schema's canonical text, or None if the schema is invalid."""

@@ -123,7 +123,9 @@ async def _read_body(request: Request) -> bytes:
                 if len(body) > MAX_BODY_BYTES:
                     raise too_large
     except TimeoutError:
-        raise RegistryError(Code.REQUEST_TIMEOUT, f"The body did not arrive in {REQUEST_TIMEOUT_S:.0f} s.") from None
+        raise RegistryError(
+            Code.REQUEST_TIMEOUT, f"The request body did not arrive in {REQUEST_TIMEOUT_S:.0f} s."
+        ) from None
     return bytes(body)
 
 

@@ -62,7 +62,7 @@ def register(
         new = _imported_version(state, candidate, content, schema_id, number or next_number)
     else:
         if schema_id is not None:
-            raise _not_permitted(f"Subject '{subject}' is not in IMPORT mode, so the request must not set an ID.")
+            raise _not_permitted(f"Subject '{subject}' is not in IMPORT mode, so the request must not set a schema ID.")
         if number not in (None, next_number):
             raise RegistryError(Code.INVALID_SCHEMA, f"The next version of '{subject}' is {next_number}, not {number}.")
         _require_compatible(state, results, subject, content)
@@ -72,7 +72,10 @@ def register(
         else:
             new = Version(subject, next_number, same.id, same.guid, same.content)
     if max(new.id, new.version) > MAX_INT:
-        raise _not_permitted(f"IDs or versions have reached the limit of {MAX_INT}. Use another context.")
+        raise _not_permitted(
+            f"The schema ID or version number would exceed the limit of {MAX_INT}. Register the schema in another "
+            "context."
+        )
     return Decision(_registration_records(state, new, matches), new)
 
 
@@ -90,13 +93,15 @@ def _imported_version(
 ) -> Version:
     subject = candidate.subject
     if schema_id is None:
-        raise _not_permitted(f"Subject '{subject}' is in IMPORT mode, so the request must set an ID.")
+        raise _not_permitted(f"Subject '{subject}' is in IMPORT mode, so the request must set a schema ID.")
     owner = state.by_id.first((context_of(subject), schema_id))
     if owner is not None and owner.content not in (content, candidate.content):
         raise _not_permitted(f"ID {schema_id} belongs to another schema. Import into an empty context instead.")
     existing = state.subjects.get(subject, {}).get(number)
     if existing is not None and existing.id != schema_id:
-        raise _not_permitted(f"Version {number} of '{subject}' has another schema. Delete it permanently first.")
+        raise _not_permitted(
+            f"Version {number} of '{subject}' already has another schema. Delete that version permanently first."
+        )
     if owner is not None:
         return Version(subject, number, schema_id, owner.guid, owner.content)
     return Version(subject, number, schema_id, content.guid(), content)
@@ -178,8 +183,8 @@ def _require_unreferenced(state: State, versions: Sequence[Version]) -> None:
             if records.key_of(referrer) not in deleted_together:
                 raise RegistryError(
                     Code.REFERENCE_EXISTS,
-                    f"Version {found.version} of subject '{found.subject}' is referenced by version {referrer.version}"
-                    f" of subject '{referrer.subject}'. Delete that version first.",
+                    f"Version {found.version} of subject '{found.subject}' is referenced by version "
+                    f"{referrer.version} of subject '{referrer.subject}'. Delete the referencing version first.",
                 )
 
 
@@ -206,7 +211,10 @@ def set_mode(state: State, scope: str, mode: str, *, force: bool) -> Decision[No
     check_name(scope, allow_scope=True)
     is_starting_import = mode == "IMPORT" and state.mode(scope) != "IMPORT"
     if is_starting_import and not force and any(map(state.versions, state.subjects_in(scope))):
-        raise _not_permitted("IMPORT mode requires that no schemas exist in its scope. Set force=true to override.")
+        raise _not_permitted(
+            "Cannot enable IMPORT mode, because the subject, context or registry already has schemas. Set force=true "
+            "to override."
+        )
     return Decision([records.subject_record(records.MODE, scope, {"mode": mode})], None)
 
 
@@ -221,7 +229,7 @@ def delete_mode(state: State, scope: str) -> Decision[str]:
 def _require_writable(state: State, scope: str) -> None:
     if state.mode(scope).startswith("READONLY"):
         name = f"Subject '{scope}'" if scope else "The registry"
-        raise _not_permitted(f"{name} is in read-only mode. Set the mode to READWRITE to change it.")
+        raise _not_permitted(f"{name} is in read-only mode. Set the mode to READWRITE before making changes.")
 
 
 def _not_permitted(message: str) -> RegistryError:

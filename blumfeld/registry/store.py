@@ -202,7 +202,8 @@ class Store:
         if code in (ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_LARGE):
             raise RegistryError(
                 Code.SCHEMA_TOO_LARGE,
-                f"The change needs {len(batch):,} bytes. Raise max.message.bytes of topic {self.topic} to store it.",
+                f"Cannot store the change, because its record batch of {len(batch):,} bytes is too large. Raise "
+                f"max.message.bytes of topic {self.topic}.",
             )
         if not code.retriable and code not in _LOST_RACE:
             check(code, f"producing to {self.topic}", result.error_message)

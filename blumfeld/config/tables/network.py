@@ -14,8 +14,8 @@ OPTIONS = (
         "listeners",
         Type.LIST,
         ["PLAINTEXT://:9092"],
-        "The addresses to listen on, as NAME://host:port. An empty host binds all interfaces and is "
-        "advertised to other nodes as this machine's host name. Port 0 selects a free port.",
+        "The addresses to listen on, as NAME://host:port. A listener with an empty host binds all interfaces and "
+        "advertises this machine's host name to other nodes. Port 0 selects a free port.",
         Members(can_be_empty=False),
         dynamic=_PER_BROKER,
     ),
@@ -111,7 +111,8 @@ OPTIONS = (
         "socket.request.max.bytes",
         Type.INT,
         100 << 20,
-        "The maximum size of a request. A connection that announces a larger request is closed without reading it.",
+        "The maximum size of a request. If a client announces a larger request, the broker closes the connection "
+        "without reading the request.",
         Between(1),
     ),
     Option(
@@ -146,8 +147,8 @@ OPTIONS = (
         "socket.receive.buffer.bytes",
         Type.INT,
         100 << 10,
-        "The size of a TLS socket's receive buffer; -1 uses the operating system's default, as other "
-        "sockets always do.",
+        "The size of a TLS socket's receive buffer; -1 uses the operating system's default. Sockets without TLS "
+        "always use that default.",
     ),
     Option(
         "socket.connection.setup.timeout.ms",
@@ -160,7 +161,7 @@ OPTIONS = (
         "socket.connection.setup.timeout.max.ms",
         Type.LONG,
         30_000,
-        "The maximum connection setup timeout, which grows after each failed attempt.",
+        "The upper limit of the connection setup timeout. That timeout grows after each failed attempt.",
         effect=False,
     ),
     Option("request.timeout.ms", Type.INT, 30_000, "The timeout for requests to other nodes."),

@@ -169,7 +169,7 @@ OPTIONS = (
         "initial.broker.registration.timeout.ms",
         Type.INT,
         60_000,
-        "The time that a starting broker tries to register with the controller before it fails.",
+        "The time that a starting broker tries to register with the controller before startup fails.",
     ),
     Option(
         "controlled.shutdown.enable",
@@ -210,8 +210,8 @@ OPTIONS = (
         "default.replication.factor",
         Type.INT,
         1,
-        "The default replication factor for new topics. A value from a profile grows with the number of "
-        "brokers, up to three.",
+        "The default replication factor for new topics. If the value comes from a profile (--profile), it grows with "
+        "the number of brokers, up to three.",
         Between(1),
     ),
     Option(

@@ -35,7 +35,8 @@ OPTIONS = (
         "sasl.oauthbearer.expected.audience",
         Type.LIST,
         [],
-        "The accepted audiences. A token's `aud` claim must contain one of them, or be absent if the list is empty.",
+        "The accepted audiences. A token's `aud` claim must contain one of them. If the list is empty, the claim "
+        "must be absent.",
         Members(),
     ),
     Option(
@@ -181,7 +182,7 @@ OPTIONS = (
         "sasl.oauthbearer.assertion.claim.nbf.seconds",
         Type.INT,
         60,
-        "The time by which the `nbf` claim of a JWT assertion precedes its creation.",
+        "The time by which the `nbf` claim of a JWT assertion precedes the assertion's creation time.",
         Between(0, 3_600),
         effect=False,
     ),

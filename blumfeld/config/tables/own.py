@@ -34,8 +34,9 @@ OPTIONS = (
         "blumfeld.validate.records",
         Type.BOOLEAN,
         True,
-        "Whether a leader checks every record of a produced batch, as Apache Kafka does. If false, it trusts the batch "
-        "header unless the topic is compacted or recompresses, so a malformed batch can block consumers.",
+        "Whether a leader checks every record of a produced batch, as Apache Kafka does. If false, the leader trusts "
+        "the batch header, so a malformed batch can block consumers. Records are always checked if the topic is "
+        "compacted or the batch is recompressed.",
     ),
     Option(
         "blumfeld.create.topics",

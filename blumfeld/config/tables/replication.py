@@ -78,7 +78,7 @@ OPTIONS = (
         "replica.selector.class",
         Type.STRING,
         None,
-        "The policy that selects the replica that consumers read from: one in their own rack "
+        "The policy that selects the replica that consumers read from: either a replica in the consumer's rack "
         "(client.rack), or always the leader.",
         OneOf((RACK_AWARE, "org.apache.kafka.common.replica.LeaderSelector")),
     ),

@@ -14,8 +14,8 @@ OPTIONS = (
         "ssl.client.auth",
         Type.STRING,
         "none",
-        "Whether clients must present a certificate. On a SASL_SSL listener, it applies only if it is set "
-        "with the listener's prefix.",
+        "Whether clients must present a certificate. On a SASL_SSL listener, this property applies only if it is set "
+        "with the prefix listener.name.<listener>.",
         OneOf(("required", "requested", "none")),
     ),
     Option(
@@ -160,7 +160,8 @@ OPTIONS = (
         "ssl.trustmanager.algorithm",
         Type.STRING,
         "PKIX",
-        "The algorithm that validates certificates. Startup fails if it comes from a Java security provider.",
+        "The algorithm that validates certificates. Startup fails if the algorithm requires a custom Java security "
+        "provider.",
     ),
     Option(
         "ssl.secure.random.implementation",

@@ -75,8 +75,8 @@ def check_variables(config: Config, environment: Mapping[str, str]) -> None:
     store = defined.get("javax.net.ssl.trustStore")
     if store and not all(own["ssl.truststore.location"] or own["ssl.truststore.certificates"] for own in verifying):
         reason = (
-            "This Java setting is ignored, so every certificate authority of this system would be "
-            "trusted. Set ssl.truststore.location instead"
+            "This Java setting is ignored, so the broker would trust every certificate authority in the system's "
+            "trust store. Set ssl.truststore.location instead"
         )
         raise ConfigError("javax.net.ssl.trustStore", store, "Java options", reason=reason)
 
@@ -99,8 +99,9 @@ def check_mounted_file(path: str, from_file: Mapping[str, str], environment: Map
     for name, value in environment_properties(environment).items():
         if name in from_file and _security_part(name, from_file[name]) != _security_part(name, str(value)):
             reason = (
-                f"The variable would override a security setting in {path}, whereas Bitnami's image ignores "
-                "variables if that file exists. Remove the variable, or give it the same value as in the file"
+                f"The variable would override a security setting in {path}. Bitnami's image ignores variables if that "
+                "file exists, but Blumfeld applies them. Remove the variable, or give it the same value as in the "
+                "file"
             )
             raise ConfigError(name, redact_value(name, str(value)), "environment", reason=reason)
 

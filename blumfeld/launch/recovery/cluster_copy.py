@@ -62,7 +62,7 @@ def plan_copy(
     survivor, draft = found.survivor, found.draft
     require_controller(survivor)
     if cluster_id == survivor.cluster_id:
-        raise StartError(f"{cluster_id} is the original's cluster id. Choose another one, or leave out --cluster-id")
+        raise StartError(f"{cluster_id} is the original cluster's id. Choose another id, or leave out --cluster-id")
     cluster_id = cluster_id or uuid_to_text(survivor.env.entropy.uuid())
     add_backups(repair, found.nodes, "before-copy", [] if home is None else [os.path.join(home, PLAN_FILE)])
     repair.changes.append(f"Change the cluster id from {survivor.cluster_id} to {cluster_id}")
@@ -70,8 +70,8 @@ def plan_copy(
     voters = [node.as_voter(NO_VOTERS) for node in found.nodes]
     if home is None:
         repair.next_steps.append(
-            f"Start the node on other ports than the original. If CLUSTER_ID is set, change it to {cluster_id}."
-            f" Add copies of other nodes with `blumfeld recover rejoin --cluster-id {cluster_id}`."
+            "Start the copied node on ports that the original node does not use. If CLUSTER_ID is set, change it to "
+            f"{cluster_id}. Add copies of other nodes with `blumfeld recover rejoin --cluster-id {cluster_id}`."
         )
     else:
         plan = _with_new_ports(replace(plan, cluster_id=cluster_id), nodes[0].config, port)
@@ -99,8 +99,9 @@ def require_inside(home: str, nodes: Sequence[StoppedNode]) -> None:
         for path in (*node.log_dirs, node.metadata_directory):
             if not (os.path.realpath(path) + os.sep).startswith(root):
                 raise StartError(
-                    f"node {node.id} uses {os.path.realpath(path)}, which is outside {home} and may belong to the"
-                    " original. Copy it into the node's directory and remove the setting or link that names it"
+                    f"node {node.id} uses {os.path.realpath(path)}, which is outside {home} and may belong to the "
+                    "original cluster. Copy that directory into the node's directory, and remove the setting or "
+                    "symbolic link that points to the outside path"
                 )
 
 
@@ -119,14 +120,19 @@ def _with_new_ports(plan: Plan, config: Config, port: int) -> Plan:
 
     wanted = range(port, port + len(plan.nodes)) if port else range(0)
     if not taken.isdisjoint(wanted):
-        raise StartError(f"--port {port} overlaps the ports of the original. Choose another one, or leave it out")
+        raise StartError(
+            f"--port {port} overlaps the ports of the original cluster. Choose another port, or omit --port"
+        )
     taken.update(wanted)
     first = port or take()
     is_consecutive = bool(port or configured)
     ports = [first + i if is_consecutive or not i else take() for i in range(len(plan.nodes))]
     nodes = [replace(n, port=p, controller_port=take(), addresses={}) for n, p in zip(plan.nodes, ports, strict=True)]
     if ports[-1] > _MAX_PORT:
-        raise StartError(f"--port {port} leaves no room for {len(nodes)} brokers. Choose a lower one")
+        raise StartError(
+            f"--port {port} leaves no room for {len(nodes)} brokers on consecutive ports up to 65535. Choose a lower "
+            "port"
+        )
     listeners = parse_listeners(config)
     shift = first - (listeners.broker[0].port if listeners.broker else 0)
 
@@ -136,7 +142,10 @@ def _with_new_ports(plan: Plan, config: Config, port: int) -> Plan:
             is_controller = any(end.name == other.name for other in listeners.controller)
             new = nodes[0].controller_port if is_controller else end.port and end.port + shift
             if not 0 <= new <= _MAX_PORT:
-                raise StartError(f"the listener {end} cannot move by {shift}. Choose a --port closer to the original's")
+                raise StartError(
+                    f"the listener {end} cannot move by {shift} ports, because its new port would be out of range. "
+                    "Choose a --port closer to the original cluster's first port"
+                )
             texts.append(str(end._replace(port=new)))
         return ",".join(texts)
 

@@ -55,9 +55,9 @@ async def require_quorum_down(nodes: Sequence[StoppedNode]) -> None:
         links.close()
     if any(findings):
         raise StartError(
-            f"cannot rebuild the quorum: {'; '.join(filter(None, findings))}. Stop all controllers first. If a majority"
-            " of them has its metadata, no rebuild is needed. To run a copy beside its original, use"
-            " `blumfeld recover copy`"
+            f"cannot rebuild the quorum: {'; '.join(filter(None, findings))}. Stop all controllers first. If a "
+            "majority of the controllers still have their metadata logs, no rebuild is needed. To run a copy of a "
+            "cluster while the original cluster is running, use `blumfeld recover copy`"
         )
 
 

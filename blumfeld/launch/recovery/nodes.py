@@ -152,7 +152,9 @@ def stopped_nodes(env: Env, configs: Mapping[int, Config], *, is_dry_run: bool =
     nodes = [StoppedNode(env, node_id, config) for node_id, config in configs.items()]
     if not any(node.log_dirs for node in nodes):
         paths = ", ".join(path for config in configs.values() for path in config.log_dirs)
-        raise StartError(f"no node's data was found in {paths}. Give the same --data or configuration as to `up`")
+        raise StartError(
+            f"no node's data was found in {paths}. Use the same --data or configuration that you gave to `blumfeld up`"
+        )
     with ExitStack() as stack:
         for node in nodes:
             stack.callback(node.unlock)

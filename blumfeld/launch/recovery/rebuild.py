@@ -97,10 +97,10 @@ def plan_rebuild(nodes: Sequence[StoppedNode], survivor_id: int | None = None, s
     elsewhere = sorted(found.voters.ids - {node.id for node in nodes})
     if elsewhere:
         instructions.append(
-            f"Then start the controller(s) {', '.join(map(str, elsewhere))}, either with an empty disk or after"
-            " `blumfeld recover rejoin`, and restart the other brokers. `blumfeld quorum` lists the voters; add a"
-            " missing one with `blumfeld quorum --add`. Do not start them with their old metadata: while node"
-            f" {survivor.id} is unreachable, they could form the former quorum again."
+            f"Then start the controller(s) {', '.join(map(str, elsewhere))}, either with an empty disk or after "
+            "`blumfeld recover rejoin`, and restart the other brokers. `blumfeld quorum` lists the voters; add a "
+            "missing one with `blumfeld quorum --add`. Do not start those controllers with their old metadata: while "
+            f"node {survivor.id} is unreachable, they could form the former quorum again."
         )
     repair.next_steps[:0] = instructions
     return repair
@@ -147,9 +147,11 @@ def compensate_for_lost_metadata(repair: Repair, draft: Draft, nodes: Sequence[S
         draft.assign(name, index, found)
     for name in draft.topic_ids:
         draft.keep_records(name)
-    repair.changes.append("Set retention.ms=-1 on topics that have no retention.ms, in case it was lost")
+    repair.changes.append(
+        "Set retention.ms=-1 on topics that have no retention.ms, in case their retention config was lost"
+    )
     repair.next_steps.append(
-        "Some metadata was lost. Check topic configs, ACLs, users and quotas before clients return."
+        "Some metadata was lost. Check topic configs, ACLs, users and quotas before clients reconnect."
     )
 
 
@@ -171,7 +173,10 @@ def plan_rejoin(nodes: Sequence[StoppedNode], cluster_id: str | None = None) -> 
             )
         repair.findings.append(f"Node {node.id}: {_describe(stored)}")
         add_backups(repair, [node], "before-rejoin")
-        repair.changes.append(f"Clear the metadata of node {node.id}, which fetches it again; keep its partitions")
+        repair.changes.append(
+            f"Clear the metadata of node {node.id} and keep its partition logs; the node will fetch the metadata from "
+            "the quorum"
+        )
         repair.steps.append(partial(backups.clear, node.env.disk, node.metadata_directory))
         if cluster_id is not None:
             repair.changes.append(f"Change the cluster id of node {node.id} from {node.cluster_id} to {cluster_id}")

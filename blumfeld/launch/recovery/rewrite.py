@@ -72,16 +72,19 @@ def add_rewrite(
     )
     for node in nodes:
         if node.id not in voters.ids:
-            repair.changes.append(f"Clear the metadata of node {node.id}, which fetches it again; keep its partitions")
+            repair.changes.append(
+                f"Clear the metadata of node {node.id} and keep its partition logs; the node will fetch the metadata "
+                "from the quorum"
+            )
             repair.steps.append(partial(backups.clear, node.env.disk, node.metadata_directory))
     if offline:
         names = _listed([f"{topic}-{index}" for topic, index in offline])
         repair.findings.append(
-            f"{len(offline)} partition(s) have no in-sync replica here and may stay offline: {names}"
+            f"{len(offline)} partition(s) have no in-sync replica on the repaired nodes and may stay offline: {names}"
         )
         repair.next_steps.append(
-            "If partitions stay offline once every surviving node runs, `blumfeld elect-leaders --unclean --all` elects"
-            " the best remaining replica. Its log may lack the latest records."
+            "If partitions stay offline after all surviving nodes have started, `blumfeld elect-leaders --unclean "
+            "--all` elects the best remaining replica. Its log may lack the latest records."
         )
 
 

@@ -91,10 +91,11 @@ def replay(stored: StoredMetadata) -> MetadataImage:
                 raise
             except (AssertionError, KeyError):
                 if not stored.found.losses:
-                    stored.found.losses.append(f"{stored.directory}: some records contradict each other")
+                    stored.found.losses.append(f"{stored.directory}: some metadata records contradict each other")
     except (ProtocolError, UnknownMetadataRecordError, UnsupportedFeature) as error:
         raise StartError(
-            f"cannot read the metadata in {stored.directory}: {error}. Use the release that wrote it"
+            f"cannot read the metadata in {stored.directory}: {error}. Use the Blumfeld release that wrote this "
+            "metadata"
         ) from error
     image = delta.apply(stored.found.end.offset - 1, stored.found.end.epoch)
     if METADATA_VERSION not in image.features.levels:

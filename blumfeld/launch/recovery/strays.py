@@ -61,9 +61,10 @@ def plan_restore(all_nodes: Sequence[StoppedNode], topics: Collection[str] = (),
                 _restore(repair, draft, name, holders[index], can_rewrite=True)
         else:
             repair.findings.append(
-                f"Skipped {topic}: the topic {name} does not exist, and other nodes vote on the metadata. Create it"
-                f" with {max(holders) + 1} partition(s), retention.ms=-1 and node {found.survivor.id} as its only"
-                " replica (`blumfeld reassign`), then run this command again"
+                f"Skipped {topic}: the topic {name} does not exist, and this command cannot create it because the "
+                f"metadata quorum has voters on other nodes. Create the topic with {max(holders) + 1} partition(s), "
+                f"retention.ms=-1 and node {found.survivor.id} as its only replica (`blumfeld reassign`), then run "
+                "this command again"
             )
     if not draft.moves:
         return repair
@@ -92,7 +93,9 @@ def _by_topic(nodes: Sequence[StoppedNode], topics: Collection[str]) -> dict[tup
                 sizes[key] = sizes.get(key, 0) + log.size_bytes
     missing = set(topics) - {topic for topic, _ in strays}
     if missing:
-        raise StartError(f"there are no stray logs of {', '.join(sorted(missing))}. Leave out --topic to list them all")
+        raise StartError(
+            f"there are no stray logs of {', '.join(sorted(missing))}. Leave out --topic to list all stray logs"
+        )
     return {key: strays[key] for key in sorted(strays, key=lambda key: (-sizes[key], key[0]))}
 
 

@@ -116,7 +116,7 @@ class Issuer:
         endpoint = {"sasl.oauthbearer.token.endpoint.url": self.url}
         module = format_login_module(f"{_CLASS}Module", [("clientId", client), ("clientSecret", secret)])
         security.java |= {
-            "# any clientId will do; Java needs -Dorg.apache.kafka.sasl.oauthbearer.allowed.urls": self.url,
+            "# any clientId is accepted; Java needs -Dorg.apache.kafka.sasl.oauthbearer.allowed.urls": self.url,
             **endpoint,
             f"sasl.login.{_HANDLER}": f"{_CLASS}CallbackHandler",
             "sasl.jaas.config": module,
