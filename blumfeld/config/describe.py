@@ -147,8 +147,8 @@ def _topic_synonyms(config: Config, option: Option) -> list[Synonym]:
     """Return the broker properties that supply the default of a topic option.
 
     The first broker property has the same unit as the topic option, and the others can have other units, such as hours.
-    Configured values are always listed. As in Apache Kafka, default values are listed only if the first property is
-    configured or has a default.
+    Configured values are always returned. As in Apache Kafka, the properties' default values are returned only if the
+    first broker property is configured or has a default.
     """
     names = [name for name, _ in option.synonyms]
     found = _settings(config, names)

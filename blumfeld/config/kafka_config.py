@@ -56,7 +56,7 @@ def is_implicit_origin(origin: str) -> bool:
 
 
 class Source(IntEnum):
-    """The source of a config value, with the numeric ids of DescribeConfigs (KIP-226)."""
+    """The source of a config value, numbered as in DescribeConfigs responses (KIP-226)."""
 
     DYNAMIC_TOPIC = 1
     DYNAMIC_BROKER = 2

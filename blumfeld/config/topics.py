@@ -30,7 +30,7 @@ def internal_segment_bytes(config: Config, name: str) -> str:
     """Return the segment size for an internal topic, which is at least `MIN_SEGMENT_BYTES`.
 
     The size comes from the broker property `name`. As in Apache Kafka, that property accepts values below the minimum,
-    so this function raises them to the minimum.
+    so this function replaces such a value with the minimum.
     """
     return str(max(config.int(name), MIN_SEGMENT_BYTES))
 

@@ -19,7 +19,7 @@ COMMENT_HINT = "a comment must be on its own line"
 
 
 class Type(IntEnum):
-    """The type of a config value, with the numeric ids of DescribeConfigs (KIP-569)."""
+    """The type of a config value, numbered as in DescribeConfigs responses (KIP-569)."""
 
     UNKNOWN = 0
     BOOLEAN = 1

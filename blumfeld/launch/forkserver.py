@@ -180,7 +180,10 @@ class ForkServer:
         return self._owner == os.getpid() and self._master not in (None, os.getppid())
 
     def supports(self, environment: Mapping[str, str]) -> bool:
-        """Return whether `environment` matches the fork server's in the variables that are read only at startup."""
+        """Return whether the fork server can create a child with `environment`.
+
+        Variables that take effect only at process startup must have the same values as in the fork server.
+        """
         return _startup_variables(environment) == self._startup_variables
 
     def fork(self, arguments: Sequence[str], environment: Mapping[str, str], log: int, temp_dir: str) -> ForkedProcess:
@@ -238,7 +241,8 @@ _fork_server: ForkServer | None = None
 def get_fork_server(environment: Mapping[str, str]) -> ForkServer | None:
     """Return this process's fork server, starting it if needed.
 
-    Return None if `environment` differs from the server's in a variable that is read only at process startup.
+    Some environment variables take effect only when a process starts, so a forked child cannot change them. Return None
+    if one of those variables differs between `environment` and the fork server's environment.
     """
     global _fork_server
     if _fork_server is not None and _fork_server.is_orphaned:

@@ -215,7 +215,7 @@ def _planned_node(directory: str) -> tuple[Plan, NodePlan] | None:
 
 
 def remaining_overrides(plan: Plan, newer: Settings) -> list[tuple[str, Settings]]:
-    """Return each node's saved overrides, without those that the new cluster-wide settings `newer` replace or remove.
+    """Return each node's saved overrides, except those replaced or removed by the cluster-wide settings `newer`.
 
     The result is a list of (path, settings) pairs to save.
     """

@@ -179,7 +179,7 @@ class BrokerProcess:
 
     @property
     def _name(self) -> str:
-        """The short name by which error messages refer to the child process, such as `node 2` or `blumfeld up`."""
+        """The child process's short name in error messages, such as `node 2` or `blumfeld up`."""
         arguments = iter(self._arguments)
         # the other arguments may contain passwords
         return f"node {next(arguments)}" if "--node" in arguments else f"blumfeld {self._arguments[0]}"

@@ -149,8 +149,8 @@ class _Sources(NamedTuple):
     def profile(self) -> str | None:
         """The configuration profile, or None.
 
-        A profile on the command line takes precedence over the saved profile. The command's default profile is used
-        last.
+        A profile on the command line takes precedence over the saved profile. If there is neither, the command's
+        default profile applies.
         """
         return self.request.profile or self.inherited.profile or self.request.default_profile
 
@@ -177,7 +177,7 @@ class _Sources(NamedTuple):
 
 
 def _inherited(kept: Settings, request: StartOptions, directory: str) -> Settings:
-    """Return the saved settings that a start inherits. Raises PlanError if the saved properties file is missing."""
+    """Return the settings inherited from earlier starts. Raises PlanError if the saved `--config` file is missing."""
     inherited = kept.without(request.changes)
     inherited.check_config_file(directory)
     if (request.brokers or 1) > 1:  # a single broker that grows into a cluster may have saved its ID
@@ -287,7 +287,7 @@ def _unset_warnings(request: StartOptions, values: tuple[str, ...]) -> list[str]
 
 
 def _override_warnings(given: Config) -> list[str]:
-    """Return a warning for each environment or properties file value that a saved setting overrides."""
+    """Return a warning for each saved setting that overrides a value from the environment or the properties file."""
     kept = next((layer.properties for layer in given.layers if layer.origin == _KEPT), {})
     return [
         f"{name} from {layer.origin} is overridden by a kept setting from an earlier start: remove that setting with "

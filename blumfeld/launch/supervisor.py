@@ -193,7 +193,7 @@ class Supervisor:
 
 
 class SupervisedBroker:
-    """A handle with which the cluster's control port (the HTTP API for tests) stops and starts one broker process."""
+    """A handle for stopping and starting one broker process through the control port (the HTTP API for tests)."""
 
     is_paused = False
 

@@ -1,4 +1,4 @@
-"""Access control for the REST API: basic authentication, and protection against requests from other sites' pages."""
+"""Access control for the REST API: basic authentication, and protection against cross-site browser requests."""
 
 from __future__ import annotations
 

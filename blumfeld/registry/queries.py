@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class Candidate(NamedTuple):
-    """A schema that a client submits under a subject, with the request's `normalize` parameter."""
+    """A schema submitted by a client, together with its subject and the request's `normalize` parameter."""
 
     subject: str
     content: Content

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 def pin(state: State, subject: str, content: Content) -> Content:
-    """Return the content with each reference to version -1 (latest) replaced by a version number.
+    """Return a schema's content with version -1 (latest) in each reference replaced by the actual version number.
 
     Raises InvalidSchemaError if the schema has too many references.
     """

@@ -56,10 +56,10 @@ def bitnami_file(name: str, environment: Mapping[str, str]) -> str | None:
 
 
 def copied_path(path: str, environment: Mapping[str, str]) -> str:
-    """Return the mounted file of the same name if `path` is a missing file in Bitnami's config directory.
+    """Map the path of a missing file in Bitnami's config directory to the mounted file of the same name.
 
-    Otherwise return `path` unchanged. Configurations use such paths because Bitnami's image copies mounted files into
-    its config directory at startup. Blumfeld's image does not copy them.
+    Any other `path` is returned unchanged. Configurations refer to such missing files because Bitnami's image copies
+    mounted files into its config directory at startup. Blumfeld's image does not copy them.
     """
     if not path.startswith(f"{BITNAMI_CONFIG}/") or os.path.exists(path):
         return path

@@ -65,7 +65,7 @@ def _apache_variables(environment: Mapping[str, str]) -> Iterator[tuple[str, str
 def _bitnami_trust_store(environment: Mapping[str, str]) -> Iterator[tuple[str, str]]:
     """Convert Bitnami's KAFKA_TLS_TRUSTSTORE_FILE to `KAFKA_SSL_TRUSTSTORE_*` variables.
 
-    This is used when the key store is configured with ordinary `ssl.*` properties.
+    This conversion applies when the key store is configured with ordinary `ssl.*` properties.
     """
     if not environment.get(_TRUSTED):
         return

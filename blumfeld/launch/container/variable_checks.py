@@ -89,7 +89,7 @@ def _check_limits(limits: Mapping[str, str], defined: Mapping[str, str], origin:
 
 
 def check_mounted_file(path: str, from_file: Mapping[str, str], environment: Mapping[str, str]) -> None:
-    """Raise ConfigError if a variable overrides a security setting of the file mounted for Bitnami's image.
+    """Raise ConfigError if a variable overrides a security setting in a mounted Bitnami properties file.
 
     Bitnami's image ignores all variables when the file is mounted, so a Compose file may contain outdated variables.
     Blumfeld would apply those variables, which could disable security.

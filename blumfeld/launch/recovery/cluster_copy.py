@@ -1,6 +1,8 @@
-"""`recover copy`: turn a copied data directory into an independent cluster that can run alongside the original.
+"""`recover copy`: turn a copied data directory into an independent cluster.
 
-Invariant: only files inside the copy change, and the copy keeps no address at which it would contact the original.
+The copy and the original cluster can then run at the same time.
+
+Invariant: only files inside the copy change, and the copy retains no address of the original cluster's nodes.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The metadata that a repair will write, and the partition directories that it will move."""
+"""The planned changes of a recovery command: the metadata to write and the partition directories to move."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class Move(NamedTuple):
 
 
 class Draft:
-    """A mutable copy of the topics and configs of a metadata image, which a repair edits."""
+    """A mutable copy of the topics and configs of a metadata image, to be edited during a repair."""
 
     def __init__(self, image: MetadataImage) -> None:
         self.base = image
@@ -72,7 +72,7 @@ class Draft:
     def keep_records(self, name: str) -> None:
         """Disable time-based retention for a topic, so that its records are kept.
 
-        This sets `retention.ms=-1`, unless the topic has its own value.
+        This sets `retention.ms=-1`, unless the topic already sets `retention.ms`.
         """
         if name not in _COMPACTED:
             self.configs.setdefault(ConfigResource.topic(name), {}).setdefault(RETENTION, "-1")
@@ -80,7 +80,7 @@ class Draft:
     def assign(self, name: str, index: int, holders: Sequence[StoppedNode]) -> None:
         """Assign a partition to the nodes that have its log, and make those nodes its ISR.
 
-        The partition and any lower-numbered ones are created if they are missing.
+        The partition and any lower-numbered partitions of the topic are created if they are missing.
         """
         partitions, ids = self.partitions[name], tuple(node.id for node in holders)
         count_property = INTERNAL_TOPICS.get(name) if not partitions else None

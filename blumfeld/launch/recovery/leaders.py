@@ -1,10 +1,10 @@
 """Selection of the replicas that may lead each partition after a repair.
 
-Every partition starts without a leader, and the controller elects one from the ISR when its broker is unfenced. The
-repair chooses a new ISR if two conditions hold: an in-sync replica is on one of the nodes being repaired, and no
-in-sync replica on another node is expected to return. The new ISR consists of the replicas on the repaired nodes whose
-logs have the highest (leader epoch, end offset). If either condition fails, the choice is left to the controller, and
-the partition may need an unclean election. Eligible leader replicas (ELR) count as in sync here.
+Every partition starts without a leader, and the controller elects one from the ISR when that replica's broker is
+unfenced. The repair chooses a new ISR if two conditions hold: an in-sync replica is on one of the nodes being repaired,
+and no in-sync replica on another node is expected to return. The new ISR consists of the replicas on the repaired nodes
+whose logs have the highest (leader epoch, end offset). If either condition fails, the choice is left to the controller,
+and the partition may need an unclean election. Eligible leader replicas (ELR) count as in sync here.
 
 Invariant: an out-of-sync replica is chosen only if its log is ahead of the surviving in-sync replicas.
 """
@@ -68,7 +68,7 @@ def choose_leaders(
 def _find_logs(
     topic_id: bytes, key: tuple[str, int], partition: PartitionRegistration, nodes: Mapping[int, StoppedNode]
 ) -> tuple[dict[int, tuple[int, int]], tuple[bytes, ...]]:
-    """Return the last epoch and end offset of each readable replica, and the directory id of every replica."""
+    """Return the last leader epoch and end offset of each readable replica, and the directory id of every replica."""
     ends, directories = {}, []
     for replica in partition.replicas:
         node, directory = nodes.get(replica), partition.directory(replica)

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 
 class StoppedNode:
-    """A stopped node whose directories a repair locks, reads and modifies.
+    """A stopped node under repair, with methods that lock, read and modify its directories.
 
     `log_dirs` lists only the formatted log directories, so it is empty for a wiped node.
     """
@@ -118,7 +118,8 @@ class StoppedNode:
     def as_voter(self, known: VoterSet) -> Voter:
         """Return this node's entry for the voter set of the metadata quorum.
 
-        If a controller listener binds to all interfaces, its host is taken from the node's entry in `known`.
+        If a controller listener binds to all interfaces, its host is taken from this node's entry in the former voter
+        set `known`.
         """
         ends = [Endpoint(end.name, end.host, end.port) for end in parse_listeners(self.config).controller_advertised]
         former = known.get(self.id)

@@ -118,7 +118,7 @@ def require_controller(node: StoppedNode) -> None:
 def _restore_known_strays(repair: Repair, draft: Draft, nodes: Sequence[StoppedNode]) -> None:
     """Plan to restore the stray logs whose topic ID and replica assignment match the rebuilt metadata.
 
-    The broker set these logs aside as strays only because it once ran with metadata that did not list them.
+    The broker marked these logs as stray only because it once ran with metadata that did not list their partitions.
     """
     for node in nodes:
         for name, topic_id in draft.topic_ids.items():

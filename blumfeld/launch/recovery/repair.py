@@ -1,4 +1,4 @@
-"""A planned repair: the report that a dry run prints, and the steps that carry it out."""
+"""A planned repair: the report to print in a dry run, and the steps that perform the repair."""
 
 from __future__ import annotations
 

@@ -4,7 +4,7 @@ If all voters are among the stopped nodes, the metadata is rewritten, so unknown
 metadata cannot be changed. A stray log can then replace only the empty log of a partition whose sole replica is on the
 node that holds the stray log.
 
-Invariant: a stray never replaces a log that has records, on any replica.
+Invariant: a stray log never replaces a partition's log if any replica of that partition has records.
 """
 
 from __future__ import annotations

@@ -32,7 +32,7 @@ def set_up_security(
     seed: Seed | None = None,
     needs_superuser: bool = False,
 ) -> Issuer | None:
-    """Add the requested and the previously saved security features to `guard`.
+    """Enable the requested and the previously saved security features in a cluster's security settings.
 
     Args:
         guard: The security settings of the cluster in `data`.

@@ -79,7 +79,7 @@ class SeedSchema:
 
 @dataclass(slots=True)
 class Seed:
-    """The initial content of a cluster. `users` maps names to passwords; `acls` are rules as for `acls add`."""
+    """The initial content of a cluster. `users` maps names to passwords; `acls` uses the `acls add` syntax."""
 
     topics: list[SeedTopic] = field(default_factory=list)
     users: dict[str, str] = field(default_factory=dict)
