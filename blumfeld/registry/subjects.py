@@ -73,5 +73,5 @@ def check_name(subject: str, *, allow_scope: bool = False) -> None:
         raise RegistryError(
             Code.INVALID_SUBJECT,
             f"The subject name {subject[:100]!r} is invalid. Use 1 to {MAX_SUBJECT_CHARS} characters, no control"
-            " characters, and at most one context prefix.",
+            " characters, and at most one context prefix. The names __GLOBAL and __EMPTY are reserved.",
         )
