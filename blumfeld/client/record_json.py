@@ -95,7 +95,8 @@ def from_fields(fields: dict[str, Any]) -> Message:
     unknown = sorted(fields.keys() - _METADATA_FIELDS - _CONTENT_FIELDS)
     if {"key_schema_id", "value_schema_id"} & fields.keys():
         raise InvalidRecordJson(
-            "the record was decoded with a schema: use --registry to encode it, or consume it with --no-registry"
+            "the record was decoded with a schema: use --registry to encode it again, or export the raw record with "
+            "`consume --no-registry`"
         )
     if unknown:
         raise InvalidRecordJson(

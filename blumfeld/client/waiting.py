@@ -38,7 +38,9 @@ async def assigned(cluster: ClusterClient, group: str, members: int) -> Observat
             return Observation(False, "the group does not exist")
         raise
     count = sum(description.assigned.values())
-    observed = f"the group is {description.state} with {len(description.assigned)} member(s), {count} assigned"
+    observed = (
+        f"the group is {description.state} with {len(description.assigned)} member(s), {count} with an assignment"
+    )
     return Observation(description.state == "Stable" and count >= members, observed)
 
 

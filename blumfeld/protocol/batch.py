@@ -136,9 +136,9 @@ class RecordBatch:
         if self.magic != MAGIC:
             raise UnsupportedMagic(f"record format {self.magic} is not supported; expected format {MAGIC}")
         if length < HEADER_SIZE:
-            raise CorruptBatch(f"a batch of {length} bytes is shorter than its header")
+            raise CorruptBatch(f"a batch declares {length} bytes, which is shorter than a batch header")
         if length > len(buffer) - position:
-            raise CorruptBatch(f"a batch of {length} bytes is truncated to {len(buffer) - position} bytes")
+            raise CorruptBatch(f"a batch of {length} bytes is truncated: {len(buffer) - position} bytes are present")
 
     def __repr__(self) -> str:
         return (
@@ -270,4 +270,4 @@ def _header_error(buffer: Buffer, position: int) -> CorruptBatch:
         return UnsupportedMagic(
             f"record format {buffer[position + _MAGIC_AT]} is not supported; expected format {MAGIC}"
         )
-    return CorruptBatch(f"the batch header is truncated to {available} bytes")
+    return CorruptBatch(f"the batch header is truncated: only {available} bytes are present")

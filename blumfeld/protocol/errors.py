@@ -42,7 +42,7 @@ class ErrorCode(IntEnum):
     UNKNOWN_TOPIC_OR_PARTITION = 3, "This broker has no such topic or partition.", True
     INVALID_FETCH_SIZE = 4, "The fetch size is not valid."
     LEADER_NOT_AVAILABLE = 5, "The partition has no leader at the moment; one is being elected.", True
-    NOT_LEADER_OR_FOLLOWER = 6, "This broker is not the partition's leader, or not a replica of it.", True
+    NOT_LEADER_OR_FOLLOWER = 6, "This broker is not the partition's leader or does not host the partition.", True
     REQUEST_TIMED_OUT = 7, "The request timed out.", True
     BROKER_NOT_AVAILABLE = 8, "The broker is not available."
     REPLICA_NOT_AVAILABLE = 9, "The replica is not available on this broker.", True
@@ -56,7 +56,7 @@ class ErrorCode(IntEnum):
     INVALID_TOPIC_EXCEPTION = 17, "The topic's name is not valid, or the operation is not allowed on it."
     RECORD_LIST_TOO_LARGE = 18, "The record batch is larger than a log segment."
     NOT_ENOUGH_REPLICAS = 19, "Too few replicas are in sync; nothing was written.", True
-    NOT_ENOUGH_REPLICAS_AFTER_APPEND = 20, "The records were written, but to too few in-sync replicas.", True
+    NOT_ENOUGH_REPLICAS_AFTER_APPEND = 20, "The records were written to fewer than min.insync.replicas replicas.", True
     INVALID_REQUIRED_ACKS = 21, "acks must be -1, 0 or 1."
     ILLEGAL_GENERATION = 22, "The generation id is not the group's current generation."
     INCONSISTENT_GROUP_PROTOCOL = 23, "The member supports none of the group's protocols, or it specified no protocol."
@@ -71,7 +71,7 @@ class ErrorCode(IntEnum):
     TOPIC_AUTHORIZATION_FAILED = 29, "Not authorized for this topic."
     GROUP_AUTHORIZATION_FAILED = 30, "Not authorized for this group."
     CLUSTER_AUTHORIZATION_FAILED = 31, "Not authorized for this cluster."
-    INVALID_TIMESTAMP = 32, "A record's timestamp is outside what the topic allows."
+    INVALID_TIMESTAMP = 32, "A record's timestamp is outside the range that the topic allows."
     UNSUPPORTED_SASL_MECHANISM = 33, "The broker does not offer that SASL mechanism."
     ILLEGAL_SASL_STATE = 34, "The request is not valid in the current SASL state."
     UNSUPPORTED_VERSION = 35, "The broker does not support this version of the API."
@@ -82,11 +82,11 @@ class ErrorCode(IntEnum):
     INVALID_CONFIG = 40, "A configuration value is not valid."
     NOT_CONTROLLER = 41, "This node is not the active controller.", True
     INVALID_REQUEST = 42, "The request is malformed or inconsistent."
-    UNSUPPORTED_FOR_MESSAGE_FORMAT = 43, "The record format does not support the request."
+    UNSUPPORTED_FOR_MESSAGE_FORMAT = 43, "The log's record format is too old for this request."
     POLICY_VIOLATION = 44, "The request does not satisfy the broker's policy."
-    OUT_OF_ORDER_SEQUENCE_NUMBER = 45, "The producer's sequence number does not follow its last one."
+    OUT_OF_ORDER_SEQUENCE_NUMBER = 45, "The batch's sequence number is not the next one for this producer."
     DUPLICATE_SEQUENCE_NUMBER = 46, "The producer's sequence number was used before."
-    INVALID_PRODUCER_EPOCH = 47, "The producer's epoch is older than one already seen."
+    INVALID_PRODUCER_EPOCH = 47, "The producer epoch is older than the current epoch of this producer id."
     INVALID_TXN_STATE = 48, "The transaction's state does not allow this operation."
     INVALID_PRODUCER_ID_MAPPING = 49, "The transactional id belongs to another producer id."
     INVALID_TRANSACTION_TIMEOUT = (
@@ -108,7 +108,7 @@ class ErrorCode(IntEnum):
     REASSIGNMENT_IN_PROGRESS = 60, "The partition is being reassigned."
     DELEGATION_TOKEN_AUTH_DISABLED = 61, "Delegation tokens are not enabled."
     DELEGATION_TOKEN_NOT_FOUND = 62, "There is no such delegation token."
-    DELEGATION_TOKEN_OWNER_MISMATCH = 63, "The principal neither owns nor may renew the delegation token."
+    DELEGATION_TOKEN_OWNER_MISMATCH = 63, "The principal is not the owner or a renewer of the delegation token."
     DELEGATION_TOKEN_REQUEST_NOT_ALLOWED = 64, "Delegation token requests are not allowed on this connection."
     DELEGATION_TOKEN_AUTHORIZATION_FAILED = 65, "Not authorized for this delegation token."
     DELEGATION_TOKEN_EXPIRED = 66, "The delegation token has expired."
@@ -131,16 +131,16 @@ class ErrorCode(IntEnum):
     ELIGIBLE_LEADERS_NOT_AVAILABLE = 83, "No eligible leader is available for the partition.", True
     ELECTION_NOT_NEEDED = 84, "The partition does not need a leader election.", True
     NO_REASSIGNMENT_IN_PROGRESS = 85, "The partition is not being reassigned."
-    GROUP_SUBSCRIBED_TO_TOPIC = 86, "The group is subscribed to the topic; its offsets cannot be deleted."
+    GROUP_SUBSCRIBED_TO_TOPIC = 86, "Offsets cannot be deleted while the group is subscribed to the topic."
     INVALID_RECORD = 87, "A record failed the broker's validation."
     UNSTABLE_OFFSET_COMMIT = 88, "An offset commit belongs to a transaction that has not ended.", True
     THROTTLING_QUOTA_EXCEEDED = 89, "The quota is exceeded; wait before trying again.", True
     PRODUCER_FENCED = 90, "A newer producer uses the same transactional id."
     RESOURCE_NOT_FOUND = 91, "The request names a resource that does not exist."
     DUPLICATE_RESOURCE = 92, "The request names a resource twice."
-    UNACCEPTABLE_CREDENTIAL = 93, "The credential does not meet the requirements."
+    UNACCEPTABLE_CREDENTIAL = 93, "The SCRAM credential is not valid; check its user name and iteration count."
     INCONSISTENT_VOTER_SET = 94, "The sender or the receiver is not one of the expected voters."
-    INVALID_UPDATE_VERSION = 95, "The version of the update is not valid for the current state."
+    INVALID_UPDATE_VERSION = 95, "The feature level or partition epoch in the update is not valid."
     FEATURE_UPDATE_FAILED = 96, "The features could not be updated."
     PRINCIPAL_DESERIALIZATION_FAILURE = 97, "The principal in a forwarded request cannot be read."
     SNAPSHOT_NOT_FOUND = 98, "There is no such snapshot."
@@ -155,10 +155,10 @@ class ErrorCode(IntEnum):
     INELIGIBLE_REPLICA = 107, "The proposed ISR contains a replica that is not eligible."
     NEW_LEADER_ELECTED = 108, "The partition was updated and now has a different leader."
     OFFSET_MOVED_TO_TIERED_STORAGE = 109, "The offset has moved to tiered storage."
-    FENCED_MEMBER_EPOCH = 110, "The member's epoch is fenced; it must give up its partitions and join again."
+    FENCED_MEMBER_EPOCH = 110, "The member's epoch is fenced; the member must revoke its partitions and rejoin."
     UNRELEASED_INSTANCE_ID = 111, "Another member of the group still uses this group.instance.id."
     UNSUPPORTED_ASSIGNOR = 112, "The group does not support that assignor."
-    STALE_MEMBER_EPOCH = 113, "The member's epoch is stale; it must get the current epoch with a heartbeat and retry."
+    STALE_MEMBER_EPOCH = 113, "The member's epoch is stale; the member must get the current epoch with a heartbeat."
     MISMATCHED_ENDPOINT_TYPE = 114, "The request was sent to the wrong type of endpoint."
     UNSUPPORTED_ENDPOINT_TYPE = 115, "The endpoint type is not supported."
     UNKNOWN_CONTROLLER_ID = 116, "No controller is registered with that id."
@@ -169,15 +169,15 @@ class ErrorCode(IntEnum):
         120,
         ("The transaction failed and must be aborted; the transactional id can still be used afterwards."),
     )
-    INVALID_RECORD_STATE = 121, "The record's state does not allow that acknowledgement."
+    INVALID_RECORD_STATE = 121, "The record's delivery state does not allow this acknowledgement."
     SHARE_SESSION_NOT_FOUND = 122, "There is no such share session.", True
     INVALID_SHARE_SESSION_EPOCH = 123, "The share session's epoch is not the expected one.", True
     FENCED_STATE_EPOCH = 124, "The share group's state has a newer epoch."
-    INVALID_VOTER_KEY = 125, "The voter's node id and directory id do not match the receiver."
+    INVALID_VOTER_KEY = 125, "The voter's node id or directory id is not that of the receiving node."
     DUPLICATE_VOTER = 126, "The node is already a voter."
     VOTER_NOT_FOUND = 127, "There is no such voter."
     INVALID_REGULAR_EXPRESSION = 128, "The regular expression is not valid."
-    REBOOTSTRAP_REQUIRED = 129, "The client's metadata is stale; it must reconnect to its bootstrap servers."
+    REBOOTSTRAP_REQUIRED = 129, "The client's metadata is stale; the client must reconnect to its bootstrap servers."
     STREAMS_INVALID_TOPOLOGY = 130, "The streams topology is not valid."
     STREAMS_INVALID_TOPOLOGY_EPOCH = 131, "The streams topology's epoch is not valid."
     STREAMS_TOPOLOGY_FENCED = 132, "The streams topology's epoch is outdated."

@@ -142,7 +142,7 @@ def read_records(
     except (IndexError, ProtocolError) as error:
         raise CorruptBatch(f"{batch!r}: {error}") from error
     if position != len(data):
-        raise CorruptBatch(f"{len(data) - position} bytes follow the last of {batch.record_count} records")
+        raise CorruptBatch(f"{len(data) - position} extra bytes follow the batch's {batch.record_count} records")
 
 
 def find_timestamp(
@@ -193,7 +193,7 @@ def _decompressed_payload(batch: RecordBatch, max_bytes: int, max_records: int |
     except (IndexError, ProtocolError) as error:
         raise CorruptBatch(f"{batch!r}: {error}") from error
     if not 0 <= batch.record_count <= len(data):
-        raise CorruptBatch(f"invalid record count {batch.record_count} for {len(data)} bytes")
+        raise CorruptBatch(f"invalid record count {batch.record_count} for {len(data)} bytes of record data")
     return data
 
 
@@ -215,12 +215,12 @@ def _read_bytes(data: bytes, position: int) -> tuple[bytes | None, int]:
 def _read_headers(data: bytes, position: int, end: int) -> tuple[tuple[Header, ...], int]:
     count, position = decode_varint(data, position)
     if not 0 <= count <= end - position:
-        raise CorruptBatch(f"invalid header count {count} with {end - position} bytes remaining")
+        raise CorruptBatch(f"invalid header count {count} with {end - position} bytes remaining in the record")
     headers = []
     for _ in range(count):
         key, position = _read_bytes(data, position)
         if key is None:
-            raise CorruptBatch("a header has no key")
+            raise CorruptBatch("a record header has a null key")
         value, position = _read_bytes(data, position)
         headers.append(Header(key.decode(errors="replace"), value))
     return tuple(headers), position

@@ -104,7 +104,7 @@ class Leaders:
             previous_epoch = topic_type.Partition(partition=partition, leader_epoch=current.leader_epoch - 1)
             request = OffsetForLeaderEpochRequest(topics=[topic_type(topic=topic, partitions=[previous_epoch])])
             response = (await self._cluster.broker(current.leader_id, request)).topics[0].partitions[0]
-            check(response.error_code, f"start offset of the leader epoch of {topic}-{partition}")
+            check(response.error_code, f"start offset of the current leader epoch of {topic}-{partition}")
             return int(response.end_offset)
 
         return await self._cluster.retry(attempt)

@@ -175,7 +175,7 @@ async def _why_blocked(cluster: ClusterClient, pending: Mapping[TopicPartition, 
         if partition in states and states[partition].is_offline:
             reason = f"{partition} has no leader to copy from"
         elif down:
-            reason = f"{partition} needs broker {down[0]}, which is down"
+            reason = f"the reassignment of {partition} needs broker {down[0]}, which is down"
         else:
             return None
     return reason

@@ -290,7 +290,9 @@ class GroupConsumer:
             reason = (
                 "the offset is out of range" if is_out_of_range else f"group {self._group_id} has no committed offset"
             )
-            raise ClientError(f"cannot determine the starting offset of {names}: {reason} and no reset policy is set")
+            raise ClientError(
+                f"cannot determine the starting offset of {names}: {reason}, and no offset reset policy is set"
+            )
         for topic in sorted({topic for topic, _ in missing}):
             partitions = [partition for name, partition in missing if name == topic]
             offsets = await self._offsets.offsets(topic, partitions, self._reset or EARLIEST)

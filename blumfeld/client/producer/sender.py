@@ -220,7 +220,7 @@ class Sender:
         """Send a partition's ready batches, after bumping the epoch or finding the leader if needed."""
         queue = state.queue
         for batch, status in queue.bump_epoch_if_needed():
-            earlier_failure = ClientError(f"an earlier batch for {_name(state)} was not delivered")
+            earlier_failure = ClientError(f"the batch was dropped because an earlier batch for {_name(state)} failed")
             self._complete(state, batch, status, batch.error or earlier_failure)
         if not queue.is_busy:
             state.destination = None  # The leader may change before the next batch is queued.
