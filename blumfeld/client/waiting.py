@@ -47,7 +47,7 @@ async def assigned(cluster: ClusterClient, group: str, members: int) -> Observat
 async def consumed(cluster: ClusterClient, group: str, topic: str, ends: Mapping[int, int]) -> Observation:
     """Check whether the group has consumed a topic up to the given end offsets.
 
-    This is judged by the committed offsets. Trailing transaction markers and aborted records need not be consumed.
+    The check uses the group's committed offsets. Trailing transaction markers and aborted records need not be consumed.
     """
     committed = {p: offset for (name, p), offset in (await Groups(cluster).committed(group)).items() if name == topic}
     observed = f"the group has committed {committed or 'nothing'}"

@@ -1,6 +1,7 @@
 """A zero-copy view of a v2 record batch, for reading its header, checking its CRC and patching it in place.
 
-This module handles only the 61-byte header (KIP-98). Records are decoded by `records.py`, which few modules may import.
+This module handles only the 61-byte header (KIP-98). Records are decoded by `records.py`, which a typical produce or
+fetch request does not need.
 
 Invariants:
 - A `RecordBatch` lies entirely inside its buffer and has magic 2. The caller must validate its CRC, counts and offsets.

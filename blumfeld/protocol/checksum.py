@@ -1,7 +1,7 @@
 """The CRC-32C function, which works on any buffer without copying it.
 
 The `crc32c` package reads its version through `importlib.metadata` on import, which slows broker startup. This module
-therefore loads only the package's C extension, and falls back to a normal import if it cannot find it.
+therefore loads only the package's C extension, and imports the whole package if the extension is not found.
 """
 
 from __future__ import annotations

@@ -115,7 +115,7 @@ class Source:
         return f"{stem}{self._names}"
 
     def constant(self, stem: str, value: object) -> str:
-        """Define a global with `value` for the generated code, and return its name."""
+        """Bind `value` to a global variable of the generated code, and return the variable's name."""
         name = self.name(stem)
         self.globals[name] = value
         return name

@@ -352,7 +352,7 @@ def control_batch(
     producer_epoch: int = -1,
     transactional: bool = False,
 ) -> bytes:
-    """Build a control batch from (type, value) pairs, whose values are encoded by `messages/control_records.py`."""
+    """Build a control batch from (type, encoded value) pairs. `messages/control_records.py` declares the values."""
     return build_batch(
         [
             Record(base_offset + index, timestamp, _CONTROL_KEY.pack(0, kind), value)

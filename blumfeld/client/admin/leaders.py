@@ -54,7 +54,7 @@ class Leaders:
         await self._cluster.retry(attempt)
 
     async def move(self, topic: str, partition: int, to: int) -> None:
-        """Make the broker `to` the leader of a partition.
+        """Move the leadership of a partition to the broker whose ID is `to`.
 
         Raise RequestFailed if that broker is not in the ISR or the election fails.
         """

@@ -135,7 +135,7 @@ async def remove_throttle(cluster: ClusterClient, topics: Iterable[str]) -> None
 
 
 async def throttled_topics(cluster: ClusterClient, topics: Iterable[str]) -> list[str]:
-    """Return those of `topics` whose config lists throttled replicas."""
+    """Return the topics in `topics` that have throttled replicas in their config."""
     values = await Configs(cluster).describe_topics(topics, (_SENDERS, _RECEIVERS))
     return [topic for topic, configs in values.items() if any(configs.values())]
 

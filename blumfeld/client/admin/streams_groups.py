@@ -60,7 +60,7 @@ async def _describe(cluster: ClusterClient, group_id: str) -> StreamsGroupDescri
 
 
 async def tasks(cluster: ClusterClient, group_id: str) -> dict[tuple[str, int], Task]:
-    """Return the active task that consumes each topic partition of a streams group."""
+    """Map each partition that a streams group consumes to the active task that consumes it."""
     group = await _describe(cluster, group_id)
     source_topics = {
         subtopology.subtopology_id: [

@@ -292,7 +292,7 @@ def _decode_records(
 
 
 def _intact_batches(topic: str, partition: int, data: Buffer, position: int) -> Iterator[RecordBatch]:
-    """Yield the record batches up to the first corrupt one. The next fetch then starts at that batch.
+    """Yield the record batches that precede the first corrupt one. The next fetch starts at the corrupt batch.
 
     Raises CorruptRecords if no intact batch precedes the corrupt one.
     """

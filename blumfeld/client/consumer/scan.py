@@ -130,10 +130,10 @@ async def describe_topic(cluster: ClusterClient, name: str) -> Topic:
 async def positions_at(
     cluster: ClusterClient, topic: Topic, time_ms: int, *, is_stable: bool = False
 ) -> dict[int, int]:
-    """Return each partition's first offset at or after `time_ms`.
+    """Return the offset of each partition's first record with a timestamp at or after `time_ms`.
 
-    A partition without such an offset gets its end offset. If `is_stable` is true, LATEST is the last stable offset
-    instead of the high watermark.
+    A partition without such a record gets its end offset. If `time_ms` is LATEST and `is_stable` is true, the result is
+    the last stable offset instead of the high watermark.
     """
     positions = {partition: extent.end for partition, extent in topic.extents.items()}
 
@@ -381,8 +381,8 @@ class Scan(Generic[T]):
     ) -> None:
         """Add matching records to a partition's results, up to `limit` results.
 
-        The records are added in the given order. `reached` contains the timestamp up to which the partition was
-        scanned, or is empty if that is unknown.
+        The records are added in the given order. `reached` is a list that holds the timestamp up to which the partition
+        was scanned. The list is empty if that timestamp is unknown.
         """
         sign, later = (-1, 1) if self._is_backward else (1, 0)
         for record, outcome in records:

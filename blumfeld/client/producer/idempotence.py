@@ -6,8 +6,8 @@ already have been written. Such a batch completes with the status UNKNOWN instea
 A batch moves from `waiting` to `in_flight`, is sent one or more times, and ends with a `DeliveryStatus`.
 
 Invariants:
-- Sequence numbers increase in batch order, and only a dropped batch can leave a gap. `_gap` holds the send position of
-  the latest dropped batch.
+- Sequence numbers increase in batch order, and only a dropped batch can leave a gap. `_gap` holds the index, in send
+  order, of the latest dropped batch.
 - A batch keeps its sequence number until it is known that the broker has not written the batch.
 - A batch with a sequence number is retried only when it is the oldest batch in flight. No new batch is sent while a
   retry is waiting to be sent.
@@ -101,7 +101,7 @@ class PartitionQueue(Generic[B]):
         self._has_acknowledgement = False
         """Whether the broker has acknowledged a batch with the current producer ID and epoch."""
         self._gap = -1
-        """The send position of the latest batch that was dropped without an acknowledgement, or -1.
+        """The index, in send order, of the latest batch that was dropped without an acknowledgement, or -1.
 
         Such a batch may leave a gap in the sequence numbers. The value is reset when a later batch is acknowledged.
         """

@@ -8,7 +8,7 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class DescribeConfigsRequest(Request, key=ApiKey.DESCRIBE_CONFIGS, versions="1-4", flexible="4+"):
-    """The resources and config keys to describe. Null keys request all configs.
+    """The resources and config keys to describe. A null key list selects all configs of the resource.
 
     Version 1 adds synonyms (KIP-226). Version 3 adds documentation (KIP-569).
     """

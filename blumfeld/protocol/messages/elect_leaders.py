@@ -8,7 +8,7 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class ElectLeadersRequest(Request, key=ApiKey.ELECT_LEADERS, versions="0-2", flexible="2+"):
-    """The partitions for which to elect leaders. Null requests all partitions.
+    """The partitions for which to elect leaders. A null list selects all partitions.
 
     Version 1 adds unclean elections (KIP-460).
     """

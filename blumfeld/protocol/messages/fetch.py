@@ -8,7 +8,7 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class FetchRequest(Request, key=ApiKey.FETCH, versions="4-18", flexible="12+"):
-    """A request for the record batches from an offset of each partition. Partitions are served in request order.
+    """A request for each partition's record batches, from a given offset. Partitions are served in request order.
 
     Version 4 adds the isolation level (KIP-98). Version 5 adds the follower's log start offset (KIP-107). Version 7
     adds incremental fetch sessions (KIP-227). Version 9 adds fencing by leader epoch (KIP-320). Version 10 allows zstd

@@ -8,7 +8,7 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class FindCoordinatorRequest(Request, key=ApiKey.FIND_COORDINATOR, versions="0-6", flexible="3+"):
-    """The keys whose coordinators to find: one up to version 3, and several from version 4.
+    """A request for the coordinator of one key (up to version 3) or of several keys (from version 4).
 
     The key type is 0 for a group, 1 for a transactional id and 2 for a share partition ("group:topicId:partition").
 

@@ -1,4 +1,4 @@
-"""IncrementalAlterConfigs (key 44): set, delete, append to or subtract from single properties (KIP-339)."""
+"""IncrementalAlterConfigs (key 44): set, delete, append to or subtract from individual configs (KIP-339)."""
 
 from __future__ import annotations
 

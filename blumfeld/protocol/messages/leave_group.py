@@ -8,7 +8,7 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class LeaveGroupRequest(Request, key=ApiKey.LEAVE_GROUP, versions="0-5", flexible="4+"):
-    """The members that leave the group: one up to version 2, and several from version 3.
+    """A request to remove one member (up to version 2) or several members (from version 3) from a group.
 
     Version 3 allows several members, including static members (KIP-345). Version 5 adds a reason (KIP-800).
     """

@@ -8,7 +8,7 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class MetadataRequest(Request, key=ApiKey.METADATA, versions="0-13", flexible="9+"):
-    """The topics to describe. Null requests all topics, as does an empty list in version 0.
+    """The topics to describe. A null list selects all topics, as does an empty list in version 0.
 
     Version 4 makes automatic topic creation optional. Version 8 adds authorized operations (KIP-430). Version 10 adds
     topic ids (KIP-516). Version 11 removes the cluster's authorized operations (KIP-700). Version 12 adds lookup by

@@ -8,7 +8,7 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class OffsetFetchRequest(Request, key=ApiKey.OFFSET_FETCH, versions="1-10", flexible="6+"):
-    """The partitions whose committed offsets to fetch.
+    """A request for a group's committed offsets in the given partitions.
 
     If `topics` is null, all of the group's committed offsets are returned.
 
