@@ -25,7 +25,7 @@ def endpoint_url(node: str, control_url: str | None, endpoint: str) -> str:
     Raises ControlError if the node has no control port.
     """
     if control_url is None:
-        raise ControlError(f"{node} has no control port: start it with blumfeld.control.port=0")
+        raise ControlError(f"{node} has no control port: start it with blumfeld.control.port=0 (0 selects a free port)")
     return f"{control_url}/{endpoint}"
 
 

@@ -90,7 +90,7 @@ class OutOfReach(NoBroker):
 
 def no_such_partition(topic: str, partition: int, known: Collection[int]) -> ValueError:
     """Return the error to raise for a partition that does not exist in a topic."""
-    available = "only partition 0" if len(known) == 1 else f"partitions 0 to {max(known)}" if known else "none"
+    available = "only partition 0" if len(known) == 1 else f"partitions 0 to {max(known)}" if known else "no partitions"
     return ValueError(f"topic {topic} has no partition {partition}: it has {available}")
 
 

@@ -70,7 +70,7 @@ def parse_line(line: bytes) -> dict[str, Any]:
         fields = json.loads(line.decode("utf-8"), object_pairs_hook=_object)
     except UnicodeDecodeError as error:
         raise InvalidRecordJson(
-            f"not UTF-8 ({error.reason} at byte {error.start}); use --encoding to specify the encoding"
+            f"the line is not UTF-8 ({error.reason} at byte {error.start}); use --encoding to specify its encoding"
         ) from None
     except InvalidRecordJson:
         raise
@@ -95,8 +95,8 @@ def from_fields(fields: dict[str, Any]) -> Message:
     unknown = sorted(fields.keys() - _METADATA_FIELDS - _CONTENT_FIELDS)
     if {"key_schema_id", "value_schema_id"} & fields.keys():
         raise InvalidRecordJson(
-            "the record was decoded with a schema: use --registry to encode it again, or export the raw record with "
-            "`consume --no-registry`"
+            "the record was decoded with a schema when it was exported: use --registry to encode it again, or export "
+            "the raw record with `consume --no-registry`"
         )
     if unknown:
         raise InvalidRecordJson(
@@ -169,7 +169,7 @@ def _headers(fields: dict[str, Any]) -> Headers:
 def _name(header: dict[str, Any]) -> str:
     name = header.get("name")
     if not isinstance(name, str):
-        raise InvalidRecordJson("a header has no `name`")
+        raise InvalidRecordJson("a header has no `name` field with a string value")
     _bytes(header, "name")  # Rejects lone surrogates.
     return name
 

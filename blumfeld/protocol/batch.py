@@ -137,7 +137,7 @@ class RecordBatch:
         if self.magic != MAGIC:
             raise UnsupportedMagic(f"record format {self.magic} is not supported; expected format {MAGIC}")
         if length < HEADER_SIZE:
-            raise CorruptBatch(f"a batch declares {length} bytes, which is shorter than a batch header")
+            raise CorruptBatch(f"invalid batch length: {length} bytes is less than the size of a batch header")
         if length > len(buffer) - position:
             raise CorruptBatch(f"a batch of {length} bytes is truncated: {len(buffer) - position} bytes are present")
 

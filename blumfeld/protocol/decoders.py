@@ -163,7 +163,7 @@ class _DecoderSource:
                     source.add(f"{x}.unknown_tagged_fields[{tag}] = bytes(b[p:{stop}])")
                     source.add(f"p = {stop}")
                 with source.block(f"if p != {stop}:"):
-                    source.add(f'raise bad(f"tagged field {{{tag}}} is not {{{size}}} bytes long")')
+                    source.add(f'raise bad(f"tagged field {{{tag}}} is not {{{size}}} bytes long as declared")')
 
     def _long_varint(self, name: str, at_most: int | None = None) -> None:
         """Emit the code that reads the rest of a varint whose first byte is already in the variable `name`."""

@@ -84,11 +84,11 @@ class ErrorCode(IntEnum):
     INVALID_REQUEST = 42, "The request is malformed or inconsistent."
     UNSUPPORTED_FOR_MESSAGE_FORMAT = 43, "The log's record format is too old for this request."
     POLICY_VIOLATION = 44, "The request does not satisfy the broker's policy."
-    OUT_OF_ORDER_SEQUENCE_NUMBER = 45, "The batch's sequence number is not the next one for this producer."
-    DUPLICATE_SEQUENCE_NUMBER = 46, "The producer's sequence number was used before."
+    OUT_OF_ORDER_SEQUENCE_NUMBER = 45, "The batch does not have the producer's next expected sequence number."
+    DUPLICATE_SEQUENCE_NUMBER = 46, "The producer has already written a batch with this sequence number."
     INVALID_PRODUCER_EPOCH = 47, "The producer epoch is older than the current epoch of this producer id."
     INVALID_TXN_STATE = 48, "The transaction's state does not allow this operation."
-    INVALID_PRODUCER_ID_MAPPING = 49, "The transactional id belongs to another producer id."
+    INVALID_PRODUCER_ID_MAPPING = 49, "The producer id is not currently assigned to this transactional id."
     INVALID_TRANSACTION_TIMEOUT = (
         50,
         "The transaction timeout is not positive or exceeds transaction.max.timeout.ms.",
@@ -116,8 +116,8 @@ class ErrorCode(IntEnum):
     NON_EMPTY_GROUP = 68, "The group still has members."
     GROUP_ID_NOT_FOUND = 69, "There is no such group."
     FETCH_SESSION_ID_NOT_FOUND = 70, "There is no such fetch session.", True
-    INVALID_FETCH_SESSION_EPOCH = 71, "The fetch session's epoch is not the expected one.", True
-    LISTENER_NOT_FOUND = 72, "The leader has no listener with the name of this connection's listener.", True
+    INVALID_FETCH_SESSION_EPOCH = 71, "The request's fetch session epoch is not the expected epoch.", True
+    LISTENER_NOT_FOUND = 72, "The leader has no listener that matches the listener used for this request.", True
     TOPIC_DELETION_DISABLED = 73, "Deleting topics is disabled."
     FENCED_LEADER_EPOCH = 74, "The request's leader epoch is older than the broker's.", True
     UNKNOWN_LEADER_EPOCH = 75, "The request's leader epoch is newer than the broker's.", True
@@ -133,13 +133,13 @@ class ErrorCode(IntEnum):
     NO_REASSIGNMENT_IN_PROGRESS = 85, "The partition is not being reassigned."
     GROUP_SUBSCRIBED_TO_TOPIC = 86, "Offsets cannot be deleted while the group is subscribed to the topic."
     INVALID_RECORD = 87, "A record failed the broker's validation."
-    UNSTABLE_OFFSET_COMMIT = 88, "An offset commit belongs to a transaction that has not ended.", True
+    UNSTABLE_OFFSET_COMMIT = 88, "An open transaction has pending offset commits; retry after it ends.", True
     THROTTLING_QUOTA_EXCEEDED = 89, "The quota is exceeded; wait before trying again.", True
     PRODUCER_FENCED = 90, "A newer producer uses the same transactional id."
     RESOURCE_NOT_FOUND = 91, "The request names a resource that does not exist."
     DUPLICATE_RESOURCE = 92, "The request names a resource twice."
     UNACCEPTABLE_CREDENTIAL = 93, "The SCRAM credential is not valid; check its user name and iteration count."
-    INCONSISTENT_VOTER_SET = 94, "The sender or the receiver is not one of the expected voters."
+    INCONSISTENT_VOTER_SET = 94, "The request's sender or receiver is not a voter in the metadata quorum."
     INVALID_UPDATE_VERSION = 95, "The feature level or partition epoch in the update is not valid."
     FEATURE_UPDATE_FAILED = 96, "The features could not be updated."
     PRINCIPAL_DESERIALIZATION_FAILURE = 97, "The principal in a forwarded request cannot be read."
@@ -153,7 +153,7 @@ class ErrorCode(IntEnum):
     TRANSACTIONAL_ID_NOT_FOUND = 105, "There is no such transactional id."
     FETCH_SESSION_TOPIC_ID_ERROR = 106, "The fetch session mixes topic ids and topic names.", True
     INELIGIBLE_REPLICA = 107, "The proposed ISR contains a replica that is not eligible."
-    NEW_LEADER_ELECTED = 108, "The partition was updated and now has a different leader."
+    NEW_LEADER_ELECTED = 108, "The partition update succeeded, but it changed the partition's leader."
     OFFSET_MOVED_TO_TIERED_STORAGE = 109, "The offset has moved to tiered storage."
     FENCED_MEMBER_EPOCH = 110, "The member's epoch is fenced; the member must revoke its partitions and rejoin."
     UNRELEASED_INSTANCE_ID = 111, "Another member of the group still uses this group.instance.id."
@@ -171,9 +171,9 @@ class ErrorCode(IntEnum):
     )
     INVALID_RECORD_STATE = 121, "The record's delivery state does not allow this acknowledgement."
     SHARE_SESSION_NOT_FOUND = 122, "There is no such share session.", True
-    INVALID_SHARE_SESSION_EPOCH = 123, "The share session's epoch is not the expected one.", True
-    FENCED_STATE_EPOCH = 124, "The share group's state has a newer epoch."
-    INVALID_VOTER_KEY = 125, "The voter's node id or directory id is not that of the receiving node."
+    INVALID_SHARE_SESSION_EPOCH = 123, "The request's share session epoch is not the expected epoch.", True
+    FENCED_STATE_EPOCH = 124, "The request's state epoch is older than the share partition's state epoch."
+    INVALID_VOTER_KEY = 125, "The voter id or directory id in the request does not match the receiving node."
     DUPLICATE_VOTER = 126, "The node is already a voter."
     VOTER_NOT_FOUND = 127, "There is no such voter."
     INVALID_REGULAR_EXPRESSION = 128, "The regular expression is not valid."

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
 
 _CAUSES = {
-    ErrorCode.POLICY_VIOLATION: "the topic's cleanup.policy does not include delete; "
+    ErrorCode.POLICY_VIOLATION: "records cannot be deleted because the topic's cleanup.policy does not include delete; "
     "change the policy or delete the topic",
     ErrorCode.INVALID_TOPIC_EXCEPTION: "records of internal topics cannot be deleted",
 }

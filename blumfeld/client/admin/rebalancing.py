@@ -152,7 +152,7 @@ async def wait_for_reassignments(
             last_unblocked = now
         if now - last_unblocked > BLOCKED_S or (timeout_s is not None and now - started > timeout_s):
             raise ReassignmentIncomplete(
-                f"{len(pending)} partition(s) are still moving after {now - started:.0f} s"
+                f"{len(pending)} partition(s) are still being reassigned after {now - started:.0f} s"
                 + (f": {reason}" if reason else ""),
                 is_running=True,
             )
@@ -173,7 +173,7 @@ async def _why_blocked(cluster: ClusterClient, pending: Mapping[TopicPartition, 
         needed = move.target if len(move.target) < len(move.source) else move.adding
         down = [broker for broker in needed if broker not in running]
         if partition in states and states[partition].is_offline:
-            reason = f"{partition} has no leader to copy from"
+            reason = f"{partition} has no leader to copy from, so its reassignment is blocked"
         elif down:
             reason = f"the reassignment of {partition} needs broker {down[0]}, which is down"
         else:

@@ -92,4 +92,4 @@ def _call_active_controller(
         offset = yield node, endpoint, arguments
         if offset is not None:
             return int(offset)
-    raise SnapshotError("no active controller: all brokers must be running and one of them must be the quorum leader")
+    raise SnapshotError("the cluster has no active controller: make sure that all brokers are running, then retry")
