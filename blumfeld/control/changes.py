@@ -74,7 +74,7 @@ def _is_alive(broker: BrokerRegistration | None) -> bool:
 def list_changes(node: Node, *, topic: str | None = None, last: int = 100) -> list[dict[str, Any]]:
     """List leader elections, ISR changes and broker state changes since this endpoint was first called."""
     if last < 0:
-        raise BadRequest(f"last must be at least 0, got {last}")
+        raise BadRequest(f"the `last` argument must be at least 0, got {last}")
     known = reversed(node.component(ChangeRecorder).history)
     found = (change for change in known if topic is None or change.get("topic") == topic)
     return list(islice(found, last))[::-1]

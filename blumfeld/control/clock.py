@@ -36,7 +36,7 @@ def freeze(node: Node, *, time_ms: int | None = None) -> dict[str, Any]:
 def advance(node: Node, *, seconds: float) -> dict[str, Any]:
     """Advance the clock and trigger the timeouts that expire as a result."""
     if not 0 <= seconds <= MAX_ADVANCE_S:
-        raise BadRequest(f"seconds must be between 0 and {MAX_ADVANCE_S:.0f}, got {seconds!r}")
+        raise BadRequest(f"the `seconds` argument must be between 0 and {MAX_ADVANCE_S:.0f}, got {seconds!r}")
     _clock(node).advance(seconds)
     if node.clock_moved is not None:
         cast("Broker", node.member).purgatory.expire_matching(is_fetch, seconds)

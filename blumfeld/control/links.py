@@ -30,7 +30,7 @@ def cut(node: Node, *, to: int | None = None, lost: str | None = None) -> FaultD
 def delay(node: Node, *, seconds: float, to: int | None = None) -> FaultDescription:
     """Delay every request from this node to one other node, or to all other nodes."""
     if not 0 < seconds <= MAX_DELAY_S:
-        raise BadRequest(f"seconds must be greater than 0 and at most {MAX_DELAY_S:g}, got {seconds!r}")
+        raise BadRequest(f"the `seconds` argument must be greater than 0 and at most {MAX_DELAY_S:g}, got {seconds!r}")
     undo = node.component(NetworkFaults).add(LinkFault(_check_peer(node, to), delay_s=seconds))
     return node.component(ClusterFaults).add({"trouble": "delay", "to": to, "seconds": seconds}, undo)
 

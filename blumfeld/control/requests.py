@@ -29,7 +29,7 @@ def list_requests(
     `last` limits the response to that many of the most recent requests.
     """
     if last is not None and last < 0:
-        raise BadRequest(f"last must be at least 0, got {last}")
+        raise BadRequest(f"the `last` argument must be at least 0, got {last}")
     names = {key.name for key in parse_apis(api)}
     entries = list(node.component(FaultInjector).log(RequestLog).entries)
 

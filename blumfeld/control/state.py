@@ -109,8 +109,9 @@ def require_single_node(node: Node) -> None:
     """Raise `BadRequest` unless this node is the cluster's only broker and also its controller."""
     if node.controller is None or len(node.member.image.cluster.brokers) > 1:
         raise BadRequest(
-            "this endpoint needs a single-node cluster: use the cluster's control port ($BLUMFELD_CLUSTER_CONTROL, or "
-            "cluster_control in the ready file), `blumfeld snapshot` or blumfeld.testing.Cluster"
+            "this endpoint works only in a single-node cluster. For a multi-node cluster, use `blumfeld snapshot`, "
+            "blumfeld.testing.Cluster or the cluster's control port. The URL of that port is in "
+            "$BLUMFELD_CLUSTER_CONTROL, or under cluster_control in the ready file"
         )
 
 

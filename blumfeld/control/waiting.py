@@ -71,8 +71,8 @@ async def cluster_client(node: Node, timeout_s: float) -> AsyncIterator[ClusterC
         credentials = access.current()
     except ValueError as error:
         raise BadRequest(
-            "cannot query the cluster: the listener requires authentication, and a single broker has no "
-            "inter-broker credentials"
+            "cannot query the cluster: the listener requires authentication, and a single-broker cluster has no "
+            "inter-broker credentials. Query the cluster with an authenticated Kafka client instead"
         ) from error
     end = node.member.image.cluster.brokers[node.member.node_id].listeners[listener]
     address = f"[{end.host}]:{end.port}" if ":" in end.host else f"{end.host}:{end.port}"

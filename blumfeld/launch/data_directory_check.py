@@ -28,7 +28,7 @@ def check_data_directory(data: str) -> None:
         ):
             node = os.path.basename(path)
             raise PlanError(
-                f"{data} holds one broker of the cluster in {parent_directory}. Use --data "
+                f"{data} is the directory of one broker in the cluster at {parent_directory}. Use --data "
                 f"{parent_directory} to start all brokers, and add --node {node} to start only this one"
             )
     elif is_log_directory(parent_directory):

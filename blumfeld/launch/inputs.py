@@ -111,7 +111,7 @@ def read_inputs(config_file: str | None, settings: Sequence[str], original: Mapp
         environment = with_mounted_keys(environment, from_file)
     layers = _sasl_layers(environment, given)
     if is_container and os.path.isdir(INIT_SCRIPTS):
-        warning = f"The scripts in {INIT_SCRIPTS} are not run. Any settings, users or ACLs that they add are missing"
+        warning = f"The scripts in {INIT_SCRIPTS} are not run, so any settings, users or ACLs in them are not applied"
         layers.append(Layer(IMAGE, {}, warnings=(warning,)))
     return Inputs(environment, file, layers, original)
 

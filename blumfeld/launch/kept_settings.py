@@ -77,15 +77,15 @@ class Settings(NamedTuple):
         if self.config_file and not os.path.isfile(self.config_file):
             raise PlanError(
                 f"{directory} was last started with --config {self.config_file}, and that file no longer exists. "
-                "Without the file, the default retention could delete records. Restore the file, give its new "
-                "path with --config, or start without it with --no-config"
+                "Without the file, the default retention settings would apply and could delete records. Restore the "
+                "file, give its new path with --config, or use --no-config to start without the file"
             )
 
     def describe(self, scope: str = "") -> list[str]:
         """Format these settings as lines for the startup banner, masking sensitive and unknown values."""
         lines = [f"profile  {self.profile}"] if self.profile else []
         if self.config_file:
-            lines.append(f"config  {self.config_file}  (--no-config removes it)")
+            lines.append(f"config  {self.config_file}  (--no-config stops using this file)")
         shown = []
         for name, value in parse_settings(self.values).items():
             option = find_option(name)

@@ -53,7 +53,7 @@ FEATURE_UPGRADE_HINT = (
 )
 MIN_IN_SYNC = "min.insync.replicas"
 MIN_ISR_HINT = (
-    "The static property applies only to a cluster's first start. To change the value, run: "
+    "The value in the broker configuration is used only when a cluster first starts. To change the value, run: "
     "kafka-configs.sh --bootstrap-server HOST:PORT --alter --entity-type brokers --entity-default "
     "--add-config"
 )

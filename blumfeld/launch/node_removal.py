@@ -47,7 +47,7 @@ def remove_node(data: str, node_id: int) -> str | None:
         try:
             RealDisk().lock(lock).release()
         except DiskBusy:
-            raise PlanError(f"node {node_id} is still running ({lock} is held): stop it and try again") from None
+            raise PlanError(f"node {node_id} is still running ({lock} is locked): stop the node and retry") from None
     replace(plan, nodes=tuple(node for node in plan.nodes if node.id != node_id)).save(path)
     with suppress(FileNotFoundError):
         os.remove(directory + FORMATTED_MARKER_SUFFIX)

@@ -159,7 +159,8 @@ class _Declarations:
         kind = self._get(f"{prefix}class") or USUAL_NAMES.get(name, "")
         if kind not in _PARAMETERS:
             reason = (
-                f"Custom config providers are Java classes, which cannot be loaded. Use one of {', '.join(_PARAMETERS)}"
+                "Blumfeld cannot load custom config providers, because they are Java classes. "
+                f"Use one of {', '.join(_PARAMETERS)}"
             )
             raise self._error(f"{prefix}class", reason=reason)
         classes = system_properties(self._environment).get(ALLOWED_CLASSES)
@@ -185,7 +186,7 @@ class _Declarations:
             if roots:
                 path = os.path.normpath(path)
                 if not any(PurePath(path).is_relative_to(root) for root in roots):
-                    raise LookupError(f"{path} is outside {limit}")
+                    raise LookupError(f"{path} is outside the paths listed in {limit}")
             try:
                 return read(path, key)
             except OSError as error:
@@ -206,7 +207,7 @@ class _Declarations:
             if path:
                 raise LookupError("the env provider takes a variable name only, without a path or a default")
             if not pattern.fullmatch(key):
-                raise LookupError(f"{key} does not match {limit}")
+                raise LookupError(f"the variable name {key} does not match the pattern in {limit}")
             if key not in self._environment:
                 raise LookupError(f"the environment variable {key} is not set")
             return self._environment[key]

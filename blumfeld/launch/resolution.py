@@ -374,7 +374,8 @@ def _cluster_directory(request: StartOptions, given: Config) -> str | None:
         return data
     if is_multi_broker:
         raise PlanError(
-            f"{data} holds the logs of one broker, not a cluster of {request.brokers}: choose another directory"
+            f"{data} holds the logs of a standalone broker, so it cannot be used for a cluster of {request.brokers} "
+            "brokers: choose another directory"
         )
     return None
 
@@ -572,7 +573,7 @@ def _check(config: Config, node_id: int, *, alone: bool) -> None:
     """Validate the configuration of one node. Raises ConfigError."""
     for name in ("node.id", "broker.id"):  # only --set can override the planned ID
         if config.origin(name) == "--set" and config.int(name) != node_id:
-            reason = f"The cluster assigns the node IDs, and this is node {node_id}. Remove the property"
+            reason = f"Blumfeld assigns the node IDs automatically, and this is node {node_id}. Remove the property"
             raise ConfigError(name, config.text(name), config.origin(name), reason=reason)
     check_supported(config, alone=alone)
     check_roles(config, node_id)

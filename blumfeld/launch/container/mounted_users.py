@@ -112,7 +112,7 @@ def _check_passwords(users: Sequence[str], passwords: Sequence[str]) -> tuple[st
         raise ConfigError("KAFKA_CLIENT_PASSWORDS", HIDDEN, "environment", reason=reason)
     return tuple(
         f"The user {user} is not created: KAFKA_CLIENT_PASSWORDS has no password for it, and there is no default "
-        "password. Add one to that variable"
+        "password. Add a password to KAFKA_CLIENT_PASSWORDS"
         for user in users[len(passwords) :]
     )
 

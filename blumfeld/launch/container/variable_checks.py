@@ -84,7 +84,7 @@ def check_variables(config: Config, environment: Mapping[str, str]) -> None:
 def _check_limits(limits: Mapping[str, str], defined: Mapping[str, str], origin: str) -> None:
     for name, alternative in limits.items():
         if defined.get(name, "").lower() not in ("", "false"):
-            reason = f"This Java setting cannot be enforced, so it must be removed; {alternative}"
+            reason = f"Blumfeld cannot enforce this Java setting. Remove the setting; {alternative}"
             raise ConfigError(name, defined[name], origin, reason=reason)
 
 

@@ -145,7 +145,7 @@ def _with_new_ports(plan: Plan, config: Config, port: int) -> Plan:
             new = nodes[0].controller_port if is_controller else end.port and end.port + shift
             if not 0 <= new <= _MAX_PORT:
                 raise StartError(
-                    f"the listener {end} cannot move by {shift} ports, because its new port would be out of range. "
+                    f"cannot shift the port of the listener {end} by {shift}: the new port would be out of range. "
                     "Choose a --port closer to the original cluster's first port"
                 )
             texts.append(str(end._replace(port=new)))

@@ -163,7 +163,7 @@ def stopped_nodes(env: Env, configs: Mapping[int, Config], *, is_dry_run: bool =
         cluster_ids = {node.cluster_id for node in nodes if node.log_dirs}
         if len(cluster_ids) > 1:
             raise StartError(
-                f"the nodes belong to different clusters ({', '.join(sorted(cluster_ids))}). Move the directories of"
-                " the other cluster away"
+                f"the nodes belong to different clusters ({', '.join(sorted(cluster_ids))}). Keep the node directories"
+                " of one cluster, and move the other node directories elsewhere"
             )
         yield nodes

@@ -56,8 +56,8 @@ def survey(
         repair.findings.append(f"{source}: {_describe(stored)}")
     if not stored.found.end.offset and (source is not None or not any(node.logs for node in nodes)):
         raise StartError(
-            f"{stored.directory} has no metadata. Run the command on a node that survived, or give --metadata with a"
-            " __cluster_metadata-0 directory or one of its backups"
+            f"{stored.directory} has no metadata. Run the command on a node that still has its metadata log, or set"
+            " --metadata to a __cluster_metadata-0 directory or a backup of one"
         )
     if not stored.found.end.offset:
         stored.found.losses.append(f"{stored.directory}: the metadata log is missing")
@@ -97,10 +97,10 @@ def plan_rebuild(nodes: Sequence[StoppedNode], survivor_id: int | None = None, s
     elsewhere = sorted(found.voters.ids - {node.id for node in nodes})
     if elsewhere:
         instructions.append(
-            f"Then start the controller(s) {', '.join(map(str, elsewhere))}, either with an empty disk or after "
-            "`blumfeld recover rejoin`, and restart the other brokers. `blumfeld quorum` lists the voters; add a "
-            "missing one with `blumfeld quorum --add`. Do not start those controllers with their old metadata: while "
-            f"node {survivor.id} is unreachable, they could form the former quorum again."
+            f"Then, on the controller(s) {', '.join(map(str, elsewhere))}, run `blumfeld recover rejoin` or use an "
+            "empty disk. Start those controllers, and restart the other brokers. List the voters with `blumfeld "
+            "quorum`, and add any missing voter with `blumfeld quorum --add`. Do not start a controller with its old "
+            f"metadata: while node {survivor.id} is unreachable, such controllers could form the former quorum again."
         )
     repair.next_steps[:0] = instructions
     return repair
@@ -126,7 +126,7 @@ def _restore_known_strays(repair: Repair, draft: Draft, nodes: Sequence[StoppedN
                 partition, live = draft.partitions[name].get(index), node.logs.get((name, index))
                 if partition and node.id in partition.replicas and (live is None or live.topic_id != topic_id):
                     draft.restore(node, stray, name)
-                    kept = "" if live is None or live.is_empty else f"; keep {live.path} as a stray"
+                    kept = "" if live is None or live.is_empty else f"; keep {live.path} as a stray log"
                     repair.changes.append(f"Restore {stray.path} ({stray.size_bytes} bytes){kept}")
 
 
@@ -168,8 +168,9 @@ def plan_rejoin(nodes: Sequence[StoppedNode], cluster_id: str | None = None) -> 
         stored = read_metadata(node)
         if (stored.found.voters.ids or node.static_voters.ids) == {node.id} and cluster_id is None:
             raise StartError(
-                f"node {node.id} is the only voter, so no other node can supply its metadata. Run"
-                " `blumfeld recover rejoin` on the former voters, or repair this node with `blumfeld recover quorum`"
+                f"cannot clear the metadata of node {node.id}: it is the only voter, so it could not fetch the metadata"
+                " from another node. If you rebuilt the quorum on this node, run `blumfeld recover rejoin` on the other"
+                " controllers instead. To repair this node, run `blumfeld recover quorum`"
             )
         repair.findings.append(f"Node {node.id}: {_describe(stored)}")
         add_backups(repair, [node], "before-rejoin")

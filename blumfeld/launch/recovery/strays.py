@@ -62,9 +62,9 @@ def plan_restore(all_nodes: Sequence[StoppedNode], topics: Collection[str] = (),
         else:
             repair.findings.append(
                 f"Skipped {topic}: the topic {name} does not exist, and this command cannot create it because the "
-                f"metadata quorum has voters on other nodes. Create the topic with {max(holders) + 1} partition(s), "
-                f"retention.ms=-1 and node {found.survivor.id} as its only replica (`blumfeld reassign`), then run "
-                "this command again"
+                f"metadata quorum has voters on other nodes. Create the topic with {max(holders) + 1} partition(s) "
+                f"and retention.ms=-1. Use `blumfeld reassign` to make node {found.survivor.id} the only replica of "
+                "each partition. Then run this command again"
             )
     if not draft.moves:
         return repair
@@ -118,7 +118,7 @@ def _restore_into(
             _restore(repair, draft, name, strays, can_rewrite=can_rewrite)
             continue
         repair.findings.append(
-            f"Skipped {stray.path} ({stray.size_bytes} bytes): {reason}. Restore it as another topic with"
+            f"Skipped {stray.path} ({stray.size_bytes} bytes): {reason}. Restore the stray log as another topic with"
             f" --topic {stray.topic} --as NAME"
         )
 

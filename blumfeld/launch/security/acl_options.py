@@ -126,7 +126,7 @@ _OPTIONS: Final = (
     _repeatable(
         "--user-principal",
         metavar="User:NAME",
-        text="User resource, which controls access to that user's delegation tokens; repeatable.",
+        text="Select a User resource, to control access to that user's delegation tokens; repeatable.",
     ),
     click.option("--cluster", "on_cluster", is_flag=True, help="Select the cluster resource."),
     click.option(

@@ -29,7 +29,7 @@ DEFAULT_MECHANISM: Final = "SCRAM-SHA-512"
 PLAIN: Final = "PLAIN"
 MECHANISMS: Final = (*SCRAM_MECHANISMS, PLAIN)
 SALT_BYTES: Final = 18
-_CHANGE_HINT: Final = "use `blumfeld users` or kafka-configs --entity-type users to change them"
+_CHANGE_HINT: Final = "Change the users with `blumfeld users` or `kafka-configs --entity-type users`"
 
 
 def read_users(given: Iterable[str], get_password: Callable[[str], str]) -> dict[str, str]:
@@ -85,8 +85,8 @@ def enable_users(
         if not is_new and not is_known:
             existing = f" (with the users {', '.join(saved['users'])})" if saved["users"] else ""
             raise StartError(
-                f"--user creates SCRAM users only in a new cluster, and this cluster already exists{existing}: "
-                f"{_CHANGE_HINT}, choose another --data, or use --sasl plain"
+                f"--user creates SCRAM users only in a new cluster, and this cluster already exists{existing}. "
+                f"{_CHANGE_HINT}. Alternatively, choose another --data or use --sasl plain"
             )
         security.nodes["blumfeld.create.users"] = "\n".join(
             _scram_user(mechanism, name, password, token_bytes(SALT_BYTES)) for name, password in known.items()

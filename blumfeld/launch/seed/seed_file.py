@@ -204,7 +204,8 @@ def _seed(given: Any, location: str, directory: str = "") -> Seed:
     for name, password in _flattened(users, f"{location}: users").items():
         if not password or ":" in name:
             raise SeedError(
-                f"{location}: users.{name}: a user needs a password and a name without a colon; write `alice: secret`"
+                f"{location}: users.{name}: a user needs a password, and the user name must not contain a colon; "
+                "write `alice: secret`"
             )
         seed.users[name] = _text(password, f"{location}: users.{name}")
     acls = found.get("acls") or []
@@ -265,7 +266,7 @@ def _topic(name: str, given: Any, location: str) -> SeedTopic:
 def _schema(subject: str, given: Any, location: str, directory: str) -> SeedSchema:
     found = _mapping(given, location, _SCHEMA_KEYS)
     if ("schema" in found) == ("file" in found):
-        raise SeedError(f"{location}: expected either `schema` with the schema itself, or `file` with its path")
+        raise SeedError(f"{location}: expected either `schema` (the schema text) or `file` (its path), but not both")
     file_name = _text(found.get("file", ""), f"{location}.file")
     try:
         if "file" in found:
