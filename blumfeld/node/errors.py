@@ -43,7 +43,7 @@ def explain_start_error(error: Exception, metadata_directory: str) -> str:
     if isinstance(error, _corruption_errors()):
         return (
             f"The metadata log in {metadata_directory} cannot be used: {error}. Nothing was changed. To "
-            "repair it, run `blumfeld recover quorum` with the same --data or configuration, or restore "
+            "repair it, run `blumfeld recover quorum` with this node's --data or configuration, or restore "
             "the directory from a backup"
         )
     return str(error)
@@ -61,7 +61,8 @@ def explain_os_error(error: OSError) -> str:
         )
     if error.errno in NO_SPACE_ERRNOS:
         return (
-            f"{message}. Free space on that file system or enlarge it, then start again. The stored data is unchanged"
+            f"{message}. Free space on that file system or enlarge it, then start the broker again. "
+            "The stored data is unchanged"
         )
     if error.errno in WRONG_FILE_TYPE_ERRNOS:
         return (
@@ -82,7 +83,7 @@ def explain_bind_error(host: str, port: int, error: OSError) -> str:
             choice += "; to give a copied data directory its own ports, run `blumfeld recover copy`"
         return f"Port {port} on {address} is in use{owner_text}. Stop that process, or {choice}"
     if error.errno == errno.EADDRNOTAVAIL:
-        return f"{host} is not an address of this machine. Change `listeners`"
+        return f"Cannot listen: {host} is not an address of this machine. Set `listeners` to a local address"
     if error.errno == errno.EACCES:
         return f"Port {port} requires elevated privileges. Choose a port above 1023 with --port"
     return f"Cannot listen on {host}:{port}: {error.strerror or error}"

@@ -122,10 +122,12 @@ class Plan:
                 hint = "add --grow to add brokers, " if is_larger else ""
                 raise PlanError(
                     f"{data} holds a cluster of {len(saved.nodes)} broker(s), not {brokers}: omit --brokers, "
-                    f"{hint}or choose another --data"
+                    f"{hint}or choose another --data directory"
                 )
             if cluster_id not in (None, saved.cluster_id):
-                raise PlanError(f"{data} has cluster ID {saved.cluster_id}, not {cluster_id}: choose another --data")
+                raise PlanError(
+                    f"{data} has cluster ID {saved.cluster_id}, not {cluster_id}: choose another --data directory"
+                )
             nodes = tuple(
                 replace(n, port=port + i if port else n.port, addresses={}) for i, n in enumerate(saved.nodes)
             )
@@ -159,7 +161,7 @@ class Plan:
         except (ValueError, KeyError, TypeError) as error:
             raise PlanError(
                 f"{path} is not a valid cluster plan ({type(error).__name__}: {error}). Restore it from a "
-                "backup, or choose another --data"
+                "backup, or choose another --data directory"
             ) from error
 
     @classmethod
@@ -288,7 +290,7 @@ class Plan:
             except DiskBusy:
                 raise PlanError(
                     f"Broker {node.id} of {data} is already running ({lock} is locked). Stop it first, or "
-                    "choose another --data"
+                    "choose another --data directory"
                 ) from None
         self.save(os.path.join(data, PLAN_FILE))
 

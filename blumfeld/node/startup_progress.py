@@ -37,7 +37,7 @@ class WaitLogger:
         now = self._monotonic()
         if description is None:
             if self._since is not None and self._message_count:
-                _log.warning("Finished waiting after %.0f s", now - self._since)
+                _log.warning("Finished waiting for the metadata quorum after %.0f s", now - self._since)
             self._since = None
         elif self._since is None:
             self._since, self._message_count, self._next = now, 0, now + LOG_DELAYS_S[0]

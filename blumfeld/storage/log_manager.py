@@ -296,7 +296,7 @@ class LogManager:
         log.update_config(config)
         self._unconfigured.discard(log)
         for stored in self._damaged_logs(key):
-            self.set_aside(stored, f"it is damaged and the partition uses {log.directory} instead")
+            self.set_aside(stored, f"the log is damaged and the partition uses {log.directory} instead")
         return log
 
     # Logs that have lost records.
@@ -360,7 +360,7 @@ class LogManager:
             ):
                 self._open_intact_part(log_dir, key)
             if key in log_dir.damaged:
-                self.set_aside(stored, "it is damaged and the loss of its records was accepted")
+                self.set_aside(stored, "the log is damaged and the partition continues without its records")
 
     def _open_intact_part(self, log_dir: DataDirectory, key: TopicPartition) -> None:
         try:
@@ -441,7 +441,7 @@ class LogManager:
         if other is not None and other in self._logs:
             raise StorageError(
                 f"cannot store {key[0]}-{key[1]} beside {other[0]}-{other[1]} on a case-insensitive file system. "
-                "Delete one of the topics"
+                "The topic names differ only in case; delete one of the topics"
             )
         self._by_lowercase_name[lowercase] = key
 
@@ -499,7 +499,7 @@ class LogManager:
         if assigned and holds_data:
             assert directory_id is not None
             raise StorageError(
-                f"{name} is in log directory {uuid_to_text(directory_id)}, which is not in log.dirs. Add "
+                f"{name} is in the log directory with ID {uuid_to_text(directory_id)}, which is not in log.dirs. Add "
                 "that directory to log.dirs and restart the broker"
             )
         preferred = self._preferred.pop(key, None)

@@ -215,7 +215,7 @@ class ClusterDelta:
 
     def replay_registration_change(self, record: BrokerRegistrationChangeRecord) -> None:
         broker = self._require_broker(record.broker_id, record.broker_epoch)
-        assert record.fenced in (-1, 0, 1), f"invalid fencing change {record.fenced}"
+        assert record.fenced in (-1, 0, 1), f"a broker change record has fenced={record.fenced}; expected -1, 0 or 1"
         if record.fenced:
             broker = broker._replace(fenced=record.fenced == 1)
         if record.in_controlled_shutdown:

@@ -78,7 +78,7 @@ def check_supported(record: FeatureLevelRecord, supported: Mapping[str, Containe
         downgrade_option = f"--feature {name}=0"
     raise UnsupportedFeature(
         f"The cluster has feature {name} at level {level}, but this Blumfeld version {cause}. "
-        f"Start the release that set this level and run `kafka-features.sh downgrade {downgrade_option}`, "
+        f"Start the release that set this level, then run `kafka-features.sh downgrade {downgrade_option}`, "
         "or upgrade Blumfeld"
     )
 

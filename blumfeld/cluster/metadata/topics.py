@@ -242,8 +242,8 @@ class TopicsDelta:
             f"a record creates topic {name!r}, which already exists"
         )
         assert name not in self._new_ids, f"topic {name!r} is created twice"
-        assert topic_id not in self.image.by_id, f"topic id of {name!r} is used twice"
-        assert topic_id not in self.changed, f"topic id of {name!r} is used twice"
+        assert topic_id not in self.image.by_id, f"a record creates topic {name!r} with an ID that is already in use"
+        assert topic_id not in self.changed, f"a record creates topic {name!r} with an ID that is already in use"
         self._new_ids[name] = topic_id
         self.changed[topic_id] = TopicDelta(name, topic_id, None)
 

@@ -435,7 +435,9 @@ class FollowerFetchState:
             return self._resume_after_truncation(partition, partition.truncate_to(leader_end), now)
         if leader_start > end:
             _log.warning(
-                "Discarding the log of %r because the leader's log starts at offset %d", partition, leader_start
+                "Discarding the log of %r because it ends before the leader's log start offset %d",
+                partition,
+                leader_start,
             )
             return self._resume_after_truncation(partition, partition.truncate_fully_and_start_at(leader_start), now)
         if partition.log.latest_epoch > partition.leader_epoch:  # a corrupt leader epoch, which the CRC does not cover

@@ -41,7 +41,7 @@ def recovery_advice(topic: str, index: int, registration: PartitionRegistration)
     accept = f"restore the files and restart this broker, or accept the loss with an unclean election: `{command}`"
     if len(registration.replicas) == 1:
         return f"The partition has no other replica: {accept}"
-    return f"The partition is replicated again once another replica leads. If no other replica can lead, {accept}"
+    return f"This broker copies the partition again once another replica leads. If no other replica can lead, {accept}"
 
 
 class ReplicaLogs:
@@ -155,7 +155,10 @@ class ReplicaLogs:
                 if is_in_doubt and len(registration.replicas) > 1 and self._may_lead(registration):
                     logs.mark_lost(stored, f"the log of {topic}-{index} had the wrong topic ID and is now a stray log")
             elif stored.directory_id != directory and self._removals.was_abandoned(stored):
-                logs.set_aside(stored, "an unclean election recreated the partition while this directory was missing")
+                logs.set_aside(
+                    stored,
+                    "an unclean election recreated the partition with an empty log while the old log was missing",
+                )
         if logs.has_futures:
             logs.futures.choose(topic, index, topic_id, directory)
         # A power failure can lose partition.metadata but keep the records. A possible leader keeps serving them.

@@ -237,7 +237,7 @@ class FutureLogs:
         if not log.directory.endswith(FUTURE):
             self._duplicates.setdefault(key, []).append(log)
         elif key in self._futures:
-            self._dispose(log, f"{self._futures[key].directory} is a future log of the same partition")
+            self._dispose(log, f"the partition already has a future log, {self._futures[key].directory}")
         else:
             self._futures[key] = log
 

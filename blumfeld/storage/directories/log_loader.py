@@ -185,7 +185,9 @@ def _open(directory: DataDirectory, name: str, config: LogConfig) -> Log:
         if not name.endswith(FUTURE):
             raise
         _logger.warning("A future log is damaged, so its partition will be copied again: %s", error)
-        strays.rename_to_stray(directory, path, *key, "the log is a damaged copy from an unfinished move")
+        strays.rename_to_stray(
+            directory, path, *key, "the log is a damaged copy from an unfinished move between log directories"
+        )
         return Log.open(path, config, directory.disk, directory.clock, log_dir=directory)
 
 

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 _logger = logging.getLogger("blumfeld.storage.strays")
 
 STRAY: Final = "-stray"
-ADVICE: Final = "Restore it with `blumfeld recover strays`, or delete the directory if its records are not needed"
+ADVICE: Final = "Restore the stray log with `blumfeld recover strays`, or delete it if its records are not needed"
 _MAX_NAME_LENGTH: Final = 255
 
 

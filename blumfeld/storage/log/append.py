@@ -163,7 +163,7 @@ def _find_original_batch(log: Log, batch: RecordBatch) -> WrittenBatch | None:
     if written is not None and batch.is_transactional and not 0 <= producer.txn_first_offset <= written.first_offset:
         raise AppendRejected(
             ErrorCode.INVALID_TXN_STATE,
-            f"producer {batch.producer_id} sent sequence {batch.base_sequence} in a transaction that has ended",
+            f"producer {batch.producer_id} resent sequence {batch.base_sequence} of a transaction that has ended",
         )
     return written
 
@@ -411,7 +411,9 @@ def _split_fetched(log: Log, records: Buffer) -> tuple[list[RecordBatch], int]:
                 ErrorCode.CORRUPT_MESSAGE, f"invalid batch at byte {position} of the fetched records: {error}"
             ) from None
         if not batch.is_valid_crc():
-            raise AppendRejected(ErrorCode.CORRUPT_MESSAGE, f"the CRC of the fetched {batch} does not match")
+            raise AppendRejected(
+                ErrorCode.CORRUPT_MESSAGE, f"the CRC of the fetched {batch} does not match its contents"
+            )
         if batch.base_offset < expected or batch.last_offset_delta < 0:
             raise AppendRejected(
                 ErrorCode.OFFSET_OUT_OF_RANGE, f"fetched {batch}, but expected an offset of at least {expected}"
@@ -453,7 +455,7 @@ def roll(log: Log, base_offset: int) -> Segment:
     if base_offset - log.log_end_offset <= MAX_RELATIVE_OFFSET:
         base_offset = log.log_end_offset
     if previous.base_offset == base_offset:
-        assert previous.size == 0, f"{previous} already begins at {base_offset}"
+        assert previous.size == 0, f"cannot roll at offset {base_offset}: the non-empty {previous} starts there"
         return previous
     new_logs.create_on_disk(log)
     previous.seal()

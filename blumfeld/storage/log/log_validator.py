@@ -162,7 +162,8 @@ def check(
 def _check_bytes(batch: RecordBatch, config: LogConfig, origin: Origin, leader_epoch: int) -> None:
     if origin == "raft" and batch.leader_epoch != leader_epoch:
         raise AppendRejected(
-            ErrorCode.INVALID_RECORD, f"the batch has leader epoch {batch.leader_epoch}, not {leader_epoch}"
+            ErrorCode.INVALID_RECORD,
+            f"the batch has leader epoch {batch.leader_epoch}, but the current leader epoch is {leader_epoch}",
         )
     if origin == "client" and batch.base_offset != 0:
         raise AppendRejected(
@@ -182,7 +183,7 @@ def _check_bytes(batch: RecordBatch, config: LogConfig, origin: Origin, leader_e
 def _check_client(batch: RecordBatch) -> None:
     count = batch.record_count
     if batch.last_offset_delta < 0:
-        message = f"the batch's last offset is {-batch.last_offset_delta} below its base offset"
+        message = f"the batch's last offset is lower than its base offset by {-batch.last_offset_delta}"
     elif count <= 0:
         message = f"the batch has an invalid record count of {count}"
     elif batch.last_offset_delta + 1 != count:

@@ -302,7 +302,8 @@ def _load_clean_end_offset(log: Log, expected_end: int) -> None:
         ) from error
     if log.log_end_offset < expected_end:
         raise IncompleteLog(
-            f"{log.directory} ends at offset {log.log_end_offset}, but ended at {expected_end} when it was closed",
+            f"{log.directory} ends at offset {log.log_end_offset}, but ended at offset {expected_end} "
+            "when it was closed",
             intact_offset=log.active.base_offset,
         )
 
@@ -499,7 +500,7 @@ def _truncate_at_damage(
         )
     else:
         _logger.error(
-            "Truncated %s to offset %d because %s is damaged %s. The %d bytes from there on may contain acknowledged "
+            "Truncated %s to offset %d because %s is damaged %s. The %d removed bytes may contain acknowledged "
             "records and are saved in %s. Read them with `blumfeld dump-log`",
             log.topic_partition,
             end_offset,

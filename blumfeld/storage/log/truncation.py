@@ -69,7 +69,7 @@ def truncate_to(log: Log, offset: int, saved: SavedTail | None = None) -> bool:
     if offset < log.segments[0].base_offset:
         truncate_and_start_at(log, offset, saved)
         return True
-    _logger.info("Truncating %s from offset %d to %d", log.topic_partition, log.log_end_offset, offset)
+    _logger.info("Truncating %s from log end offset %d to offset %d", log.topic_partition, log.log_end_offset, offset)
     try:
         with log.files_lock:
             _begin_truncation(log, _end_before(log, offset))
@@ -92,7 +92,7 @@ def truncate_and_start_at(log: Log, offset: int, saved: SavedTail | None = None)
     If `saved` is given, the segments are moved to that stray log instead of being deleted. A disk error takes the log
     directory offline and raises OSError.
     """
-    _logger.info("Truncating %s fully and restarting it at offset %d", log.topic_partition, offset)
+    _logger.info("Truncating %s to an empty log that starts at offset %d", log.topic_partition, offset)
     try:
         new_logs.create_on_disk(log)
         with log.files_lock:

@@ -67,7 +67,7 @@ def check_continuity(log: Log, from_offset: int, max_bytes: int) -> None:
             segment.close_handles()
         if end > following.base_offset:
             raise _damaged(
-                segment, BadBatch(segment.size, f"the segment ends at offset {end}, inside the next segment")
+                segment, BadBatch(segment.size, f"the segment ends at offset {end}, so it overlaps the next segment")
             )
         if end < following.base_offset <= end + MAX_RELATIVE_OFFSET:
             raise CorruptLog(
@@ -142,7 +142,7 @@ def _check_segment(log: Log, segment: Segment, start: int, max_bytes: int) -> No
             raise BadBatch(position, "the CRC does not match")
         offset, epoch = header[BASE_OFFSET], header[LEADER_EPOCH]
         if offset < expected or 0 <= epoch < latest_epoch:  # the CRC does not cover these two fields
-            raise BadBatch(position, f"offset {offset} in leader epoch {epoch} is out of order")
+            raise BadBatch(position, f"the batch's offset {offset} or leader epoch {epoch} is out of order")
         recorded = log.epochs.epoch_at(offset)
         if epoch != recorded and -1 not in (epoch, recorded):
             raise BadBatch(position, f"the batch's leader epoch is {epoch}, but the leader epoch file has {recorded}")

@@ -85,7 +85,7 @@ class FileSlice:
                 raise SliceLost(f"{data.path} was truncated or is no longer part of its log")
             self._hints = log.hints
         if log.deleted or log.log_dir.error is not None:
-            raise SliceLost(f"{log.topic_partition} is no longer served")
+            raise SliceLost(f"{log.topic_partition} was deleted or went offline while it was being read")
 
     def _file(self) -> File:
         self.check()

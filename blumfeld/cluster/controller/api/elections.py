@@ -354,7 +354,7 @@ def _elect_leader(state: ControllerState, name: str, index: int, election_type: 
         if replica.status is Status.AWAITED
     ]
     if awaited:
-        message = f"Broker {awaited[0]} has not reported the end of its log yet. Try again in a few seconds."
+        message = f"Broker {awaited[0]} has not reported its log end offset yet. Retry the election in a few seconds."
         return ApiError(ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE, message)
     record = _recreate(state.image.cluster, entry)
     if record is None:

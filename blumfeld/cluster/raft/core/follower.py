@@ -81,7 +81,7 @@ def _maybe_suspect_leader(core: RaftCore, response: FetchResponse, in_flight: In
 def _truncate(core: RaftCore, diverging: OffsetAndEpoch) -> bool:
     offset = core.log.truncation_point(diverging)
     if offset < max(core.high_watermark, core.log.start_offset):
-        core.warn(f"Ignoring truncation to offset {offset}, below the high watermark {core.high_watermark}")
+        core.warn(f"Not truncating the metadata log to offset {offset}, below the high watermark {core.high_watermark}")
         return False
     if offset < core.log.end_offset:
         core.log.truncate(offset)
@@ -98,7 +98,7 @@ def _append_fetched(core: RaftCore, role: Follower, response: FetchResponse) -> 
             or batch.last_offset < batch.base_offset
             or not log.last_epoch <= batch.epoch <= role.epoch
         ):
-            core.warn(f"The leader sent {batch}, which does not follow the log end {log.end}")
+            core.warn(f"Ignoring the leader's {batch}, which does not follow the local log end {log.end}")
             break
         log.append(batch)
         appended_count += 1

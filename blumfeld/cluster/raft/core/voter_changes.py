@@ -281,7 +281,7 @@ def poll_leader(core: RaftCore, role: Leader) -> bool:
     elif change is not None and core.now >= change.deadline:
         is_written = change.offset is not None
         message = (
-            "the change was appended, but a majority of the new voter set has not replicated it yet"
+            "the voter change is in the metadata log, but a majority of the new voter set has not replicated it yet"
             if is_written
             else None
         )

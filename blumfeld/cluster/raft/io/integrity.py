@@ -55,7 +55,8 @@ def verify(disk: Disk, directory: str) -> int:
         except BadBatch as error:
             if walk.offset < durable or (flushed is None and _looks_flushed(disk, path, error.position, walk.offset)):
                 raise DamagedLogError(
-                    f"{path} is damaged {error}; the metadata at offset {walk.offset} had been flushed"
+                    f"{path} is damaged {error}; the metadata record at offset {walk.offset} had been flushed "
+                    "but is now unreadable"
                 ) from error
             return start_offset
     if max(walk.offset, latest.offset) < durable:

@@ -233,7 +233,7 @@ class RaftStorage:
         def is_below(segment: Segment, following: Segment | None) -> bool:
             return following is not None and following.base_offset <= offset
 
-        log.delete_old_segments(is_below, "a snapshot covers their records")
+        log.delete_old_segments(is_below, "a snapshot covers the records in these segments")
 
     def roll_large_segment(self) -> None:
         """Roll the active segment if it has reached 1 MiB.
