@@ -157,7 +157,7 @@ class PendingResponse:
             try:
                 response = self._future.result()
             except asyncio.CancelledError as error:
-                raise ProtocolError("the request was cancelled while it was waiting") from error
+                raise ProtocolError("the request was cancelled before its response was ready") from error
             self._parts = [] if response is None else encode_response(self._correlation_id, self._version, response)
         return self._parts
 
@@ -318,8 +318,9 @@ def _unsupported_version(api: Api, version: int, frame: bytearray) -> ProtocolEr
         return ProtocolError(problem)
     client_id = decode_request_header(frame)[0].client_id or ""
     return ProtocolError(
-        f"client {client_id[:60]!r} is too old: {problem} (as in Apache Kafka 4). Upgrade it to support Kafka 2.1 or"
-        " later, or remove its pinned version (api_version in kafka-python, Version in sarama)"
+        f"client {client_id[:60]!r} is too old: {problem} (as in Apache Kafka 4). Upgrade the client to a"
+        " release that supports Kafka 2.1 or later, or remove its pinned version (api_version in kafka-python,"
+        " Version in sarama)"
     )
 
 

@@ -161,7 +161,7 @@ class Automaton:
     def _count(self) -> None:
         self._nodes += 1
         if self._nodes > MAX_NODES:
-            raise Unsupported("the pattern is too large")
+            raise Unsupported("the pattern is too complex for the built-in regular expression engine")
 
     def _new_position(self) -> int:
         self._follows.append(0)

@@ -188,7 +188,7 @@ class NodeMetrics:
         brokers = image.cluster.brokers.values() if is_active else ()
         fenced = sum(broker.fenced for broker in brokers)
         for name, text, value in (
-            ("activecontrollercount", "1 on the active controller.", int(is_active)),
+            ("activecontrollercount", "1 if this node is the active controller.", int(is_active)),
             ("offlinepartitionscount", "Number of partitions without a leader.", offline),
             ("preferredreplicaimbalancecount", "Number of partitions not led by their preferred replica.", imbalanced),
             ("globaltopiccount", "Number of topics.", len(topics)),

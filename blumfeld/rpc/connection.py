@@ -86,7 +86,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         low, high = self._versions.get(request_class.KEY, (0, -1))
         version = min(high, supported.high if max_version is None else min(supported.high, max_version))
         if version < max(low, supported.low):
-            limit = "" if max_version is None else f" and is limited to version {max_version} for this request"
+            limit = "" if max_version is None else f" and may use at most version {max_version} for this request"
             raise UnsupportedByPeer(
                 f"{self._name} supports {request_class.KEY.title} versions {low} to {high}, but this client "
                 f"supports versions {supported}{limit}"

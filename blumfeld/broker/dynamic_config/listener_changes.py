@@ -92,7 +92,10 @@ def _check_sasl_unchanged(remaining: Iterable[Endpoint], changed: Iterable[str])
     prefixes = tuple(f"{LISTENER_PREFIX}{endpoint.name.lower()}." for endpoint in remaining)
     for name in sorted(changed):
         if name.startswith(prefixes) and ".sasl." in name:
-            reason = "The SASL settings of an open listener cannot change. Remove the listener first, or add a new one"
+            reason = (
+                "The SASL settings of an open listener cannot change. Remove the listener before changing them, "
+                "or add a new listener with the new settings"
+            )
             raise ConfigError(name, HIDDEN, "dynamic config of this broker", reason=reason)
 
 

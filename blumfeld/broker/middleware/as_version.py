@@ -71,11 +71,15 @@ class AsVersion(Middleware):
         if context.api_version > self._versions.get(key, context.api_version):
             raise ProtocolError(
                 f"client {context.client_id[:80]!r} sent {key.title} version {context.api_version}, which Apache Kafka"
-                f" {self._release} does not serve (--as-version): let the client negotiate its API versions"
+                f" {self._release} does not support; this broker emulates that release (--as-version), so configure"
+                " the client to negotiate its API versions"
             )
         if key in _REQUIRED_FEATURES and _REQUIRED_FEATURES[key] not in self._features:
             response: Any = response_class(key)
-            message = f"This group protocol is not enabled in Apache Kafka {self._release} (--as-version)."
+            message = (
+                f"The requested group protocol is not enabled in Apache Kafka {self._release}, "
+                "which this broker emulates (--as-version)."
+            )
             return response(
                 error_code=ErrorCode.UNSUPPORTED_VERSION, error_message=message, member_epoch=0, heartbeat_interval_ms=0
             )

@@ -106,7 +106,7 @@ class SaslAuthenticator:
                 f"security.protocol={self._sasl.security_protocol} on the client"
             )
         raise ProtocolError(
-            f"the client sent a message of {size} bytes before authenticating, but the limit is "
+            f"the client sent a message of {size} bytes before authenticating, but the size limit is "
             f"{limit}{' (sasl.server.max.receive.size)' if limit == self._sasl.max_bytes else ''}"
         )
 

@@ -297,7 +297,7 @@ class GroupMachine:
                 self._rebalances.renew_session(group, member)
             reason = None
             if len(group.members) > self._config.max_size:
-                reason = "the group is larger than group.max.size"
+                reason = "the group has more members than group.max.size allows"
             elif group.members and group.leader is None:
                 reason = "the group was downgraded from the consumer protocol"
             if reason is not None:

@@ -231,7 +231,9 @@ class SharePersister:
             try:
                 response = await self._brokers.send(broker, request, self._timeout_ms)
             except (LinkError, ProtocolError) as failure:
-                _log.debug("Request to broker %d for %d share partition(s) failed: %s", broker, len(parts), failure)
+                _log.debug(
+                    "Share state request to broker %d for %d share partition(s) failed: %s", broker, len(parts), failure
+                )
                 continue
             for topic in response.results:
                 for result in topic.partitions:

@@ -211,7 +211,10 @@ class TransactionVerifier:
             error = ErrorCode(response.error_code)
         except (LinkError, ProtocolError) as failure:
             _log.debug(
-                "Verification request to broker %d for %d transaction(s) failed: %s", broker_id, len(batch), failure
+                "AddPartitionsToTxn request to broker %d failed while verifying %d transaction(s): %s",
+                broker_id,
+                len(batch),
+                failure,
             )
             error = ErrorCode.NETWORK_EXCEPTION
         if error is not ErrorCode.NONE:

@@ -61,11 +61,13 @@ def validate_claims(claims: Mapping[str, Any], rules: ClaimRules, now_ms: int) -
     now = now_ms / 1000
     if now - rules.skew_s >= expires_at:
         raise InvalidTokenError(
-            f"the token expired {now - expires_at:.0f} s ago; request a new token, or check the clocks"
+            f"the token expired {now - expires_at:.0f} s ago; request a new token, or check that the clocks of the "
+            "issuer and the broker agree"
         )
     if claims.get("nbf") is not None and now + rules.skew_s < not_before:
         raise InvalidTokenError(
-            f"the token is not valid for another {not_before - now:.0f} s; check the clocks of the issuer and broker"
+            f"the token is not valid for another {not_before - now:.0f} s; check that the clocks of the issuer and "
+            "the broker agree"
         )
     if expires_at < max(issued_at, not_before):
         raise InvalidTokenError("the token expires before it becomes valid")
@@ -100,7 +102,7 @@ def _check_audience(claims: Mapping[str, Any], expected: Sequence[str]) -> None:
         return
     audiences = value if isinstance(value, list) else [value]
     if not any(audience in expected for audience in audiences if isinstance(audience, str)):
-        expected_text = ",".join(expected) or "not set; set it to accept tokens with an audience"
+        expected_text = ",".join(expected) or "not set; set that property to the token's audience"
         raise InvalidTokenError(f"the token's audience is {_format_claim(value)}, but {option} is {expected_text}")
 
 

@@ -43,14 +43,12 @@ def validate_unsecured_token(token: str, rules: UnsecuredRules, now_ms: int) -> 
     claims = _claims(token)
     name = claims.get(rules.name_claim)
     if not isinstance(name, str) or not name.strip():
-        raise InvalidTokenError(f"the token has no string claim {rules.name_claim!r}")
+        raise InvalidTokenError(f"the token has no string claim {rules.name_claim!r} to use as the principal name")
     issued_at, expires_at = claims.get("iat"), claims.get("exp")
     if issued_at is not None and (not _is_number(issued_at) or issued_at * 1000 > now_ms + rules.skew_ms):
-        raise InvalidTokenError("the token's 'iat' claim is not a timestamp in the past")
+        raise InvalidTokenError("the token's 'iat' claim (issue time) is in the future or is not a timestamp")
     if not _is_number(expires_at) or now_ms - rules.skew_ms >= expires_at * 1000:
-        raise InvalidTokenError(
-            "the token's 'exp' claim is not a timestamp in the future; the client needs a new token"
-        )
+        raise InvalidTokenError("the token has expired or has no valid 'exp' claim; the client needs a new token")
     if issued_at is not None and expires_at <= issued_at:
         raise InvalidTokenError("the token expires before it becomes valid")
     scope = claims.get(rules.scope_claim) or []

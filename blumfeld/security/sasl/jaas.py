@@ -172,7 +172,7 @@ class _Parser:
 
     def _module(self, *, is_first: bool) -> LoginModule:
         name = self._word("a login module")
-        label = name if is_first else "the second login module (is a value that contains `;` unquoted?)"
+        label = name if is_first else "an additional login module (if an option value contains `;`, quote that value)"
         flag = self._word(f"`required` after {label}")
         if flag.lower() not in _FLAGS:
             raise JaasError(f"`required` is missing after {label}")

@@ -60,8 +60,8 @@ def serve_mechanisms(
         handler = context.config.optional_str(HANDLER)
         if handler and mechanism != "OAUTHBEARER" and handler != _BUILT_IN_HANDLERS[module]:
             reason = (
-                "Java classes cannot be loaded. Remove the property, and define users in sasl.jaas.config or "
-                "as SCRAM users"
+                "Java classes cannot be loaded. Remove the property, and either define users in sasl.jaas.config or "
+                "create SCRAM credentials for them"
             )
             raise ConfigError(HANDLER, handler, context.config.origin(HANDLER), reason=reason)
         factories[mechanism] = import_module(f"blumfeld.security.sasl.{module}").serve(context)

@@ -165,7 +165,10 @@ class OAuthBearerServer:
                 f"Authentication failed: Client requested an authorization id ({authorization_id}) that is "
                 f"different from the token's principal name ({found.name})"
             )
-            raise AuthenticationError(f"user {found.name!r} requested a different authorization ID", client_message)
+            raise AuthenticationError(
+                f"user {found.name!r} requested an authorization ID that differs from the token's principal name",
+                client_message,
+            )
         return Step(b"", Principal("User", found.name), found.expires_at_ms)
 
 

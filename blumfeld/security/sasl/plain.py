@@ -85,13 +85,15 @@ class PlainServer:
             )
             reason += f" {self._source}"
             if matches_stripped:
-                reason += "; it would match without the surrounding quotes, spaces or line breaks"
+                reason += "; the client's password would match without the surrounding quotes, spaces or line breaks"
             raise AuthenticationError(reason, "Authentication failed: Invalid username or password")
         if authorization_id not in ("", user):
             client_message = (
                 "Authentication failed: Client requested an authorization id that is different from username"
             )
-            raise AuthenticationError(f"user {user!r} requested a different authorization ID", client_message)
+            raise AuthenticationError(
+                f"user {user!r} requested an authorization ID that differs from the username", client_message
+            )
         return Step(b"", Principal("User", user))
 
 

@@ -166,14 +166,17 @@ class ScramServer:
         message = _CLIENT_FIRST.fullmatch(token.decode("utf-8", "replace"))
         if message is None:
             raise AuthenticationError(
-                "the client's first message is not valid SCRAM (names must be ASCII; channel binding is not supported)"
+                "the client's first message is not valid SCRAM (usernames must be ASCII; channel binding is not "
+                "supported)"
             )
         name = message["name"].replace("=2C", ",").replace("=3D", "=")
         if message["other"] is not None and message["other"] != name:
             client_message = (
                 "Authentication failed: Client requested an authorization id that is different from username"
             )
-            raise AuthenticationError(f"user {name[:100]!r} requested a different authorization ID", client_message)
+            raise AuthenticationError(
+                f"user {name[:100]!r} requested an authorization ID that differs from the username", client_message
+            )
         self._nonce = message["nonce"]
         self._auth_message = message["bare"]
         extensions = dict(part.split("=", 1) for part in message["more"].split(",")[1:])
@@ -305,7 +308,7 @@ class ScramClient:
             not MIN_ITERATIONS <= iterations <= MAX_ACCEPTED_ITERATIONS
         ):  # few iterations would make the password easy to crack
             raise AuthenticationError(
-                f"the server requested {iterations} iterations; the allowed range is {MIN_ITERATIONS} to "
+                f"the server requested {iterations} SCRAM iterations; the allowed range is {MIN_ITERATIONS} to "
                 f"{MAX_ACCEPTED_ITERATIONS}"
             )
         salt = _decoded(message["salt"])

@@ -145,7 +145,7 @@ def _set_suites(context: ssl.SSLContext, config: Config) -> None:
     oldest = context.minimum_version if suites.legacy else ssl.TLSVersion.TLSv1_3
     newest = context.maximum_version if suites.tls13 else min(ssl.TLSVersion.TLSv1_2, context.maximum_version)
     if oldest > newest:
-        raise config_error(config, name, "a list with at least one suite for the versions in ssl.enabled.protocols")
+        raise config_error(config, name, "a list with at least one suite for a TLS version in ssl.enabled.protocols")
     context.minimum_version, context.maximum_version = oldest, newest
 
 

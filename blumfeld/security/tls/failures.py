@@ -26,12 +26,13 @@ _CLIENT_FAILURES = {
     "ALERT_HANDSHAKE_FAILURE": (
         "the client and this listener have no TLS parameters in common; compare their protocols and cipher suites"
     ),
-    "ALERT_PROTOCOL_VERSION": "the client supports none of ssl.enabled.protocols",
+    "ALERT_PROTOCOL_VERSION": "the client supports none of the TLS versions in ssl.enabled.protocols",
     "NO_SHARED_CIPHER": (
-        "the client offers no cipher suite that is enabled and fits the listener's key; check ssl.cipher.suites"
+        "none of the client's cipher suites is both enabled on this listener and compatible with the listener's "
+        "key type; check ssl.cipher.suites"
     ),
-    "UNSUPPORTED_PROTOCOL": "the client supports none of ssl.enabled.protocols",
-    "VERSION_TOO_LOW": "the client supports none of ssl.enabled.protocols",
+    "UNSUPPORTED_PROTOCOL": "the client supports none of the TLS versions in ssl.enabled.protocols",
+    "VERSION_TOO_LOW": "the client supports none of the TLS versions in ssl.enabled.protocols",
     "PEER_DID_NOT_RETURN_A_CERTIFICATE": (
         "the client sent no certificate, but ssl.client.auth=required; configure a key store on the client"
     ),
@@ -56,7 +57,7 @@ _SERVER_FAILURES = {
     ),
     "ALERT_BAD_CERTIFICATE": "the server rejected the client certificate (ssl.keystore.location)",
     "ALERT_CERTIFICATE_EXPIRED": "the client certificate (ssl.keystore.location) has expired",
-    "ALERT_PROTOCOL_VERSION": "the server supports none of ssl.enabled.protocols",
+    "ALERT_PROTOCOL_VERSION": "the server supports none of the TLS versions in ssl.enabled.protocols",
 }
 HANDSHAKE_ABORTED = (
     "the client disconnected after receiving this listener's certificate: either its trust store lacks the "
@@ -83,9 +84,9 @@ def server_failure(error: BaseException, host: str) -> str | None:
         detail = error.verify_message.rstrip(".")
         if "hostname" in detail.lower() or "IP address" in detail:
             return (
-                f"the server's certificate is not valid for {host}; connect with a name in the certificate, "
-                "or reissue it for this name (an empty ssl.endpoint.identification.algorithm disables this "
-                "check)"
+                f"the server's certificate is not valid for {host}; connect to a host name that the certificate "
+                "lists, or reissue the certificate for this host (an empty ssl.endpoint.identification.algorithm "
+                "disables host name verification)"
             )
         return (
             f"the server's certificate is not trusted ({detail}); add its CA to the trust store "

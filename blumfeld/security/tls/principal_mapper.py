@@ -78,7 +78,7 @@ class PrincipalMapper:
             name = rule.apply(subject)
             if name is not None:
                 return Principal("User", name)
-        raise NoMatchingRuleError(f"no rule of {_OPTION} applies to {subject}")
+        raise NoMatchingRuleError(f"no rule in {_OPTION} matches the certificate subject {subject}")
 
 
 def _rules(config: Config) -> list[_Rule]:
@@ -109,7 +109,7 @@ def _rules(config: Config) -> list[_Rule]:
                         config,
                         _OPTION,
                         reason=(
-                            f"The rule {text!r} refers to the group {group}, which its pattern does not define. "
+                            f"The rule {text!r} refers to capture group {group}, which its pattern does not define. "
                             "Correct the pattern or the replacement"
                         ),
                     )

@@ -168,7 +168,7 @@ class ShareGroups(ModernGroups[ShareGroup]):
             reason = (
                 f"member {after.member_id} joined"
                 if is_joining
-                else "a subscription, topic or set of initialized partitions changed"
+                else "a member's subscription, a subscribed topic or the group's initialized share partitions changed"
             )
             self._shard.config.causes.record(group.group_id, reason)
         group.mark_metadata_refreshed(epoch)

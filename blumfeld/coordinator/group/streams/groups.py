@@ -309,7 +309,10 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
                 targets: Mapping[str, object] = computed.targets
                 target = targets.get(member.member_id)
                 return epoch, target if isinstance(target, Target) else NOTHING
-            reason = "The assignment is delayed by streams.assignment.interval.ms or is still being computed."
+            reason = (
+                "The new assignment is not ready: either streams.assignment.interval.ms has not elapsed, "
+                "or the assignor is still running."
+            )
             statuses.append(status(StatusCode.ASSIGNMENT_DELAYED, reason))
         return group.assignment_epoch, group.target_of(member.member_id)
 
@@ -504,8 +507,8 @@ def _check_tasks(configured: ConfiguredTopology, reported: Target | None) -> Non
             count = configured.task_counts.get(name, 0)
             if partitions[0] < 0 or partitions[-1] >= count:
                 text = (
-                    f"Subtopology {name} has {count} tasks, but the member reports owning the tasks of partitions "
-                    f"{list(partitions)}, not all of which exist."
+                    f"The member reported a task that does not exist. Subtopology {name} has {count} tasks, "
+                    f"but the member reported tasks for partitions {list(partitions)}."
                 )
                 raise RequestRejected(ErrorCode.INVALID_REQUEST, text)
 

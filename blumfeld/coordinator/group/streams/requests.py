@@ -80,8 +80,8 @@ def _check_changelogs(topology: StreamsGroupHeartbeatRequest.Topology) -> None:
         for info in subtopology.state_changelog_topics:
             if info.partitions:
                 raise _invalid_topology(
-                    f"Changelog topic {info.name} must not set a partition count, because it gets one partition "
-                    "per task."
+                    f"The topology must not set a partition count for changelog topic {info.name}, because a "
+                    "changelog topic has one partition per task."
                 )
 
 
