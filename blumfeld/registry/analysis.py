@@ -157,12 +157,20 @@ class Compare(Job[list[str]]):
             try:
                 old = parser.parse(source)
             except InvalidSchemaError as error:
-                return [f"Version {number} cannot be compared because it is invalid: {error}"]
+                return [
+                    f"Cannot check compatibility with version {number}, because its stored schema is invalid: {error}"
+                ]
             messages = []
             if not self.level.startswith("FORWARD"):
-                messages += [f"The new schema cannot read version {number}: {m}" for m in new.incompatibilities(old)]
+                messages += [
+                    f"The new schema cannot read data written with version {number}: {m}"
+                    for m in new.incompatibilities(old)
+                ]
             if not self.level.startswith("BACKWARD"):
-                messages += [f"Version {number} cannot read the new schema: {m}" for m in old.incompatibilities(new)]
+                messages += [
+                    f"Version {number} cannot read data written with the new schema: {m}"
+                    for m in old.incompatibilities(new)
+                ]
             if messages:
                 return messages[:MAX_MESSAGES]
         return []

@@ -76,7 +76,9 @@ class App:
         route, parameters = find_route("GET" if request.method == "HEAD" else request.method, segments)
         if route.kind == "write" and segments[0] == "mode" and not self._has_mutable_mode:
             raise RegistryError(
-                Code.OPERATION_NOT_PERMITTED, "Mode changes are disabled by SCHEMA_REGISTRY_MODE_MUTABILITY."
+                Code.OPERATION_NOT_PERMITTED,
+                "Mode changes are disabled. To allow them, restart the registry with "
+                "SCHEMA_REGISTRY_MODE_MUTABILITY=true.",
             )
         has_body = route.method in ("POST", "PUT") and route.kind != "constant"
         body = decode_body(await _read_body(request)) if has_body else {}

@@ -64,7 +64,10 @@ def register(
         if schema_id is not None:
             raise _not_permitted(f"Subject '{subject}' is not in IMPORT mode, so the request must not set a schema ID.")
         if number not in (None, next_number):
-            raise RegistryError(Code.INVALID_SCHEMA, f"The next version of '{subject}' is {next_number}, not {number}.")
+            raise RegistryError(
+                Code.INVALID_SCHEMA,
+                f"The next version of subject '{subject}' must be {next_number}, but the request specifies {number}.",
+            )
         _require_compatible(state, results, subject, content)
         same = matches[-1] if matches else _in_another_subject(state, candidate, content)
         if same is None:
@@ -96,7 +99,10 @@ def _imported_version(
         raise _not_permitted(f"Subject '{subject}' is in IMPORT mode, so the request must set a schema ID.")
     owner = state.by_id.first((context_of(subject), schema_id))
     if owner is not None and owner.content not in (content, candidate.content):
-        raise _not_permitted(f"ID {schema_id} belongs to another schema. Import into an empty context instead.")
+        raise _not_permitted(
+            f"Cannot import the schema, because ID {schema_id} belongs to another schema. Import into an empty "
+            "context instead."
+        )
     existing = state.subjects.get(subject, {}).get(number)
     if existing is not None and existing.id != schema_id:
         raise _not_permitted(

@@ -97,7 +97,9 @@ def by_metadata(state: State, subject: str, properties: Mapping[str, str], *, de
     for found in reversed(versions(state, subject, deleted=deleted)):
         if properties.items() <= found.content.properties.items():
             return found
-    raise RegistryError(Code.SCHEMA_NOT_FOUND, f"No version of subject '{subject}' has these metadata properties.")
+    raise RegistryError(
+        Code.SCHEMA_NOT_FOUND, f"No version of subject '{subject}' has the requested metadata properties."
+    )
 
 
 def referrers(state: State, target: Version) -> list[Version]:

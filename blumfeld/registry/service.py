@@ -115,8 +115,8 @@ class Registry:
         except TimeoutError:
             raise RegistryError(
                 Code.TIMEOUT,
-                f"The request timed out after {REQUEST_TIMEOUT_S:.0f} s, and a change may still be applied. Check that"
-                f" topic {self._store.topic} has enough in-sync replicas, and retry.",
+                f"The request timed out after {REQUEST_TIMEOUT_S:.0f} s. If it was a write, it may still be applied. "
+                f"Check that topic {self._store.topic} has enough in-sync replicas, and retry.",
             ) from None
 
     async def _read(self, query: Callable[[State, Results], T], results: Results, *, cached: bool = False) -> T:

@@ -150,7 +150,7 @@ class Store:
         Calls must not overlap. Return True once the records are committed and applied, or False if another instance
         appended first. After an exception or a cancellation, the records may still be appended.
         """
-        assert self._leader is not None, "the caller has caught up"
+        assert self._leader is not None, "catch_up() must be called before records are appended"
         topic_id, offset, state = self._leader.topic_id, self._position, self.state
         await self.catch_up()
         if self.state is not state or self._position != offset:
@@ -175,8 +175,8 @@ class Store:
         if write.offset is not None and not offset <= write.offset < offset + len(records):
             raise RegistryError(
                 Code.STORE_ERROR,
-                f"Another program wrote to topic {self.topic} during this change, so the stored records may conflict."
-                " Stop that program and check the subject.",
+                f"Another program wrote to topic {self.topic} while the registry was storing this change, so their "
+                "records may conflict. Stop that program, and check the subject's versions.",
             )
         return write.offset is not None
 
@@ -259,7 +259,11 @@ class Store:
             raise RequestFailed(ErrorCode.OFFSET_NOT_AVAILABLE, f"fetching {self.topic}", "the log was truncated")
         check(result.code, f"fetching {self.topic}")
         if result.next_offset == position:
-            raise RequestFailed(ErrorCode.OFFSET_NOT_AVAILABLE, f"fetching {self.topic}", "a transaction may be open")
+            raise RequestFailed(
+                ErrorCode.OFFSET_NOT_AVAILABLE,
+                f"fetching {self.topic}",
+                "no records were returned, possibly because an open transaction blocks them",
+            )
         return result.records, result.next_offset
 
     def _apply(self, state: State, consumed: Iterable[Consumed]) -> None:

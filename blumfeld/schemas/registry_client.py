@@ -215,8 +215,8 @@ class RegistryClient:
                 is_same_origin = False
             if not is_same_origin:
                 raise RegistryError(
-                    f"The schema registry at {server.url} redirects to another scheme, host or port, which is not"
-                    " followed. Use the registry's final URL."
+                    f"The schema registry at {server.url} redirects to another scheme, host or port. The client does "
+                    "not follow such redirects. Use the redirect's target as the registry URL."
                 )
         raise RegistryError(f"The schema registry at {server.url} redirected more than {MAX_REDIRECTS} times.")
 
@@ -260,7 +260,9 @@ class RegistryClient:
     def _list(self, item_type: type, *path: object) -> list[Any]:
         response = self.request("GET", *path)
         if not isinstance(response, list) or not all(isinstance(item, item_type) for item in response):
-            raise RegistryError(f"The response of {self.url} is not a valid list. Check that it is a schema registry.")
+            raise RegistryError(
+                f"The response from {self.url} is not a valid list. Check that the URL points to a schema registry."
+            )
         return response
 
     def _field(self, response: Any, name: str, field_type: type, default: Any = None) -> Any:
@@ -268,7 +270,8 @@ class RegistryClient:
         value = default if value is None else value
         if not isinstance(value, field_type):
             raise RegistryError(
-                f"The response of {self.url} has no valid `{name}`. Check that it is a schema registry."
+                f"The response from {self.url} has no valid `{name}` field. Check that the URL points to a schema "
+                "registry."
             )
         return value
 

@@ -68,7 +68,10 @@ class Encoder:
         Return the serialized bytes and the header, which holds the schema's GUID.
         """
         if not self.schema.guid:
-            raise ValueError(f"The registry has no GUID for {self.title}. Use the schema ID prefix instead.")
+            raise ValueError(
+                f"Cannot identify {self.title} in a record header, because the registry has no GUID for it. Use the "
+                "schema ID prefix instead."
+            )
         return self._payload(value), (HEADER_NAMES[part], write_schema_id(self.schema.guid) + self._message_type)
 
     def parse(self, text: str) -> Any:

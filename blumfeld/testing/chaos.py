@@ -113,6 +113,7 @@ def format_report(report: Mapping[str, Any], seed: int) -> str:
             f"from {fault['client_id'] or 'a client without an ID'}: {fault['outcome']}"
         )
     lines += [
-        f"  Broker {node_id} crashed or is paused, so its faults are not listed." for node_id in report["missing"]
+        f"  Broker {node_id} crashed or is paused, so the faults that it injected are not listed."
+        for node_id in report["missing"]
     ]
     return "\n".join(lines)

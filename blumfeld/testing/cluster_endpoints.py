@@ -299,7 +299,9 @@ def _read_ready(broker: ManagedBroker) -> Ready | None:
 def _control(broker: ManagedBroker) -> Control:
     ready = _read_ready(broker)
     if ready is None:
-        problem = "is not ready yet" if broker.process.is_running else "is not running: start it with brokers/start"
+        problem = (
+            "is not ready yet" if broker.process.is_running else "is not running: start it with POST /brokers/start"
+        )
         raise BadRequest(f"broker {broker.id} {problem}")
     return Control(ready.control.get(str(broker.id)), f"broker {broker.id}", lambda: broker.is_paused)
 

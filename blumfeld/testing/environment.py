@@ -44,7 +44,7 @@ def environment_of(plan: Plan) -> dict[str, str]:
             break
         for name in invalid:
             del environment[name]
-        _warn(f"The test brokers ignore {', '.join(invalid)}: {error}")
+        _warn(f"The test brokers ignore {', '.join(invalid)} from the environment: {error}")
     return environment
 
 

@@ -72,9 +72,9 @@ class _SharedCluster:
         except ControlError as error:
             if not cluster._plan.is_temporary:
                 pytest.fail(
-                    f"cannot reset the cluster: {error}. The cluster cannot be recreated either, because a data "
-                    "directory given with data= is never deleted. Remove the data= argument, or use "
-                    "the kafka_cluster fixture in tests that restart brokers",
+                    f"cannot reset the cluster: {error}. The cluster cannot be recreated either, because that would "
+                    "delete the data directory given with data=. Remove the data= argument, or use the kafka_cluster "
+                    "fixture in tests that restart brokers",
                     pytrace=False,
                 )
             client, cluster._kafka = cluster._kafka, None  # fixtures may hold the client, so it stays open

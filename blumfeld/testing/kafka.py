@@ -606,7 +606,9 @@ class Kafka:
         timeout_s = ASSERTION_TIMEOUT_S if timeout is None else arguments.seconds("timeout", timeout)
         quiet_s = arguments.seconds("quiet", quiet)
         if quiet_s and times is None:
-            raise ValueError("quiet: detecting duplicates requires an exact record count; for example, add times=1")
+            raise ValueError(
+                "quiet= waits for duplicate records, so it requires an exact record count; for example, add times=1"
+            )
         if times == 0 and timeout is not None:
             quiet_s = max(quiet_s, timeout_s)
         matcher = Matcher(value, key, headers, self._registry)

@@ -113,10 +113,10 @@ def pytest_configure(config: pytest.Config) -> None:
     for mark in marks.MARKS:
         config.addinivalue_line(
             "markers",
-            f"{mark}(brokers=3, config={{...}}, user='name:password', sasl='SCRAM-SHA-512', tls=True): Give "
-            f"the `{mark}` and `{mark}_clients` fixtures a cluster created with these "
-            "blumfeld.testing.Cluster arguments. Tests with the same arguments share one cluster. "
-            "isolation='reset' restores the cluster before the test.",
+            f"{mark}(brokers=3, config={{...}}, user='name:password', sasl='SCRAM-SHA-512', tls=True): Pass these "
+            f"arguments to blumfeld.testing.Cluster to create the cluster of the `{mark}` and `{mark}_clients` "
+            "fixtures. Tests with the same arguments share one cluster. isolation='reset' restores the cluster to "
+            "its initial state before the test.",
         )
 
 

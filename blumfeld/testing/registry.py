@@ -204,7 +204,9 @@ class SchemaRegistry:
             try:
                 return encoder.encode(_parsed(encoder, value))
             except ValueError as error:
-                raise ValueError(f"{part} for {topic}: {error} (pass bytes to produce it unchanged)") from None
+                raise ValueError(
+                    f"cannot serialize the {part} for {topic}: {error} (pass bytes to produce it unchanged)"
+                ) from None
 
         return [
             replace(item, value=encode("value", item.value), key=encode("key", item.key))
@@ -224,7 +226,8 @@ class SchemaRegistry:
                 raise
             except ValueError as error:
                 raise ValueError(
-                    f"{part} at offset {record.offset} of {record.topic}-{record.partition}: {error}"
+                    f"cannot deserialize the {part} at offset {record.offset} of {record.topic}-{record.partition}: "
+                    f"{error}"
                 ) from None
             found[part] = data if decoded is None else decoded.value
             found[f"{part}_schema_id"] = None if decoded is None else decoded.schema.id or None

@@ -58,8 +58,9 @@ class UnfiredFaults:
         misplaced = [fault.what for fault in unfired if self._isolation.is_session_broker(fault._cluster)]
         if misplaced and marks.cluster_arguments(item) is not None:
             message = (
-                f"the fault on kafka_broker never fired ({'; '.join(misplaced)}): this test's kafka mark selects a "
-                "different cluster. Use kafka.cluster.fault(...), which always acts on the test's cluster"
+                f"the fault on kafka_broker never fired ({'; '.join(misplaced)}), because this test's "
+                "@pytest.mark.kafka selects a different cluster. Use kafka.cluster.fault(...), which always acts on "
+                "the test's cluster"
             )
             warnings.warn_explicit(pytest.PytestWarning(message), None, str(item.path), (item.location[1] or 0) + 1)
 

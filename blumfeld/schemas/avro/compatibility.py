@@ -72,7 +72,7 @@ def _mismatch(reader: Type, written: Type) -> str:
     if reader.kind == "union":
         return "but no branch of the reader's union can read that type"
     if reader.kind == written.kind:
-        return f"but the reader's {reader.label} has neither that name nor that alias"
+        return f"but the reader's {reader.label} cannot read that type, because it has neither that name nor that alias"
     return f"which the reader's {reader.label} cannot read"
 
 

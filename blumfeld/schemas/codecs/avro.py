@@ -102,7 +102,9 @@ def _check_expansion(named: Mapping[str, Any], sizes: Mapping[str, int | None]) 
 
     for name in named:
         if count_values(name) > MAX_VALUES_PER_BYTE * (1 + (sizes.get(name) or 0)):
-            raise ValueError(f"{name} has too many zero-length fields and cannot be decoded safely")
+            raise ValueError(
+                f"the Avro record {name} cannot be decoded safely, because too many of its fields occupy no bytes"
+            )
 
 
 def _min_encoded_bytes(schema: Any, sizes: dict[str, int | None]) -> int:
@@ -129,7 +131,7 @@ def _min_encoded_bytes(schema: Any, sizes: dict[str, int | None]) -> int:
             return size
         case "array":
             if not _min_encoded_bytes(schema["items"], sizes):
-                raise ValueError("arrays of zero-length items cannot be decoded safely")
+                raise ValueError("an Avro array cannot be decoded safely if its items occupy no bytes")
             return 1
         case "map":
             _min_encoded_bytes(schema["values"], sizes)

@@ -23,7 +23,10 @@ def compare_types(reader: Node, written: Written) -> Iterator[str]:
     if missing := written.types - reader.values.get("type", ALL_TYPES):
         names = "any type" if written.types == ALL_TYPES else f"the type {' or '.join(sorted(missing))}"
         allowed = reader.values["type"] - ({"integer"} if "number" in reader.values["type"] else set())
-        yield f"can have {names} in the writer's schema, but the reader allows {' or '.join(sorted(allowed)) or 'none'}"
+        yield (
+            f"can have {names} in the writer's schema, but the reader's schema allows only these types: "
+            f"{' or '.join(sorted(allowed)) or 'none'}"
+        )
 
 
 def compare_bounds(reader: Node, written: Written, budget: Budget) -> Iterator[str]:
@@ -35,7 +38,10 @@ def compare_bounds(reader: Node, written: Written, budget: Budget) -> Iterator[s
         yield from _compare_enum(reader, written)
     for keyword in (*_number_keywords(reader, written), *_other_keywords(reader, written, budget)):
         value = excerpt(reader.values[keyword])
-        yield f"has {keyword} {value} in the reader's schema, which the writer's schema does not guarantee"
+        yield (
+            f"must satisfy {keyword} {value} in the reader's schema, but the writer's schema does not guarantee this "
+            "constraint"
+        )
 
 
 def _compare_enum(reader: Node, written: Written) -> Iterator[str]:
@@ -44,10 +50,10 @@ def _compare_enum(reader: Node, written: Written) -> Iterator[str]:
     elif written.types <= {"null", "boolean"}:
         possible = ["null"] * ("null" in written.types) + ["true", "false"] * ("boolean" in written.types)
     else:
-        yield "is restricted by enum or const only in the reader's schema"
+        yield "is restricted by enum or const in the reader's schema, but not in the writer's"
         return
     if missing := [key[:100] for key in possible if key not in reader.values["enum"]]:
-        yield f"can be {', '.join(missing[:10])} in the writer's schema, which the reader's enum or const lacks"
+        yield f"can be {', '.join(missing[:10])} in the writer's schema, but not in the reader's enum or const"
 
 
 def _number_keywords(reader: Node, written: Written) -> Iterator[str]:

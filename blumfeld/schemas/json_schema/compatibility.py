@@ -24,8 +24,9 @@ from blumfeld.schemas.schema import Budget, ComparisonLimitError
 _Key: TypeAlias = tuple[Node, tuple[Node, ...]]
 _STRING: Final = Node({"type": frozenset({"string"})})
 _ADDED: Final = (
-    "is declared only in the reader's schema, but the writer's schema allows it as an additional property, with values"
-    ' that the reader rejects. Properties can be added to an object that has "additionalProperties": false'
+    "is declared only in the reader's schema. The writer's schema allows it as an additional property with any "
+    "value, including values that the reader rejects. Adding a property is compatible if the writer's schema sets "
+    '"additionalProperties": false'
 )
 _REMOVED: Final = "is allowed by the writer's schema, but not by the reader's"
 
@@ -118,8 +119,8 @@ class _Comparison:
             if reader.single.get(keyword, ANYTHING) is not ANYTHING and type_name in written.types:
                 yield _Problem(
                     "",
-                    "has a changed schema, and the change cannot be checked because the reader's schema combines "
-                    f"{keyword} with a keyword such as allOf or $ref",
+                    "differs between the two schemas. Compatibility cannot be checked, because the reader's schema "
+                    f"combines {keyword} with a keyword such as allOf or $ref",
                 )
 
     def _alternatives(self, branches: list[Node], written: Written) -> list[_Problem]:
@@ -139,7 +140,10 @@ class _Comparison:
             if not any(problem.is_type_mismatch and not problem.path for problem in problems):
                 failures.append(problems)
         types = " or ".join(sorted(written.types))
-        text = f"can have the type {types} in the writer's schema, but no alternative in the reader's schema allows it"
+        text = (
+            f"can have the type {types} in the writer's schema, but no alternative in the reader's \"anyOf\" or "
+            '"oneOf" allows that type'
+        )
         return min(failures, key=len, default=[_Problem("", text, is_type_mismatch=True)])
 
     def _properties(self, reader: Node, written: Written) -> Iterator[_Problem]:

@@ -55,7 +55,10 @@ def compare(reader: Compiled, writer: Compiled) -> Iterator[str]:
                     pending.append(pair)
             elif _encoding(field) != "bytes" and _changes_repetition(field, old, writer):
                 side = "reader" if field.label == Field.LABEL_REPEATED else "writer"
-                yield f"{_label(name, field)} is numeric, and is repeated only in the {side}'s schema."
+                yield (
+                    f"{_label(name, field)} is declared repeated only in the {side}'s schema. This label change is "
+                    "incompatible for a numeric field."
+                )
 
 
 def _encoding(field: Proto) -> str:
@@ -116,9 +119,12 @@ def _compare_oneofs(name: str, read: Proto, written: Proto) -> Iterator[str]:
         previous, first = written_oneofs[field.number], first_members[oneof]
         if oneof in shared:
             if previous != oneof:
-                yield f"{_label(name, field)} is part of the existing oneof '{oneof}' only in the reader's schema."
+                yield (
+                    f"{_label(name, field)} is in the existing oneof '{oneof}' in the reader's schema, but outside "
+                    "that oneof in the writer's."
+                )
         elif first.number != field.number and (previous is None or previous != written_oneofs[first.number]):
             yield (
-                f"{_label(name, field)} shares the oneof '{oneof}' with '{first.name}' in the reader's schema,"
-                " but the writer can set both."
+                f"{_label(name, field)} shares the oneof '{oneof}' with '{first.name}' in the reader's schema, but "
+                "the writer's schema allows both fields to be set at once."
             )

@@ -169,7 +169,9 @@ class _Printer:
         """
         self._name_chars += len(text)
         if self._name_chars > MAX_SCHEMA_CHARS:
-            raise InvalidSchemaError(f"The printed schema exceeds the limit of {MAX_SCHEMA_CHARS:,} characters.")
+            raise InvalidSchemaError(
+                f"The schema exceeds the limit of {MAX_SCHEMA_CHARS:,} characters when formatted as Protobuf text."
+            )
         return text
 
     def _enums(self, owner: Proto) -> list[str]:

@@ -35,7 +35,8 @@ def validate(file: Proto) -> None:
             entry = messages.get(field.type_name[1:])
             if entry is not None and entry.options.map_entry and not _is_map_field(full_name, field):
                 raise InvalidSchemaError(
-                    f"{full_name}.{field.name} uses the map entry {entry.name}. Declare it as map<key, value> instead."
+                    f"The field {full_name}.{field.name} has the map entry message {entry.name} as its type. Declare "
+                    "the field as map<key, value> instead."
                 )
     for scope, owner in [(file.package, file), *messages.items()]:
         for enum in owner.enum_type:

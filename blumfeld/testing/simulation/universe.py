@@ -158,8 +158,8 @@ class Universe:
             while not running.done():
                 if not queue:
                     raise Deadlock(
-                        f"deadlock after {self.elapsed_s:.3f} simulated seconds: no events are left, but the "
-                        "test has not finished"
+                        f"deadlock after {self.elapsed_s:.3f} simulated seconds: the test has not finished, but no "
+                        "timer or I/O is pending"
                     )
                 when, _, _, callback, arguments = heappop(queue)
                 if when > deadline:
