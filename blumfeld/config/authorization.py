@@ -76,8 +76,8 @@ def check_authorization(config: Config, *, alone: bool) -> None:
     plain = [end.name for end in parse_listeners(config).controller if end.security_protocol == _PLAINTEXT]
     if plain:
         reason = (
-            f"The controllers connect to each other on the unauthenticated listener {plain[0]}, and no "
-            f"ACLs exist until they have formed a quorum. Add {_ANONYMOUS} to super.users"
+            "The controllers would reject each other's requests, because they connect on the unauthenticated "
+            f"listener {plain[0]} and no ACLs exist until they have formed a quorum. Add {_ANONYMOUS} to super.users"
         )
         raise ConfigError(SUPER_USERS, config.unknown.get(SUPER_USERS, ""), config.origin(SUPER_USERS), reason=reason)
 
@@ -86,7 +86,7 @@ def config_warnings(config: Config) -> Iterator[str]:
     """Yield warnings about authorizer settings that are accepted but are probably mistakes."""
     name = config.str(AUTHORIZER).strip()
     if name not in ("", STANDARD):
-        yield f"{AUTHORIZER}: {name} is not available; ACLs are enforced as by {STANDARD}"
+        yield f"{AUTHORIZER}: the class {name} is not available, so ACLs are enforced as by the built-in {STANDARD}"
     if not name:
         for ignored in (SUPER_USERS, ALLOW_EVERYONE):
             if ignored in config.unknown:

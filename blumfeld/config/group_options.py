@@ -53,8 +53,8 @@ _ROWS: Final = (
         OFFSET_RESET,
         Type.STRING,
         "latest",
-        "The position at which the share group starts in a new partition: earliest, latest or "
-        "by_duration:PnDTnHnMn.nS.",
+        "The position at which the share group starts to consume a partition for which it has no offset: earliest, "
+        "latest or by_duration:PnDTnHnMn.nS.",
     ),
     _number(
         "share.delivery.count.limit",

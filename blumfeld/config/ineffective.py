@@ -50,8 +50,8 @@ def ineffective_settings(config: Config) -> Iterator[str]:
             yield f"{name} ({origin}) has no effect: {reason}"
         elif option.sensitive and re.search(_SHELL_VARIABLE, text):
             yield (
-                f"{name} ({origin}) contains ${{NAME}}, which is used literally. To read an environment variable, set"
-                " config.providers=env and write ${env:NAME}"
+                f"{name} ({origin}) contains a placeholder of the form ${{NAME}}, which is used literally and not "
+                f"expanded. To read an environment variable, set config.providers=env and write ${{env:NAME}}"
             )
     if tuning:
         yield f"These tuning settings have no effect in Blumfeld: {', '.join(sorted(tuning))}"

@@ -126,7 +126,7 @@ def _protocol_map(config: Config) -> dict[str, str]:
             continue
         listener, colon, protocol = (part.strip().upper() for part in item.partition(":"))
         if not colon or protocol not in SECURITY_PROTOCOLS or listener in protocols:
-            allowed = "NAME:PROTOCOL, each name once, separated by commas, with PROTOCOL one of "
+            allowed = "a comma-separated list of NAME:PROTOCOL that has each name once, with PROTOCOL one of "
             raise _config_error(config, name, allowed + ", ".join(SECURITY_PROTOCOLS))
         protocols[listener] = protocol
     if not config.is_given(name):  # as in Apache Kafka, controller listeners then default to PLAINTEXT
@@ -198,7 +198,8 @@ def _advertised(config: Config, protocols: dict[str, str], listeners: tuple[Endp
                 name,
                 reason=(
                     "Clients cannot connect to 0.0.0.0 or an empty host. Advertise a host name or IP address "
-                    "instead. The host may be empty only if the port is the one that the listener binds"
+                    "instead. An empty host is accepted only if the advertised port equals the listener's port in "
+                    "the listeners property"
                 ),
             )
         if endpoint.name in advertised:
@@ -288,7 +289,7 @@ def parse_voters(config: Config) -> tuple[Voter, ...]:
         node, at, address = text.partition("@")
         host, port = split_address(address)
         if not at or not node.strip().isdigit() or port is None or int(node) in voters:
-            raise _config_error(config, name, "id@host:port, each id once, separated by commas")
+            raise _config_error(config, name, "a comma-separated list of id@host:port with distinct ids")
         voters[int(node)] = Voter(int(node), host, port)
     return tuple(voters[node] for node in sorted(voters))
 

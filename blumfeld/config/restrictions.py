@@ -30,8 +30,8 @@ def check_restrictions(config: Config) -> None:
                 config,
                 name,
                 reason=(
-                    "Java classes cannot be loaded, so the rules of this class would not be enforced. Remove the "
-                    "property and use ACLs instead"
+                    "Java classes cannot be loaded, so the policy that this class implements would not be enforced. "
+                    "Remove the property and use ACLs instead"
                 ),
             )
     endpoints = bound_endpoints(config)
@@ -106,9 +106,9 @@ def _check_client_auth(config: Config, endpoints: tuple[Endpoint, ...]) -> None:
             raise _error(config, name, reason=reason)
         if with_tls and listener not in declared_listeners(config):
             reason = (
-                "The property does not name an existing listener; the TLS listeners are "
-                f"{', '.join(with_tls)}. Write the listener name in lower case. In an environment variable, "
-                "write each underscore of the name as __"
+                "The listener name in this property matches no listener; the TLS listeners are "
+                f"{', '.join(with_tls)}. Write the listener name in lower case. In an environment variable, write "
+                "each underscore of the listener name as __"
             )
             raise _error(config, name, reason=reason)
 

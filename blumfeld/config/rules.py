@@ -104,7 +104,7 @@ def _retention(config: Config) -> Iterator[ConfigError]:
     names = ("log.retention.ms", "log.retention.minutes", "log.retention.hours")
     name = next(name for name in names if config[name] is not None)
     if config[name] == 0:
-        yield _config_error(config, name, "at least 1, or -1 to keep everything")
+        yield _config_error(config, name, "at least 1, or -1 for unlimited retention")
 
 
 def _cleaner_memory(config: Config) -> Iterator[ConfigError]:
@@ -178,7 +178,8 @@ def _joining_controllers(config: Config) -> Iterator[ConfigError]:
             config,
             name,
             reason=(
-                "Only a controller can join the quorum. Set the property to false, or add controller to process.roles"
+                "Only a controller can join the metadata quorum as a voter. Set the property to false, or add "
+                "controller to process.roles"
             ),
         )
 

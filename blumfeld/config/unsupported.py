@@ -94,7 +94,10 @@ def _check_zookeeper(config: Config, *, alone: bool) -> None:
     }
     cause = f"ZooKeeper is not supported (Apache Kafka removed it in 4.0), and {_ROLES} is missing"
     if hint:
-        cause += f". {hint} suggests several brokers, which must all have the same controller.quorum.voters"
+        cause += (
+            f". The setting {hint} suggests several brokers, and all brokers of a cluster must have the same "
+            "controller.quorum.voters"
+        )
         lines["controller.quorum.voters"] = "1@HOST:9093,2@HOST:9093,…"
     written = "\n  ".join(f"{variable_of(name) if is_variable else name}={text}" for name, text in lines.items())
     reason = (

@@ -56,7 +56,7 @@ class ActiveFault(NamedTuple):
         """The fault's description. For a request fault, it includes the number of affected requests."""
         if self.kind != FAULT:
             return self.description
-        scope = " (the limit applies to each broker)" if len(self.ids) > 1 and "--times" in self.command else ""
+        scope = " (each broker counts the limit separately)" if len(self.ids) > 1 and "--times" in self.command else ""
         return f"{self.description}{scope}; {self.affected} affected so far"
 
 

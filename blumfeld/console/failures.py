@@ -68,13 +68,16 @@ def describe_error(error: Exception, servers: str) -> Failure:
         return Failure(HTTPStatus.SERVICE_UNAVAILABLE, "No broker is responding", str(error), hint)
     if isinstance(error, RequestFailed) and error.code in _MISSING:
         return Failure(
-            HTTPStatus.NOT_FOUND, "Not found", str(error), "It may have been deleted, or the name may be wrong."
+            HTTPStatus.NOT_FOUND,
+            "Not found",
+            str(error),
+            "The requested resource may have been deleted, or its name may be misspelled.",
         )
     if isinstance(error, RequestFailed) and error.code in _FORBIDDEN:
         hint = "Add an ACL that allows this operation for the user that the console authenticates as."
         return Failure(HTTPStatus.FORBIDDEN, "Not authorized", str(error), hint)
     if isinstance(error, UnsupportedByPeer):
-        return Failure(HTTPStatus.NOT_IMPLEMENTED, "Not supported by this cluster's version", str(error))
+        return Failure(HTTPStatus.NOT_IMPLEMENTED, "The cluster's version does not support this operation", str(error))
     if isinstance(error, RequestFailed):
         return Failure(HTTPStatus.BAD_REQUEST, "The cluster rejected the request", str(error))
     if isinstance(error, GroupNotEmpty):

@@ -127,7 +127,8 @@ async def _handle_post(handler: Handler, on: Handler, visit: Visit, *, changes: 
         return visit.fail(describe_error(error, visit.servers))
     if not visit.has_valid_csrf_token:
         reason = (
-            "The console was restarted or you logged out after this page was loaded. Reload the page and try again."
+            "Since this page was loaded, either the console has restarted or you have logged out. Reload the page "
+            "and try again."
         )
         return visit.fail(Failure(HTTPStatus.FORBIDDEN, "This form has expired", reason))
     if changes and visit.is_read_only:

@@ -449,8 +449,8 @@ def _skipped_notices(search: Search, topic: Topic) -> list[str]:
     notices = [*filter(None, (missing_partitions_notice(search, topic),))]
     if search.partition is None and len(topic.extents) > MAX_PARTITIONS:
         notices.append(
-            f"Only the first {MAX_PARTITIONS} of {topic.partitions:,} partitions are searched. Enter a "
-            "partition number to search another one."
+            f"Only the first {MAX_PARTITIONS} of {topic.partitions:,} partitions are searched. To search one of the "
+            "remaining partitions, enter its number."
         )
     return notices
 

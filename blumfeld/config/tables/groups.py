@@ -206,7 +206,7 @@ OPTIONS = (
         "transactional.id.expiration.ms",
         Type.INT,
         604_800_000,
-        "The time without a transaction after which a transactional id expires.",
+        "The time after which a transactional id expires if its producer runs no transactions.",
         Between(1),
     ),
     Option(
@@ -263,8 +263,8 @@ OPTIONS = (
         "transaction.partition.verification.enable",
         Type.BOOLEAN,
         True,
-        "Whether a leader verifies a transaction's first batch in a partition with the transaction "
-        "coordinator (KIP-890).",
+        "Whether a partition leader checks with the transaction coordinator that the partition is part of the "
+        "transaction before it appends the transaction's first batch (KIP-890).",
         dynamic=_CLUSTER,
     ),
     Option(

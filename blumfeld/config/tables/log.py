@@ -50,8 +50,8 @@ OPTIONS = (
         "log.roll.ms",
         Type.LONG,
         None,
-        "The time after a segment's first record at which a new segment is rolled. If it is not set, "
-        "log.roll.hours is used.",
+        "The maximum age of the active segment, measured from its first record, before a new segment is rolled. If "
+        "it is not set, log.roll.hours is used.",
         Between(1),
         dynamic=_CLUSTER,
     ),
@@ -81,8 +81,8 @@ OPTIONS = (
         "log.retention.ms",
         Type.LONG,
         None,
-        "The time that a segment is kept after its newest record; -1 means no limit. If it is not set, "
-        "log.retention.minutes is used.",
+        "The retention time of a segment, measured from the timestamp of its newest record; -1 means no limit. If it "
+        "is not set, log.retention.minutes is used.",
         dynamic=_CLUSTER,
     ),
     Option(
@@ -204,7 +204,8 @@ OPTIONS = (
         "log.message.timestamp.after.max.ms",
         Type.LONG,
         3_600_000,
-        "The maximum time that a record's timestamp may be ahead of the broker's clock. Later records are rejected.",
+        "The maximum time that a record's timestamp may be ahead of the broker's clock. A record that exceeds this "
+        "limit is rejected.",
         Between(0),
         _CLUSTER,
     ),
@@ -213,7 +214,7 @@ OPTIONS = (
         "compression.type",
         Type.STRING,
         "producer",
-        "The compression codec of stored records. The value producer keeps the codec that the producer used.",
+        "The compression codec of stored records. The value `producer` keeps the codec that the producer used.",
         OneOf(("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer")),
         _CLUSTER,
     ),
@@ -351,7 +352,8 @@ OPTIONS = (
         "producer.id.expiration.ms",
         Type.INT,
         86_400_000,
-        "The time without a write after which a partition discards a producer's sequence numbers.",
+        "The time after a producer's last write to a partition at which the broker discards that producer's id and "
+        "sequence numbers for the partition.",
         Between(1),
         _CLUSTER,
     ),

@@ -23,8 +23,8 @@ OPTIONS = (
         "advertised.listeners",
         Type.LIST,
         None,
-        "The addresses that clients are told to connect to. If it is not set, a broker advertises the "
-        "address that the client connected to.",
+        "The addresses that the broker advertises to clients. If this property is not set, a broker advertises the "
+        "address that each client used to connect to it.",
         Members(can_be_empty=False),
     ),
     Option(
@@ -133,7 +133,8 @@ OPTIONS = (
         "socket.listen.backlog.size",
         Type.INT,
         50,
-        "The maximum number of pending connections in a listener's backlog. If it is not set, Blumfeld uses 1024.",
+        "The maximum number of pending connections in a listener's backlog. If it is not set, Blumfeld uses 1024 "
+        "instead of Apache Kafka's default.",
         Between(1),
     ),
     Option(

@@ -38,29 +38,29 @@ OPTIONS = (
         "controller.quorum.election.timeout.ms",
         Type.INT,
         1_000,
-        "The time that a candidate waits for votes before it starts a new election.",
+        "The time that a candidate for leader of the metadata quorum waits for votes before it starts a new election.",
         Between(0),
     ),
     Option(
         "controller.quorum.fetch.timeout.ms",
         Type.INT,
         2_000,
-        "The time without a successful fetch after which a follower starts an election. A leader resigns "
-        "if a majority has not fetched within 1.5 times this timeout.",
+        "The time without a successful fetch after which a follower in the metadata quorum starts an election. The "
+        "quorum leader resigns if a majority of the voters has not fetched within 1.5 times this timeout.",
         Between(0),
     ),
     Option(
         "controller.quorum.election.backoff.max.ms",
         Type.INT,
         1_000,
-        "The maximum backoff after a failed election.",
+        "The maximum backoff after a failed leader election in the metadata quorum.",
         Between(0),
     ),
     Option(
         "controller.quorum.append.linger.ms",
         Type.INT,
         25,
-        "The time that the leader accumulates metadata records before writing them.",
+        "The time that the leader of the metadata quorum accumulates records before writing them.",
         Between(0),
         effect=False,
     ),
@@ -210,8 +210,8 @@ OPTIONS = (
         "default.replication.factor",
         Type.INT,
         1,
-        "The default replication factor for new topics. If the value comes from a profile (--profile), it grows with "
-        "the number of brokers, up to three.",
+        "The default replication factor for new topics. If a profile (--profile) sets this property, the replication "
+        "factor grows with the number of brokers, up to three.",
         Between(1),
     ),
     Option(

@@ -11,7 +11,7 @@ OPTIONS = (
         "sasl.oauthbearer.jwks.endpoint.url",
         Type.STRING,
         None,
-        "The file, https or http URL of the token issuer's JSON Web Key Set (JWKS).",
+        "The URL of the token issuer's JSON Web Key Set (JWKS). The scheme must be https, http or file.",
     ),
     Option(
         "sasl.oauthbearer.jwks.endpoint.refresh.ms",
@@ -67,7 +67,8 @@ OPTIONS = (
         "sasl.oauthbearer.jwt.validator.class",
         Type.CLASS,
         f"{_PACKAGE}.DefaultJwtValidator",
-        "The Java class that validates tokens. Apache Kafka's built-in classes are recognized by name.",
+        "The Java class that validates tokens. No Java code is loaded: the names of Apache Kafka's built-in classes "
+        "select Blumfeld's equivalents.",
     ),
     Option(
         "sasl.oauthbearer.jwt.retriever.class",

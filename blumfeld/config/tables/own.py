@@ -49,8 +49,9 @@ OPTIONS = (
         "blumfeld.tls.check.dates",
         Type.BOOLEAN,
         True,
-        "Whether Blumfeld's own clients reject an expired server certificate. Disable it only in tests that give "
-        "a broker an expired certificate on purpose, so that the brokers and the test kit can still connect.",
+        "Whether Blumfeld rejects an expired server certificate on its outgoing TLS connections. Disable this check "
+        "only in tests that deliberately give a broker an expired certificate, so that other brokers and the test "
+        "fixtures can still connect to that broker.",
     ),
     Option(
         "blumfeld.oauth.token",
@@ -74,8 +75,8 @@ OPTIONS = (
         "blumfeld.initial.controllers",
         Type.STRING,
         None,
-        "The initial voters of a new quorum, as a comma-separated list of id@host:port:directory-id (like "
-        "`blumfeld format --initial-controllers`). It is ignored once the node is formatted.",
+        "The initial voters of a new metadata quorum, as a comma-separated list of id@host:port:directory-id (like "
+        "`blumfeld format --initial-controllers`). This property is ignored once the node's storage is formatted.",
     ),
     Option(
         "blumfeld.as.version",
@@ -88,8 +89,8 @@ OPTIONS = (
         "blumfeld.control.port",
         Type.INT,
         -1,
-        "The loopback port of the control API, through which tests manage faults, the clock and snapshots. "
-        "0 selects a free port, and -1 disables it.",
+        "The loopback port of the control API, which tests use to inject faults, control the broker's clock, and "
+        "save and restore snapshots. 0 selects a free port, and -1 disables the API.",
         Between(0, 65_535, -1),
     ),
     Option(

@@ -17,8 +17,10 @@ REASONS: Final = {
     "sasl.kerberos.": "Kerberos is not supported",
     "sasl.login.callback.handler.class": f"{NO_JAVA}; this node authenticates to others with its sasl.jaas.config",
     "sasl.login.class": f"{NO_JAVA}; this node authenticates to others with its sasl.jaas.config",
-    "sasl.oauthbearer.": "tokens are requested from sasl.oauthbearer.token.endpoint.url with a client ID and secret",
-    "ssl.": "TLS is provided by OpenSSL",
+    "sasl.oauthbearer.": (
+        "Blumfeld requests OAuth tokens only from sasl.oauthbearer.token.endpoint.url, with a client ID and secret"
+    ),
+    "ssl.": "Blumfeld uses OpenSSL instead of Java's TLS implementation",
     "telemetry.": "client telemetry is not supported",
     "transaction.two.phase.commit.enable": "two-phase commit is not supported",
 }

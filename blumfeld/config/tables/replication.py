@@ -28,7 +28,8 @@ OPTIONS = (
         "replica.fetch.wait.max.ms",
         Type.INT,
         500,
-        "The maximum time that a follower's fetch waits for records. If it is not set, idle fetches wait up to 4 s.",
+        "The maximum time that a follower's fetch waits for records. If this property is not set, the fetches of an "
+        "idle follower wait longer than the default, up to 4 s.",
     ),
     Option(
         "replica.fetch.max.bytes",

@@ -54,8 +54,8 @@ OPTIONS = (
         "sasl.server.callback.handler.class",
         Type.CLASS,
         None,
-        "The Java class that verifies SASL credentials. Apache Kafka's OAUTHBEARER handlers are recognized "
-        "by name, and other classes are rejected.",
+        "The Java class that verifies SASL credentials. No Java code is loaded: the names of Apache Kafka's "
+        "OAUTHBEARER handlers select Blumfeld's equivalents, and other classes are rejected.",
     ),
     Option(
         "sasl.client.callback.handler.class",

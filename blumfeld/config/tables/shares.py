@@ -92,7 +92,8 @@ OPTIONS = (
         "group.share.delivery.count.limit",
         Type.INT,
         5,
-        "The maximum number of times that a record is delivered to a share group before it is archived.",
+        "The maximum number of delivery attempts for a record in a share group. After the last attempt, the record "
+        "is archived and is not delivered again.",
         Between(2, 10),
     ),
     Option(

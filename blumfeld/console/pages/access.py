@@ -22,7 +22,8 @@ REASONS: Final = {
         "authorizer.class.name on all nodes to enable ACLs."
     ),
     ErrorCode.CLUSTER_AUTHORIZATION_FAILED: (
-        "The console's user is not authorized to view this page. Add an ACL that allows it to describe the cluster."
+        "The console's user is not authorized to view this page. Add an ACL that grants Describe on the cluster to "
+        "the user that the console authenticates as."
     ),
     ErrorCode.DELEGATION_TOKEN_AUTH_DISABLED: (
         "Delegation tokens are disabled. Set delegation.token.secret.key on all nodes to enable them."

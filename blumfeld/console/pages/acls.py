@@ -76,7 +76,7 @@ def _columns(*, has_links: bool) -> tuple[Column[AclBinding], ...]:
 def _choices() -> Iterator[tuple[str, str]]:
     """Yield the value and label of each operation that the form offers."""
     yield PRODUCE, "produce to a topic"
-    yield CONSUME, "consume from a topic with a group"
+    yield CONSUME, "consume from a topic as a member of a group"
     for kind in SUPPORTED_OPERATIONS:
         resource = _R(kind).name.lower()
         operations = [_O.ALL, *(operation for operation in _O if SUPPORTED_OPERATIONS[kind] >> operation & 1)]
@@ -122,7 +122,8 @@ async def preview(visit: Visit) -> Response:
     parts = _ROLES.get(form["what"])
     if parts is not None and permission is Permission.DENY:
         raise ValueError(
-            "A deny ACL needs a single operation. For example, deny read on a topic to block its consumers."
+            "A deny ACL needs a single operation, but the selected option combines several. For example, deny only "
+            "the read operation on a topic to block its consumers."
         )
     if parts is None:
         kind, _, single = form["what"].partition(".")

@@ -107,7 +107,12 @@ def _replicas(visit: Visit, found: Quorum) -> Table[Replica]:
         Column("node", lambda replica: replica.node_id),
         Column("role", role, hint="voters elect the active controller; observers only replicate the metadata"),
         Column("end offset", lambda replica: replica.end, texts.count, hint="end offset of this node's metadata log"),
-        Column("lag", lambda replica: replica.lag, texts.count, hint="number of metadata records behind the leader"),
+        Column(
+            "lag",
+            lambda replica: replica.lag,
+            texts.count,
+            hint="number of metadata records by which this node lags behind the quorum leader",
+        ),
     )
     return Table(columns, found.replicas, visit.query, name="quorum")
 

@@ -45,7 +45,7 @@ def requested_group(visit: Visit) -> str:
     """Return the group ID from the query string. Raises ValueError if it is missing."""
     name = visit.query.get("id", "")
     if not name:
-        raise ValueError("the URL has no id parameter to name the group")
+        raise ValueError("the URL does not specify a group: add the group ID as the id query parameter")
     return name
 
 

@@ -103,7 +103,7 @@ async def preview(visit: Visit) -> Response:
     wanted = dict(map(parse_topic_partitions, form["places"].split()))
     moves = await offsets.plan(destination(form, visit.cluster.env.clock.time_ms()), wanted or None)
     if not moves:
-        raise ValueError(f"{name} has no committed offsets: enter the topics to set offsets for")
+        raise ValueError(f"group {name} has no committed offsets: enter the topics whose offsets you want to set")
     option = _OPTIONS.get(form["to"], f"--to-{form['to']}")
     words = [option, form["value"].strip()] if form["to"] in _OPTIONS else [option]
     topic_options = [word for item in form["places"].split() for word in ("--topic", item)]
@@ -129,7 +129,7 @@ async def move(visit: Visit) -> Response:
     offsets = await _offsets(visit, name)
     await offsets.check_empty()
     await offsets.reset([OffsetReset(topic, partition, -1, offset, offset) for topic, partition, offset in previewed])
-    return visit.redirect(group_url(name), f"Reset the offsets of {name}.")
+    return visit.redirect(group_url(name), f"The offsets of group {name} were reset.")
 
 
 @page.get("/groups/delete")
@@ -143,7 +143,10 @@ async def confirm_delete(visit: Visit) -> Response:
         group=name,
         members=len(details.group.members),
         topics=topics,
-        choices=[("", "the whole group"), *((topic, f"only its offsets for {topic}") for topic in topics)],
+        choices=[
+            ("", "the whole group"),
+            *((topic, f"only the group's offsets for topic {topic}") for topic in topics),
+        ],
         command=command(visit, "groups", name, "--delete"),
     )
 

@@ -30,7 +30,7 @@ _NO_REGISTRY: Final = Failure(
     HTTPStatus.OK,
     "No schema registry",
     "The console is not connected to a schema registry.",
-    "Start it with `blumfeld console --registry URL`, or run `blumfeld up --console --registry`.",
+    "Start the console with `blumfeld console --registry URL`, or run `blumfeld up --console --registry`.",
 )
 
 

@@ -79,7 +79,7 @@ COLUMNS: tuple[Column[Partition], ...] = (
         "records",
         lambda partition: partition.records,
         texts.count,
-        hint="estimated from offsets, so it includes compacted records and transaction markers",
+        hint="the record count is estimated from offsets, so it includes compacted records and transaction markers",
     ),
     Column(
         "state",

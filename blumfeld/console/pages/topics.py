@@ -31,7 +31,7 @@ COLUMNS: tuple[Column[Topic], ...] = (
         "records",
         lambda topic: topic.records,
         texts.count,
-        hint="estimated from offsets, so it includes compacted records and transaction markers",
+        hint="the record count is estimated from offsets, so it includes compacted records and transaction markers",
     ),
     Column("size", lambda topic: topic.size, texts.size, hint="size of the leader replicas"),
     Column("rate", lambda topic: topic.rate, texts.rate, hint="records produced per second"),

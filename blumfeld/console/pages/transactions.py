@@ -101,7 +101,10 @@ async def transaction(visit: Visit) -> Response:
             "blocked groups",
             lambda row: ", ".join(row.groups),
             link=lambda row: group_url(row.groups[0]) if len(row.groups) == 1 else "",
-            hint="groups that must wait for this transaction to end, such as read_committed consumers that reached it",
+            hint=(
+                "groups that wait for this transaction to end, because they have consumed up to the last stable "
+                "offset or have pending transactional offset commits"
+            ),
         ),
     )
     return visit.render(
