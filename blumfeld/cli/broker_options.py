@@ -83,8 +83,9 @@ _START = (
         type=profile_type,
         default=None,
         help=(
-            "Named set of defaults for the broker properties. A data directory saves its profile for later starts. "
-            "The default is `durable` in the container image and for a node configured only by broker properties.  "
+            "Named set of defaults for the broker properties. The profile is saved in the data directory for later "
+            "starts. The default is `durable` in the container image. It is also `durable` if the broker properties "
+            "set the node's ID, roles, listeners or voters, unless --brokers, --port or --data is given.  "
             "[default: dev]"
         ),
     ),
@@ -100,14 +101,14 @@ _START = (
         multiple=True,
         metavar="NAME",
         shell_complete=complete_properties,
-        help="Remove a broker property that an earlier start saved in the data directory with --set; repeatable.",
+        help="Remove a broker property that --set saved in the data directory on an earlier start; repeatable.",
     ),
     click.option(
         "--no-config",
         is_flag=True,
         help=(
-            "Stop reading the properties file that was given with --config on an earlier start with this data "
-            "directory."
+            "Stop using the properties file that --config selected on an earlier start. Without this option, every "
+            "start with the same data directory reads that file again."
         ),
     ),
 )
@@ -137,7 +138,7 @@ def check_removals(
         if "=" in name:
             raise click.UsageError(f"--unset takes a name without a value: --unset {name.partition('=')[0]}")
         if name in names:
-            raise click.UsageError(f"{name} is both set and unset: remove one of the two options")
+            raise click.UsageError(f"{name} is both set and unset: remove it from either --set or --unset")
     return NO_FILE if no_config else config_file
 
 

@@ -123,7 +123,7 @@ def _credentials_from_jaas_file() -> dict[str, str]:
         sections = jaas_sections(path, _JAAS_SECTION, os.environ)
     except (OSError, ValueError) as error:
         cause = error.strerror if isinstance(error, OSError) else error
-        raise ValueError(f"cannot use the JAAS file {path}, which KAFKA_OPTS names: {cause}") from error
+        raise ValueError(f"cannot use the JAAS file {path} from KAFKA_OPTS: {cause}") from error
     return {_JAAS: sections[_JAAS_SECTION]} if _JAAS_SECTION in sections else {}
 
 

@@ -132,7 +132,8 @@ def _exec(command: Sequence[str]) -> None:
         os.execvp(command[0], list(command))  # noqa: S606  runs the user's own container command
     except OSError as error:
         sys.exit(
-            f"Cannot run {command[0]}: {error.strerror}. Expected a command in this image or options of `blumfeld up`."
+            f"Cannot run {command[0]}: {error.strerror}. The container's arguments must be either a command that "
+            "exists in this image or options for `blumfeld up`."
         )
 
 

@@ -185,7 +185,8 @@ class Diagnosis:
                     if self._access is not None:
                         return True, ()
                     cure = (
-                        "set ssl.keystore.location in the client properties, and test them with --command-config FILE"
+                        "set ssl.keystore.location in a client properties file, and test that file with "
+                        "--command-config FILE"
                     )
                     return Finding(address, "protocol", "uses TLS and requires a client certificate", cure)
             except (LinkError, ProtocolError) as error:
@@ -222,7 +223,7 @@ class Diagnosis:
             return None
         finally:
             link.close()
-        self._report(Finding(address, "login", "accepts the client with these settings"))
+        self._report(Finding(address, "login", "accepts the client's security settings"))
         return self._access
 
     async def _check_metadata(self, host: str, port: int, access: ClientSecurity) -> MetadataResponse | None:
@@ -235,7 +236,10 @@ class Diagnosis:
             )
             found: MetadataResponse = await link.send(MetadataRequest(topics=[], allow_auto_topic_creation=False))
         except UnsupportedByPeer:
-            cure = "use a broker listener, which is on another port or another node"
+            cure = (
+                "connect to a broker listener instead of this controller listener; it may be on another port or "
+                "another node"
+            )
             self._report(Finding(address, "cluster", "is a controller, not a broker", cure))
             return None
         except (LinkError, ProtocolError) as error:
@@ -352,8 +356,8 @@ async def _quorum_problems(cluster: ClusterClient) -> list[Problem]:
             return []  # for example, the client is not authorized to describe the cluster
         found = "the controller quorum has no leader, so the cluster cannot elect partition leaders or change metadata"
         cure = (
-            "start the controllers that are down, until a majority runs; if the majority is lost for good, stop all"
-            " nodes and run `blumfeld recover quorum` on a surviving controller"
+            "start the stopped controllers until a majority of the voters is running; if the majority is permanently "
+            "lost, stop all nodes and run `blumfeld recover quorum` on a surviving controller"
         )
         return [Problem("quorum", found, cure)]
     return []
@@ -395,10 +399,10 @@ def _describe_versions(response: ApiVersionsResponse) -> str:
     level = next((f.max_version_level for f in response.finalized_features if f.name == "metadata.version"), None)
     fetch = next((api.min_version for api in response.api_keys if api.api_key == ApiKey.FETCH), 0)
     if level is None:
-        release = "feature level of Apache Kafka before 3.3, or a ZooKeeper cluster"
+        release = "reports no metadata.version, so the cluster either uses ZooKeeper or is older than Apache Kafka 3.3"
     else:
         release = f"feature level of Apache Kafka {release_of(level)} (metadata.version {level})"
-    return f"{release}; supports clients {'2.1' if fetch >= KIP_896_FETCH else '0.10'} and newer"
+    return f"{release}; supports clients of Apache Kafka {'2.1' if fetch >= KIP_896_FETCH else '0.10'} and newer"
 
 
 def _format_address(host: str, port: int) -> str:

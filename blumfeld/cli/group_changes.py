@@ -83,7 +83,7 @@ _OPTIONS = (
     click.option(
         "--to-current",
         is_flag=True,
-        help="Reset to the committed offset, or to the latest offset if none is committed.",
+        help="Keep each committed offset, and reset partitions without one to the latest offset.",
     ),
     click.option(
         "--topic",
@@ -111,7 +111,7 @@ _OPTIONS = (
     click.option(
         "--remove-member",
         metavar="MEMBER",
-        help="Remove a member from a classic GROUP, by member ID or group instance ID.",
+        help="Remove a member from GROUP (classic or consumer protocol), by member ID or group instance ID.",
     ),
     click.option(
         "--delete-internal-topics",

@@ -82,7 +82,10 @@ def _read_pem(path: str, name: str, location: str) -> str:
     except OSError as error:
         raise ValueError(f"{path}: cannot read {name}={location}: {error.strerror}") from error
     if not text:
-        raise ValueError(f"{path}: {name}={location} has no hashed certificates. Run `openssl rehash` on it.")
+        raise ValueError(
+            f"{path}: {name}={location} has no certificate files with OpenSSL hash names. Run `openssl rehash` on "
+            "that directory."
+        )
     return text
 
 
@@ -99,5 +102,8 @@ def _login_module(properties: Mapping[str, str], path: str) -> str:
     except JaasError as error:
         raise ValueError(f"{path}: {_JAAS} is invalid: {error}") from error
     if not any(credentials.items() <= module.options.items() for module in modules):
-        raise ValueError(f"{path}: sasl.username and sasl.password conflict with {_JAAS}. Remove one of the two.")
+        raise ValueError(
+            f"{path}: sasl.username and sasl.password conflict with {_JAAS}. Set the credentials in only one of "
+            "these ways."
+        )
     return properties[_JAAS]

@@ -222,7 +222,11 @@ def _verify_checkpoints(disk: RealDisk, directory: str, ends: dict[str, int]) ->
         for item in _items(disk, path):
             log = f"{item['topic']}-{item['partition']}"
             if ends.get(log, item["offset"]) < item["offset"]:
-                yield Problem(path, f"{log} {action} up to {item['offset']}, but ends at {ends[log]}")
+                yield Problem(
+                    path,
+                    f"{log} {action} up to {item['offset']}, but ends at {ends[log]}: the checkpointed offset is "
+                    "beyond the log end offset",
+                )
 
 
 def _verify_segment(segment: SegmentSummary, states: ProducerStates, on_read: ProgressCallback) -> Iterator[Problem]:
@@ -264,7 +268,9 @@ def _batch_problems(batch: RecordBatch, segment: SegmentSummary) -> Iterator[str
     if batch.base_offset < segment.end_offset:
         yield f"the base offset must be at least {segment.end_offset}"
     if segment.epochs and batch.leader_epoch < segment.epochs[-1][0]:
-        yield f"leader epoch {batch.leader_epoch} follows the higher epoch {segment.epochs[-1][0]}"
+        yield (
+            f"leader epoch {batch.leader_epoch} is lower than leader epoch {segment.epochs[-1][0]} of an earlier batch"
+        )
     try:
         records = list(read_records(batch, _MAX_DECOMPRESSED_BYTES))
     except CorruptBatch as error:
@@ -274,7 +280,7 @@ def _batch_problems(batch: RecordBatch, segment: SegmentSummary) -> Iterator[str
     if offsets != sorted(set(offsets)) or (
         offsets and not batch.base_offset <= offsets[0] <= offsets[-1] <= batch.last_offset
     ):
-        yield f"record offsets {offsets[:1]}…{offsets[-1:]} are out of order or outside the batch"
+        yield f"record offsets {offsets[:1]}…{offsets[-1:]} are out of order or outside the batch's offset range"
     if records and batch.max_timestamp != max(record.timestamp for record in records):
         yield f"the header's max timestamp {batch.max_timestamp} differs from the largest timestamp of the records"
 
@@ -285,7 +291,8 @@ def _verify_indexes(disk: RealDisk, segment: SegmentSummary) -> Iterator[Problem
         if segment.last_offset_by_position.get(item["position"]) != item["offset"]:
             yield Problem(
                 stem + ".index",
-                f"invalid index entry: no batch that ends at offset {item['offset']} starts at byte {item['position']}",
+                f"invalid index entry for byte {item['position']}: no batch that ends at offset {item['offset']} "
+                "starts at that byte",
             )
     for item in _items(disk, stem + ".timeindex"):
         if segment.max_timestamp_by_offset.get(item["offset"]) != item["timestamp"]:
@@ -313,8 +320,8 @@ def _verify_aborted(disk: RealDisk, segment: SegmentSummary, path: str) -> Itera
         if (producer_id, last) not in segment.abort_markers:
             yield Problem(
                 path,
-                f"producer {producer_id}: no marker at {last} aborts offsets {first} to {last}, "
-                "but this index lists them",
+                f"producer {producer_id}: no marker at {last} aborts offsets {first} to {last}, but this transaction "
+                "index lists those offsets as aborted",
             )
 
 

@@ -76,7 +76,9 @@ class RecordEncoder:
             return self._serde.encoder(subject, version, message)
         except RegistryError as error:
             if error.is_not_found and _SCHEMA_FILE.fullmatch(schema):
-                raise ValueError(f"--{part}-schema: {schema} is neither a file nor a subject.") from None
+                raise ValueError(
+                    f"--{part}-schema: {schema} is neither an existing file nor a subject in the schema registry."
+                ) from None
             raise
 
     def encode(self, message: Message) -> Message:

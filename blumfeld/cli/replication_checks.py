@@ -89,7 +89,7 @@ class ReplicationChecks:
             yield Problem(
                 "offline-partitions",
                 f"{len(partitions)} partition(s) have no leader and are offline: {_format_partitions(partitions)}",
-                f"{first}; if that is impossible, accept the loss of records: {last_resort}",
+                f"{first}; if that is impossible, accept the loss of records and run: {last_resort}",
             )
 
     def _under_replicated(self) -> Iterator[Problem]:
@@ -123,8 +123,8 @@ class ReplicationChecks:
             factor = min(INTERNAL_REPLICATION_FACTOR, len(self._running))
             yield Problem(
                 "internal-topics",
-                f"internal topics have only one replica, so consumer groups or transactions stop if one of the"
-                f" {len(self._running)} brokers fails: {', '.join(topics)}",
+                f"consumer groups or transactions can stop if one of the {len(self._running)} brokers fails, because "
+                f"these internal topics have only one replica: {', '.join(topics)}",
                 "replicate them: "
                 + self._command(f"reassign {_topic_options(topics)} --replication-factor {factor} --execute"),
             )

@@ -165,5 +165,7 @@ async def _resolve_resource(cluster: ClusterClient, broker: int | None, all_brok
     if broker not in brokers:
         raise click.ClickException(f"Broker {broker} is not registered. The brokers are {','.join(map(str, brokers))}.")
     if brokers[broker].is_fenced:
-        raise click.ClickException(f"Broker {broker} is down. Start it first: only the broker can serve its configs.")
+        raise click.ClickException(
+            f"Broker {broker} is down. Start it first, because a broker's configs can be read only from that broker."
+        )
     return str(broker), broker

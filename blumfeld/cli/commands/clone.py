@@ -75,7 +75,9 @@ def command(
     except ValueError as error:
         raise click.ClickException(str(error)) from error
     if source is None:
-        raise click.UsageError("Missing the source cluster: give HOST:PORT, or bootstrap.servers in --command-config.")
+        raise click.UsageError(
+            "Missing the source cluster: give HOST:PORT, or set bootstrap.servers in the --command-config file."
+        )
     if to is not None or save is not None:
         for option in _UP_OPTIONS:
             if context.get_parameter_source(str(option.name)) is ParameterSource.COMMANDLINE:
@@ -86,7 +88,7 @@ def command(
     client_command(_read)(bootstrap=source, command_config=command_config, topics=topics, records=records, seeds=seeds)
     (seed,) = seeds
     record_count = sum(len(topic.records) for topic in seed.topics)
-    hint = "" if records else " (use --records N to copy the last N of each partition)"
+    hint = "" if records else " (use --records N to copy the last N records of each partition)"
     click.echo(f"{source}: topics {len(seed.topics)}, records {record_count}{hint}, ACLs {len(seed.acls)}", err=True)
     if to is not None:
         client_command(_write)(bootstrap=to, command_config=to_command_config, seed=seed)

@@ -41,7 +41,7 @@ CONNECT_TIMEOUT_MS = 3_000
 @click.option(
     "--port",
     type=Integer(0, 65535),
-    help="Port of the web console; 0 picks a free port.  [default: 9080, or a free port]",
+    help="Port of the web console; 0 picks a free port.  [default: 9080, or a free port if 9080 is taken]",
 )
 @click.option(
     "--host", default=HOST, show_default=True, help="Address to listen on. A non-loopback address requires a password."
@@ -167,7 +167,8 @@ def _create_registry_client(registry: RegistryOptions | None, *, may_hold_creden
     client = registry.create_optional_client()
     if client is not None and client.has_credentials and not (registry.is_selected or may_hold_credentials):
         warn_of_ignored_registry(
-            "The registry connection uses credentials, which requires a password-protected console."
+            "The schema registry connection uses credentials, and the console has no password to protect them. Set a "
+            "console password with --password-file."
         )
         return None
     return client
@@ -186,7 +187,7 @@ def _check_password_required(host: str, password: str, *, has_credentials: bool,
         raise StartError(f"The console needs a password because {host} is reachable from other machines: {hint}.")
     if has_credentials and not no_password:
         raise StartError(
-            "The console needs a password because every local user could otherwise use its "
+            "The console needs a password because every local user could otherwise act with the console's "
             f"credentials: {hint}. To accept that risk, use --no-password."
         )
 

@@ -44,8 +44,8 @@ POLL_INTERVAL_S: Final = 0.2
     "factor",
     type=Integer(min=1),
     help=(
-        "Keep at most this many replicas of each partition that has a replica on BROKER. Use this option if "
-        "too few brokers remain for the current replication factor."
+        "Reduce the replication factor to at most this number for each partition that has a replica on BROKER. Use "
+        "this option if too few brokers remain for the current replication factor."
     ),
 )
 @click.option(
@@ -105,8 +105,9 @@ async def command(
         plan.show(f"Broker {broker} holds no replicas.")
     if offline and not unclean:
         text = (
-            f"{len(offline)} partition(s) of broker {broker}, such as {offline[0]}, have no leader to copy from."
-            " Start the brokers that hold their records. If the records are lost, add --unclean to accept that."
+            f"{len(offline)} partition(s) of broker {broker}, such as {offline[0]}, have no leader to copy from. "
+            "Start the brokers that hold their records. If the records are lost, add --unclean to continue without "
+            "them."
         )
         if execute:
             raise click.ClickException(f"{text}\nNothing was changed.")
@@ -140,7 +141,7 @@ async def command(
         steps += (
             []
             if old_directory is None
-            else [f"`up` no longer starts node {broker}. Delete its old files in {old_directory}."]
+            else [f"`blumfeld up` no longer starts node {broker}. Delete its old files in {old_directory}."]
         )
     if as_json:
         result = {
@@ -226,6 +227,6 @@ async def _voter_step(cluster: ClusterClient, broker: int) -> str | None:
     else:
         step = f"Node {broker} is also a controller. Remove it from the quorum: {remove}."
     if not any(each.name == KRAFT_VERSION and each.level for each in await describe_features(cluster)):
-        step += " The voters are fixed by controller.quorum.voters, so first run"
+        step += " The quorum is static (controller.quorum.voters), so first run"
         step += " `blumfeld features --dynamic-quorum --execute`."
     return step

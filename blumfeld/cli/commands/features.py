@@ -101,4 +101,6 @@ async def _enable_dynamic_quorum(
     rows = [(KRAFT_VERSION, 0, 1)] if is_static else []
     show(rows, ("feature", "level", "new level"), as_json=as_json, empty_message="The quorum is already dynamic.")
     if is_static and not execute and not as_json:
-        click.echo("Nothing was changed. Add --execute to apply this; it cannot be undone.", err=True)
+        click.echo(
+            "Nothing was changed. Add --execute to make the quorum dynamic; this change cannot be undone.", err=True
+        )

@@ -160,7 +160,7 @@ def command(
         plan = resolved.plan
         if standalone and len(plan.nodes) > 1:
             raise click.UsageError(
-                "--standalone formats a single node and cannot be used for a cluster with several --brokers."
+                "--standalone formats a single node and cannot be used for a cluster with several brokers."
             )
         if credentials or resolved.config.has_secrets:
             os.umask(0o077)  # make the files private, as `up` does

@@ -350,7 +350,7 @@ def _from_json(
         elif found.partition is not None and found.partition >= partitions:
             if not has_warned:
                 click.echo(
-                    f"Partition {found.partition} does not exist. Records that name a missing partition are "
+                    f"Partition {found.partition} does not exist. Records that specify a nonexistent partition are "
                     "partitioned by key instead.",
                     err=True,
                 )

@@ -48,7 +48,10 @@ def _parse_voter(context: click.Context, parameter: click.Parameter, text: str |
     help="Make this controller a voter. It must already be running as an observer.",
 )
 @click.option(
-    "--remove", type=int, metavar="ID", help="Remove this controller from the voters. It can be stopped afterwards."
+    "--remove",
+    type=int,
+    metavar="ID",
+    help="Remove this controller from the quorum's voters. You can then stop the controller.",
 )
 @json_option
 @client_command

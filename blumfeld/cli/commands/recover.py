@@ -63,7 +63,10 @@ def _locked(execute: bool, data: str | None, config_file: str | None, settings: 
         plan, configs = resolved.plan, {resolved.node_id: resolved.config}
         home = resolved.home if resolved.home is not None and is_cluster_directory(resolved.home) else None
         if not resolved.config.keeps_data:
-            raise click.UsageError("Name the stopped node with --data, --config or the KAFKA_* variables, as for `up`")
+            raise click.UsageError(
+                "No data directory is configured. Select the stopped node with --data, --config or the KAFKA_* "
+                "variables, as for `blumfeld up`."
+            )
         if home is not None:
             plan = Plan.load(os.path.join(home, PLAN_FILE))
             configs = {node.id: resolve_planned(plan, node.id, request, os.environ).config for node in plan.nodes}
@@ -122,8 +125,8 @@ def command() -> None:
     "--metadata",
     type=click.Path(exists=True, file_okay=False),
     help=(
-        "Rebuild the quorum from this metadata backup, and restore the stray partition logs of the topics in "
-        "the backup."
+        "Rebuild the quorum from this metadata backup. Also restore the partition logs that were renamed to *-stray, "
+        "if their topics are in the backup."
     ),
 )
 def quorum(node: int | None, metadata: str | None, execute: bool, **where: Any) -> None:
@@ -151,7 +154,10 @@ def quorum(node: int | None, metadata: str | None, execute: bool, **where: Any) 
 @click.option(
     "--cluster-id",
     callback=check_cluster_id,
-    help="Make the node join a copied cluster. Pass the new cluster ID that `blumfeld recover copy` assigned.",
+    help=(
+        "Make the node join a copy of its cluster. Pass the cluster ID that `blumfeld recover copy` assigned to "
+        "the copy."
+    ),
 )
 def rejoin(node: int | None, cluster_id: str | None, execute: bool, **where: Any) -> None:
     """Clear a former voter's metadata so that it can join the rebuilt quorum. Its partition logs are kept.
@@ -170,7 +176,8 @@ def rejoin(node: int | None, cluster_id: str | None, execute: bool, **where: Any
             )
         if cluster_id is not None and target.home is not None:
             raise click.UsageError(
-                "--cluster-id applies only to a node configured by properties. For --data, use `recover copy`."
+                "--cluster-id cannot be used with a --data directory that contains cluster.json. To change the "
+                "cluster ID of that directory, use `blumfeld recover copy`."
             )
         _finish(plan_rejoin(nodes, cluster_id), execute)
 

@@ -97,7 +97,7 @@ class _Server:
     "host_names",
     multiple=True,
     metavar="NAME",
-    help="Accept this name in the Host header, in addition to localhost and IP addresses; repeatable.",
+    help="Accept this host name in the HTTP Host header, in addition to localhost and IP addresses; repeatable.",
 )
 @click.option(
     "--ready-file",

@@ -92,7 +92,10 @@ def _parse_seed(context: click.Context, parameter: click.Parameter, text: str | 
     try:
         return None if text is None else chaos.parse_seed(text)
     except ValueError as error:
-        raise click.BadParameter(f"{error}. Write --chaos=SEED, or put -- before the command.") from error
+        raise click.BadParameter(
+            f"{error}. Write --chaos=SEED to set a seed. For a random seed, put -- before the command, as in "
+            "`--chaos -- CMD`."
+        ) from error
 
 
 def _run(words: Sequence[str], for_up: Sequence[str], has_free_port: bool, seed: int | None) -> None:
@@ -205,9 +208,9 @@ def _open_control_port(broker: _UpProcess, ready: Ready, cleanup: ExitStack) -> 
     from blumfeld.testing.cluster_port import ClusterPort
 
     restart_problem = (
-        "cannot stop or restart a single broker with TLS, authentication or a console, or with a schema registry, "
-        "because the broker's process also manages the generated client config files, the console and the "
-        "registry: use --brokers 3"
+        "cannot stop or restart a single broker with TLS, authentication or a console. The same applies with a "
+        "schema registry. In a one-broker cluster, the broker's process also manages the generated client config "
+        "files, the console and the registry. Use --brokers 3 to run the brokers in separate processes."
     )
     is_restartable = not (ready.clients or ready.console or ready.registry)
     port = ClusterPort([broker], ready.control.values(), None if is_restartable else restart_problem)

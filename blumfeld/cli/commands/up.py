@@ -105,7 +105,7 @@ class _UpCommand(click.Command):
     is_flag=False,
     flag_value="",
     metavar="[[HOST:]PORT]",
-    help="Also serve the web console, by default on port 9080 or a free port.",
+    help="Also serve the web console, by default on port 9080, or on a free port if 9080 is taken.",
 )
 @click.option(
     "--registry",

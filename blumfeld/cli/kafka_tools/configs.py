@@ -101,7 +101,9 @@ def _entities(options: Namespace) -> Entities:
     if not entities:
         raise ValueError("--entity-type is required")
     if len(entities) > 1 and entities.keys() != {"users", "clients"}:
-        raise ValueError("only the entity types users and clients can be combined")
+        raise ValueError(
+            "these entity types cannot be combined; the only supported combination is `users` with `clients`"
+        )
     for kind, name in entities.items():
         if name is None and (options.action == "alter" or kind == "broker-loggers"):
             raise ValueError(f"--entity-type {kind} requires --entity-name")
@@ -125,7 +127,10 @@ def _changes(options: Namespace) -> dict[str, str | None]:
         while position < len(text):
             match = _ASSIGNMENT.match(text, position)
             if match is None:  # the text may hold a password, so the message does not repeat it
-                raise ValueError("--add-config must be NAME=VALUE,... with square brackets around a value with commas")
+                raise ValueError(
+                    "--add-config must be a comma-separated list of NAME=VALUE pairs; put square brackets around "
+                    "a value that contains commas"
+                )
             added[match[1]] = (match[2] or match[3] or "").strip()
             position = match.end()
     deleted = [name.strip() for text in options.delete_config for name in text.split(",") if name.strip()]
@@ -142,7 +147,10 @@ async def _alter(cluster: ClusterClient, entities: Entities, changes: Mapping[st
         await Configs(cluster).change(_RESOURCES[kind], name or EVERY_BROKER, changes)
     elif changes.keys() & set(users.MECHANISMS):
         if list(entities) != ["users"] or not name or changes.keys() - set(users.MECHANISMS):
-            raise ValueError("SCRAM credentials require one named user, and cannot be changed together with quotas")
+            raise ValueError(
+                "SCRAM credentials can be changed only for one named user at a time, and not in the same command "
+                "as quotas"
+            )
         await _alter_credentials(cluster, name, changes)
     else:
         entity = {_QUOTA_TYPES[entity_type]: entity_name or None for entity_type, entity_name in entities.items()}
@@ -158,7 +166,9 @@ def _rate(key: str, value: str) -> float:
     try:
         return float(value)
     except ValueError:
-        raise ValueError(f"{key} must be a SCRAM mechanism, or a quota with a numeric value") from None
+        raise ValueError(
+            f"cannot set {key}: it is not a SCRAM mechanism, and its value is not a number, which a quota requires"
+        ) from None
 
 
 async def _alter_credentials(cluster: ClusterClient, user: str, changes: Mapping[str, str | None]) -> None:

@@ -27,7 +27,11 @@ def main(arguments: Sequence[str]) -> int:
     parser = ToolParser("kafka-topics")
     parser.add_bootstrap()
     parser.add_actions(*_TOPIC_ACTIONS)
-    parser.add_argument("--topic", action=SingleValue, help="A name for --create, otherwise a regular expression.")
+    parser.add_argument(
+        "--topic",
+        action=SingleValue,
+        help="The topic name for --create; for other actions, a regular expression that matches topic names.",
+    )
     parser.add_argument("--partitions", type=int, default=-1)
     parser.add_argument("--replication-factor", type=int, default=-1)
     parser.add_argument("--config", action="append", default=[], metavar="NAME=VALUE")
@@ -43,7 +47,7 @@ def main(arguments: Sequence[str]) -> int:
         if options.config:
             parser.error("--alter cannot change configs; use kafka-configs --alter")
         if options.replication_factor != -1:
-            parser.error("--alter cannot change the replication factor")
+            parser.error("--alter cannot change the replication factor; use `blumfeld reassign --replication-factor`")
         if options.partitions == -1:
             parser.error("--alter requires --partitions")
     return run_with_client(options, lambda cluster: _TOPIC_ACTIONS[options.action](cluster, options))
