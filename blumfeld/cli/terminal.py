@@ -16,9 +16,9 @@ from blumfeld.env.platform import system
 
 @contextmanager
 def own_foreground() -> Iterator[None]:
-    """Make this process the terminal's foreground process group for the duration of the context.
+    """Move this process into its own process group, which owns the terminal until the context exits.
 
-    Do nothing if the process is not already running in the foreground.
+    Do nothing if the process runs as a background job.
     """
     hand_back = system.take_foreground(sys.stdin.fileno())
     try:
