@@ -27,7 +27,8 @@ def check_node(data: str, node_id: int, cluster_id: str | None) -> None:
         raise PlanError(f"{data} has no node {node_id}: its nodes are {', '.join(map(str, nodes))}")
     if len(nodes) == 1:
         raise PlanError(
-            f"node {node_id} is the only node of {data}: run this command without --data, and stop using that directory"
+            f"cannot remove node {node_id} from {data}, because it is the only node stored there. Run this command "
+            "without --data, and do not start a broker from that directory afterwards"
         )
 
 

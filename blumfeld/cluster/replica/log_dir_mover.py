@@ -151,7 +151,7 @@ class LogDirMover:
             self._unregister(running)
 
     async def stop(self) -> None:
-        """Cancel all move tasks and wait for their work in threads."""
+        """Cancel all move tasks, and wait until the operations that they started in worker threads have finished."""
         self._stopped = True
         for task in self._tasks:
             task.cancel()
