@@ -1,6 +1,6 @@
-"""Join and split paths as plain strings with forward slashes, independently of any disk.
+"""Join and split paths as plain strings with forward slashes, without accessing the file system.
 
-On Windows, backslashes separate names too.
+On Windows, a backslash is also a path separator.
 
 Invariant: results have no trailing slash.
 """
