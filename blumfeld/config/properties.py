@@ -26,7 +26,7 @@ def parse_properties(content: bytes, source: str = "properties file") -> dict[st
     properties = {}
     for number, line in _logical_lines(decode(content)):
         match = _ENTRY.fullmatch(line)
-        assert match is not None, "every line matches, because the name and the value may be empty"
+        assert match is not None, "_ENTRY must match every line, because it accepts an empty name and value"
         name, value = match.groups()
         try:
             properties[unescape(name)] = unescape(value)

@@ -63,8 +63,8 @@ def version(state: State, subject: str, number: int, *, deleted: bool = False) -
 def by_id(state: State, schema_id: int, hint: str) -> Version:
     """Return a schema version that has the given schema ID. Raises RegistryError if there is none.
 
-    The ID is looked up in the context of the subject `hint`. If that is the default context and the ID is not found
-    there, the search continues in the other contexts, but only under the subject name in `hint`.
+    `hint` is a subject name, optionally prefixed with a schema context. That context is searched first. If it is the
+    default context and lacks the ID, the subjects with the same name in the other contexts are searched.
     """
     context, name = split(hint)
     found = state.by_id.first((context, schema_id))

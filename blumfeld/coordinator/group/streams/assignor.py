@@ -89,7 +89,10 @@ class _Quota:
         self.limit = -(-tasks // members)
 
     def update(self, count: int) -> None:
-        """Record a member's new task count, and recompute the limit if the member has reached it."""
+        """Record a member's new task count, and update the per-member task limit.
+
+        Once a member reaches the limit, the remaining tasks are divided among the other members.
+        """
         if count == self.limit:
             self._members -= 1
             self._tasks -= count
