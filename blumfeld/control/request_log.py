@@ -108,7 +108,7 @@ class RequestLog:
     def begin(
         self, key: ApiKey, context: Context, request: Request, partitions: Iterable[PartitionRef] | None, clock: Clock
     ) -> RequestEntry:
-        """Add an entry for a newly received request and return it."""
+        """Record a newly received request in the request log, and return the new log entry."""
         self._clock = clock
         topics: dict[str, list[int]] = {}
         for topic, index in islice(partitions or (), MAX_PARTITIONS):

@@ -69,8 +69,8 @@ class ConsoleProcess(ServerProcess):
     Args:
         address: `[HOST:]PORT`, or empty for the default address.
         properties: The client properties with which the console connects to the cluster.
-        secured: The name of a service that requires authentication, such as "cluster", or empty. If a name is given,
-            the console needs a password, because its users reach that service with the console's credentials.
+        secured: "cluster" or "registry" if the console authenticates to that server, and otherwise empty. If it is
+            not empty, the console requires a password, because all visitors share the console's credentials.
     """
 
     def __init__(self, address: str, properties: Mapping[str, str], *, secured: str = "") -> None:

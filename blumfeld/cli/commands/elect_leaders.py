@@ -112,7 +112,7 @@ def _explain(partition: TopicPartition, state: PartitionState, result: ElectionR
     preferred = state.replicas[0]
     if result.code == ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE:
         fix = (
-            "`blumfeld doctor` shows how to bring the partition back"
+            "Run `blumfeld doctor` to see how to bring the partition online"
             if state.is_offline
             else "Retry when that replica is in sync"
         )

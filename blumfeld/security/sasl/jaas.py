@@ -193,7 +193,10 @@ def _describe_option(word: str, options: dict[str, str]) -> str:
 
     The description never includes text that may be part of an unquoted secret.
     """
-    return f"the option after {list(options)[-1]} (is its value quoted?)" if options else f"option {word}"
+    if not options:
+        return f"option {word}"
+    previous = list(options)[-1]
+    return f"the option after {previous} (if the value of {previous} contains spaces, put it in quotes)"
 
 
 def _tokens(text: str) -> Iterator[_Token]:

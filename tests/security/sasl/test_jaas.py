@@ -32,7 +32,7 @@ def test_login_module_and_options_are_parsed(text: str, options: dict[str, str])
         (f'{PLAIN} required password="topsecret"', "`;` is missing after the last option"),
         (f'{PLAIN} required password="topsecret;', "unterminated quote on line 1"),
         (f'{PLAIN} password="topsecret";', "`required` is missing after"),
-        (f"{PLAIN} required password=top topsecret;", "is its value quoted"),
+        (f"{PLAIN} required password=top topsecret;", "password contains spaces, put it in quotes"),
         (f"{PLAIN} required password=;", "the value of option password is missing before `;`"),
         ("", "no login module"),
         (f"{PLAIN}", "is missing at the end"),
