@@ -84,7 +84,7 @@ def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningBroker]:
         ("listeners", "{first},TLS://127.0.0.1:0", "ssl.keystore"),
         ("listeners", "{first},LOGIN://127.0.0.1:0", "sasl"),
         ("listener.security.protocol.map", "nonsense", "NAME:PROTOCOL"),
-        ("listener.security.protocol.map", "PLAINTEXT:SSL", "keeps PLAINTEXT:PLAINTEXT"),
+        ("listener.security.protocol.map", "PLAINTEXT:SSL", "keeps the entry PLAINTEXT:PLAINTEXT"),
         ("max.connections.per.ip.overrides", "nonsense", "max.connections.per.ip.overrides"),
     ],
 )

@@ -661,7 +661,7 @@ def test_corrupt_leader_epoch_is_logged_and_fixed_by_the_next_leader(
 
     with caplog.at_level("INFO"):
         follow(1)
-    assert caplog.text.count("from offset 2 to 1") == 1
+    assert caplog.text.count("from log end offset 2 to offset 1") == 1
     assert caplog.text.count("a batch at or after offset 1 has a wrong leader epoch") == 1
     world.elect(3, [3])
     follow(3)
