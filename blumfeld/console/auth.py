@@ -95,7 +95,7 @@ class Authenticator:
         return f"{expires_at}.{self._sign('session', expires_at)}"
 
     def is_valid_session(self, cookie: str) -> bool:
-        """Return whether the session cookie is genuine and unexpired. Without a password, always return True."""
+        """Return whether the session cookie is genuine and unexpired, or True if the console has no password."""
         if not self._password:
             return True
         expires_at, _, signature = cookie.partition(".")

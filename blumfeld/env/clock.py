@@ -36,7 +36,10 @@ class Clock(Protocol):
         ...
 
     def elapsed(self) -> float:
-        """Return a monotonic time in seconds. Unlike `monotonic`, tests can freeze and advance it."""
+        """Return the seconds of a monotonic clock that tests can freeze and advance.
+
+        Tests cannot control the clock that `monotonic` reads.
+        """
         ...
 
 

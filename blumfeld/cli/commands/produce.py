@@ -52,7 +52,8 @@ def parse_encoding(name: str) -> str:
     except (LookupError, ValueError):
         pass
     raise click.BadParameter(
-        f"{name!r} is not a known text encoding. Use a name such as utf-8, utf-16, cp1252 or gbk, or bytes."
+        f"{name!r} is not a known text encoding. Use a name such as utf-8, utf-16, cp1252 or gbk. To send the input "
+        "unchanged, use the name 'bytes'."
     )
 
 
