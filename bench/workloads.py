@@ -1,9 +1,9 @@
 """Measures eight sustained workloads beside a warmed-up Apache Kafka, using a low-overhead Go client (franz-go).
 
-The workloads are defined in load_generator/workloads.go. Only one cluster runs at a time. Each round starts a fresh
-cluster of every implementation, and the order is reversed after each round. Before each measurement, the workload runs
-for 2 s, or on a JVM until the JIT compiler has used less than 5% of the CPU time for 6 s. The ratio compares the first
-two columns.
+The workloads are defined in load_generator/workloads.go. Each implementation has one cluster for all rounds, so that a
+JVM keeps its compiled code. Only one cluster is under load at a time, and the order is reversed after each round.
+Before each measurement, the workload runs for 2 s, or on a JVM until the JIT compiler has used less than 5% of the CPU
+time for 6 s. The ratio compares the first two columns.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -100,17 +101,29 @@ def _factories(options: argparse.Namespace) -> dict[str, MakePeer]:
     return found
 
 
+@contextmanager
+def _running(factories: Mapping[str, MakePeer], nodes: int) -> Iterator[dict[str, Peer]]:
+    """Start a cluster of each implementation, and stop all of them on exit."""
+    with ExitStack() as stack:
+        clusters = {}
+        for name, make in factories.items():
+            home = stack.enter_context(tempfile.TemporaryDirectory())
+            clusters[name] = peer = stack.enter_context(make(Path(home) / "peer", nodes))
+            peer.start()
+            peer.wait_ready()
+        yield clusters
+
+
 def measure(program: Path, options: argparse.Namespace, machine: Machine) -> tuple[Figures, list[str], list[str]]:
     """Run all rounds. Return the figures, the failed measurements and the measurements of a cold JVM."""
     factories = _factories(options)
     figures, failed, cold = Figures(list(factories)), [], []
     for nodes in options.nodes:
-        for number in range(options.rounds):
-            for name in reversed(factories) if number % 2 else factories:
-                print(f"{name}: {nodes} broker(s), round {number + 1}", file=sys.stderr, flush=True)
-                with tempfile.TemporaryDirectory() as home, factories[name](Path(home) / "peer", nodes) as peer:
-                    peer.start()
-                    peer.wait_ready()
+        with _running(factories, nodes) as clusters:
+            for number in range(options.rounds):
+                for name in reversed(clusters) if number % 2 else clusters:
+                    print(f"{name}: {nodes} broker(s), round {number + 1}", file=sys.stderr, flush=True)
+                    peer = clusters[name]
                     for workload in options.only:
                         run = partial(run_workload, program, peer, workload, options.seconds, options.warm_up)
                         result = machine.undisturbed(run, peer.pids)
