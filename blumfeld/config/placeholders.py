@@ -2,8 +2,8 @@
 
 `launch/providers.py` resolves them. This module decides which unresolved ones are errors, and does no I/O.
 
-Invariant: a placeholder is never accepted as literal text if it makes up a whole password, or if its provider has a
-conventional name such as `env` or `file` (`USUAL_NAMES`).
+Invariant: in a known static property or a sensitive dynamic config, a placeholder is never accepted as literal text if
+it makes up a whole password, or if its provider has a conventional name such as `env` or `file` (`USUAL_NAMES`).
 """
 
 from __future__ import annotations

@@ -4,8 +4,9 @@ A stream is the sequence of requests of one API for one resource: a topic, a gro
 requests of a stream get the highest fault probability, because a typical test sends only a few requests.
 
 Invariants:
-- The fault for a request depends only on the seed, the order in which the API's streams began, and the request's
-  position in its stream. It does not depend on time or on resource names, which tests often generate randomly.
+- The scheduled effect depends only on the seed, the order in which the API's streams began, and the request's position
+  in its stream, not counting the exempt retries described below. It does not depend on time or on resource names, which
+  tests often generate randomly.
 - `EFFECTS` lists five outcomes for each API. Over five runs with consecutive seeds, a stream's first request receives
   each of those outcomes.
 - If a client's request receives a fault, that client's next request in the stream is never affected, so that a single

@@ -6,7 +6,7 @@ chunks start small and double as the file grows, and preallocated zeros use no m
 
 Invariants:
 - The unwritten bytes of a chunk are zero.
-- If a truncation ends inside a chunk, that chunk is replaced and never reused.
+- If a truncation removes written bytes and ends inside a chunk, that chunk is replaced and never reused.
 - The bytes written to all files never exceed `max_bytes`. An append past the limit raises ENOSPC and changes nothing.
 """
 

@@ -4,7 +4,8 @@
 version of a message is first used, only from the schema and never from input. `schema.Message` caches the functions.
 
 Invariants:
-- A single `struct` call packs or unpacks adjacent fixed-width fields and the length prefix that follows them.
+- A single `struct` call packs or unpacks adjacent fixed-width fields and the length prefix that follows them. The
+  exceptions are multi-byte varint prefixes and, when encoding, the prefixes of numeric and UUID arrays.
 - Generated functions neither recurse nor call each other per field: nested structs are inlined.
 """
 

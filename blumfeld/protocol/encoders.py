@@ -5,7 +5,8 @@ and become separate parts of the result.
 
 Invariants:
 - A non-default value that the version cannot represent raises UnsupportedFieldError, unless the field is ignorable. A
-  null in a non-nullable field also raises UnsupportedFieldError.
+  null in a non-nullable field also raises UnsupportedFieldError, except that a Bool is written as false and a tagged
+  array is omitted.
 - Tagged fields are written in ascending tag order and omitted if they have their default value. Unknown tagged fields
   that were decoded are written back.
 """

@@ -4,9 +4,9 @@ Each operation returns the records to append to the `_schemas` topic. The regist
 records are applied. The operations do no I/O, and raise RegistryError, InvalidSchemaError or `analysis.Pending`.
 
 Invariants:
-- A new schema ID exceeds every ID ever used in its context (a namespace of subjects and IDs). A permanent delete
+- A generated schema ID exceeds every ID ever used in its context (a namespace of subjects and IDs). A permanent delete
   therefore also appends a record of the context's highest ID.
-- A version cannot be deleted until every version that references it has been deleted.
+- A version cannot be deleted while a live version references it, unless both are deleted together with their subject.
 """
 
 from __future__ import annotations

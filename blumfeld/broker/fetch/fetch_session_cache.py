@@ -16,8 +16,8 @@ Invariants:
   subscribed have no effect.
 - A follower fetches each partition in only one session. Adding a partition to a session closes the follower's other
   sessions that contain the partition. If a delayed duplicate request closes the current session this way, the follower
-  sees that the session is gone and resends its offsets. (Apache Kafka reapplies every offset on each fetch instead.) A
-  request never closes a session that has a newer broker epoch.
+  sees that the session is gone and resends its offsets. (Apache Kafka reapplies every offset on each fetch instead.)
+  Adding a partition never closes a session whose broker epoch is newer than the request's.
 - There are at most `slots` sessions. A full cache evicts the least recently used session if it has been idle for two
   minutes, or else a consumer's session if a follower needs the slot. Otherwise the fetch gets no session. (Apache Kafka
   also considers session sizes.)

@@ -10,9 +10,10 @@ exempt, and acks=0 requests are exempt from the request time quota.
 Invariants:
 - Clients without a quota are unaffected.
 - A client with a quota has one request in progress per connection, even for Produce.
-- A Fetch over the quota gets a response without records, and the withheld bytes are not counted. However, if the client
-  has no other usage in the quota window, it gets the records and is throttled afterwards. Otherwise, records that alone
-  exceed the quota could never be delivered. A ShareFetch always gets its records and is throttled afterwards.
+- A Fetch over the quota gets a response without records, and the withheld bytes are not counted. However, if the
+  response exceeds `consumer_byte_rate` and the client has fetched nothing else in the quota window, the client gets the
+  records and is throttled afterwards. Otherwise, records that alone exceed the quota could never be delivered. A
+  ShareFetch always gets its records and is throttled afterwards.
 """
 
 from __future__ import annotations

@@ -11,13 +11,14 @@ Invariants:
   with its declared length.
 - Reading pauses while the client does not consume its responses or too many requests are queued. Some queueing is
   allowed because a disconnect can only be detected by reading.
-- A frame that needs its own buffer is not read while the `queued.max.request.bytes` budget, if set, is used up.
+- If `queued.max.request.bytes` is set, a frame that needs its own buffer is read only after its size has been reserved
+  in that budget. The reservation waits while the budget is used up.
 - Requests start only during a turn, which is one run of this connection by the scheduler (`concurrency/scheduler.py`).
   The responses that are ready are written when the turn ends, or earlier if they reach `FLUSH_THRESHOLD_BYTES`. A
   response that completes later needs another turn.
-- After a disconnect, no responses are sent. Queued read-only requests and classic group membership requests
-  (`DROPPABLE_APIS`) are dropped. Other requests that were waiting only for the scheduler, or for an acks=0 Produce
-  request that is being validated, still run in order.
+- After a disconnect, no responses are sent. Queued requests in `DROPPABLE_APIS` (most read-only requests, plus
+  JoinGroup, SyncGroup and Heartbeat) are dropped. Other requests that were waiting only for the scheduler, or for an
+  acks=0 Produce request that is being validated, still run in order.
 """
 
 from __future__ import annotations

@@ -6,8 +6,8 @@ by a worker thread. A response of any size therefore uses little memory, even if
 
 Invariants:
 - Bytes are sent in the order in which they were queued.
-- `BYTES_PER_ITERATION` is divided among the senders that have queued data. A sender writes at most its share of those
-  bytes in one event loop iteration.
+- `BYTES_PER_ITERATION` is divided among the senders that have queued data. Each share is at least `MIN_SHARE_BYTES`. A
+  sender writes at most its share of file data in one event loop iteration.
 - If queued records are truncated from the log, the connection is closed. Wrong bytes are never sent.
 """
 

@@ -1,9 +1,9 @@
 """The SASL state that a listener's connections share: mechanisms, limits and failure logging.
 
 Invariants:
-- An authentication is aborted after `AUTHENTICATION_TIMEOUT_S`. The oldest authentication is also aborted if more than
-  `MAX_PENDING` are in progress, or if more than `MAX_LARGE_PENDING` of them are buffering large messages, so
-  unauthenticated clients cannot exhaust memory.
+- An authentication is aborted after `AUTHENTICATION_TIMEOUT_S`. If more than `MAX_PENDING` authentications are in
+  progress, the oldest is aborted. If more than `MAX_LARGE_PENDING` are buffering large messages, the first that began
+  to do so is aborted. Unauthenticated clients therefore cannot exhaust memory.
 - Log messages never contain secrets and are rate-limited.
 """
 

@@ -10,7 +10,7 @@ Invariants:
 - For each partition, a page has all matching records between the offsets at which the page starts and ends, so no
   record is repeated or skipped.
 - If the records of each partition are in timestamp order, so are the results, within and across pages. To keep this
-  order, every partition is read at least once for each page, even if that exceeds the time limit.
+  order, every unfinished partition is read at least once for each page, even if that exceeds the time limit.
 - Every page advances the scan, unless the scan is complete. If an offset range of a backward scan holds too many bytes,
   a shorter range is read instead. A range of one offset is read whatever its size.
 - Each round of fetches reads all partitions that can contribute to the page, with concurrent requests to their leaders.

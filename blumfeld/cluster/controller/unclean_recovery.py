@@ -3,8 +3,8 @@
 The best log is the one whose last record has the highest leader epoch and, among those, the highest end offset. It
 holds every committed record that any other log holds. Brokers report their log ends in heartbeats (`log_ends.py`).
 
-A candidate is a replica that held every committed record when it left the ISR or ELR, but may have lost some since. The
-metadata lists the candidates as the last known ELR.
+A candidate is a replica that once held every committed record, but may have lost some since. The candidates are the
+members of the ISR (or of the ELR, if the ISR is empty) and of the last known ELR.
 
 Invariants:
 - An automatic election, which runs when unclean elections are not allowed, waits for every candidate whose log may
@@ -12,8 +12,8 @@ Invariants:
 - If a replica that is not a candidate has a better log than every candidate, the candidates may have lost records. The
   election then waits for all replicas.
 - A killed broker cannot always detect that its log was shortened. The election therefore waits up to one session
-  timeout for offline replicas if the best log belongs to a candidate that has just started. It does not wait if a
-  second replica has the same records as that candidate.
+  timeout for offline replicas if the best log belongs to a candidate that has just started. It does not wait if that
+  log is not empty and a second replica has the same records.
 - An automatic election needs evidence that the best log is complete. Either a candidate's log still exists, or a
   candidate's log was lost and the best log ends at the offset that this candidate recorded at its clean shutdown. A
   candidate's empty log counts as evidence only if no other replica has records.

@@ -6,8 +6,9 @@ This module holds the broker's state, its incarnation id and the task that sends
     any state ──controlled_shutdown──> PENDING_CONTROLLED_SHUTDOWN ──approved, or no controller──> SHUTTING_DOWN
 
 Invariants:
-- Each process has one incarnation id. Its first registration is retried until the controller accepts it, the controller
-  returns one of `FATAL_REGISTRATION_ERRORS`, or initial.broker.registration.timeout.ms expires.
+- Each process has one incarnation id. Its first registration is retried until the controller accepts it or
+  initial.broker.registration.timeout.ms expires. It fails immediately if the controller returns one of
+  `FATAL_REGISTRATION_ERRORS` or does not support the request.
 - DUPLICATE_BROKER_REGISTRATION is retried, because it means that the session of an earlier incarnation has not yet
   expired on the controller.
 - If the controller does not recognize the broker epoch, the broker registers again with the same incarnation id,

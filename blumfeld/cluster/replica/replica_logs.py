@@ -5,11 +5,11 @@ that has lost records.
 
 Invariants:
 - A log is deleted only if the metadata log has recorded its removal. Every other unwanted log is kept as a stray log
-  (renamed, not deleted).
+  (renamed, not deleted), unless the broker keeps its logs in memory.
 - A replica that has lost records is not opened, so it cannot lead or acknowledge anything. The replica can be opened
   again when another replica leads, when an unclean election accepts the loss, or when the files are restored. As an
-  exception, a partition's only replica continues without the missing records if files were removed and the remaining
-  ones are undamaged (`IncompleteLog`).
+  exception, a partition's only replica continues without the missing records if its log is missing or ends early, and
+  the remaining files are undamaged (`IncompleteLog`).
 """
 
 from __future__ import annotations

@@ -12,8 +12,8 @@ broker becomes its coordinator.
 
 Invariants:
 - The `done` callback of `send` is called at most once, in a later event loop iteration. It is not called in these
-  cases: `cancel_partition` has cancelled the markers, a later `send` has replaced them, or a partition leader reports
-  that a newer coordinator has taken over.
+  cases: `cancel_partition` or `stop` has cancelled the markers, a later `send` has replaced them, or a partition leader
+  reports that a newer coordinator has taken over.
 - A partition needs no further attempt when its leader reports that all in-sync replicas have the marker, when its
   leader returns an error that is in `FINAL_RESULTS`, or when the partition is deleted.
 - Memory is bounded by the coordinator's prepared transactions.

@@ -2,7 +2,8 @@
 
 The copy and the original cluster can then run at the same time.
 
-Invariant: only files inside the copy change, and the copy retains no address of the original cluster's nodes.
+Invariant: only files inside the copy change, and the copy retains no address that it would use to contact the original
+cluster.
 """
 
 from __future__ import annotations

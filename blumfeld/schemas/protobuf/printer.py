@@ -2,7 +2,7 @@
 
 Invariant: the printed text must give every declared message its original index (its position in the file or in the
 enclosing message), because Kafka records identify their message type by index. The implicit entry message of a map
-field also occupies an index, so the text keeps the relative order of nested messages and map fields.
+field also occupies an index, so the text keeps the same number of map fields before each nested message.
 """
 
 from __future__ import annotations

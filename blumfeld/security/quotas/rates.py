@@ -27,7 +27,7 @@ class Rate:
     """A per-second rate over a sliding window.
 
     Invariant: an expired sample is reset in place, and its start time becomes the time of the reset. The rate keeps
-    `quota.window.num` + 1 samples, because a sample that overlaps the start of the window still counts.
+    up to `quota.window.num` + 1 samples, because a sample that overlaps the start of the window still counts.
     """
 
     __slots__ = ("_current", "_samples", "_window")

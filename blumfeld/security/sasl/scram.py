@@ -7,8 +7,8 @@ Both sides prove that they know the password without sending it. The server stor
 two derived keys. As in Apache Kafka, there is no channel binding, and names are ASCII with `,` and `=` escaped as `=2C`
 and `=3D`.
 
-Invariant: an unknown user is rejected only in the last step, so that a client cannot tell which users exist. The server
-sends a fake salt for such a user, and that salt stays the same until the listener restarts.
+Invariant: an unknown user is rejected only in the last step, so that the failure looks like a wrong password. The
+server sends a fake salt for such a user, and that salt stays the same until the listener restarts.
 """
 
 from __future__ import annotations

@@ -3,9 +3,9 @@
 Checkpoints beyond the new end are lowered first, and later segments are deleted before earlier ones. A crash during
 truncation can therefore leave a log that is too long, but never one with a hole.
 
-Invariant: after a truncation, the log end offset is the end of the last remaining batch, which is at or below the
-requested offset. Apache Kafka differs: it sets the log end offset to exactly the requested offset, even inside a gap or
-a batch.
+Invariant: after a truncation, the log end offset is the end of the active segment's last batch, or that segment's base
+offset if it is empty. Both are at or below the requested offset. Apache Kafka differs: it sets the log end offset to
+exactly the requested offset, even inside a gap or a batch.
 """
 
 from __future__ import annotations

@@ -6,7 +6,8 @@ are not yet below the high watermark. Data records are never decoded.
 
 Invariants:
 - The state reflects the log below `end_offset`, apart from expired producers. Batches are validated on working
-  ("staged") copies of their producers' states. The copies replace the originals only after the write.
+  ("staged") copies of their producers' states. The copies replace the originals only after the write. The append fast
+  path needs no copy, because its validation only reads the state.
 - A producer with an open transaction never expires.
 - `ongoing`, the table of open transactions, is ordered by first offset.
 """

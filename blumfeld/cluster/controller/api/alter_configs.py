@@ -5,8 +5,8 @@ request, because only that broker knows its static configuration.
 
 Invariants:
 - Each resource is changed atomically and has its own result.
-- A record is written for a broker config even if its value is unchanged. If the value is a path, such as that of a
-  keystore, the record makes brokers reload the file (KAFKA-14136).
+- A record is written for a broker config even if its value is unchanged, because Apache Kafka brokers rely on that
+  record to reload a keystore at an unchanged path (KAFKA-14136).
 """
 
 from __future__ import annotations

@@ -19,7 +19,8 @@ Invariants:
   its previous epoch may have lost records, so it is removed from the eligible leader replicas (ELR) of every partition
   (KIP-966).
 - A controlled shutdown completes when the broker leads no partition and every active broker has applied the leader
-  changes. If the last two active brokers both shut down, they stop together instead (`joint_shutdown.py`).
+  changes. If the last two active brokers request a shutdown at about the same time, they stop together instead
+  (`joint_shutdown.py`).
 - If fencing, unfencing or a controlled shutdown affects many partitions, some partitions change immediately and
   `reconcile_partitions` changes the rest in later steps. All other changes of a broker's state update all partitions at
   once.
