@@ -181,6 +181,7 @@ class CompactionRound:
             if written:
                 removal.adopt_replacement(self.log, written, group)
                 yield partial(removal.finish_replacement, self.log, written, group)
+        self._check_not_aborted()  # After a truncation, `end` would raise the checkpoint over records that are dirty.
         batch_filter = self._filter
         return CompactionResult(
             end, self._bytes_read, self._bytes_written, batch_filter.records_read, batch_filter.records_kept

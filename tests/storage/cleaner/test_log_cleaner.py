@@ -137,6 +137,27 @@ def test_log_truncated_during_a_round_is_retried() -> None:
     assert harness.run() > 0
 
 
+@pytest.mark.parametrize("has_step_run", [False, True])
+def test_truncation_during_the_last_step_keeps_the_lowered_checkpoint(has_step_run: bool) -> None:
+    steps = CleanerHarness(dirty()).run()
+    harness = CleanerHarness(dirty())
+    log = harness.histories[0].log
+    harness.cleaner.checkpoints[("topic", 0)] = 10
+    harness.turn()
+    for _ in range(steps - 1):
+        harness.work()
+        harness.turn()
+    if has_step_run:
+        harness.work()
+    harness.cleaner.on_truncated("topic", 0, 0)
+    log.truncate_to(0)
+    if not has_step_run:
+        harness.work()
+    harness.turn()
+    assert not harness.cleaner.busy
+    assert harness.cleaner.checkpoints == {("topic", 0): 0}
+
+
 @pytest.mark.parametrize("steps", [0, 1, 2])
 def test_segment_deleted_by_retention_during_a_round_is_not_a_disk_error(steps: int) -> None:
     harness = CleanerHarness(dirty())
