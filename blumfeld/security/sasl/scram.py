@@ -8,7 +8,8 @@ two derived keys. As in Apache Kafka, there is no channel binding, and names are
 and `=3D`.
 
 Invariant: an unknown user is rejected only in the last step, so that the failure looks like a wrong password. The
-server sends a fake salt for such a user, and that salt stays the same until the listener restarts.
+server sends a fake salt for such a user, and that salt stays the same until the listener restarts. The fake
+iteration count is that of a stored credential, which the user's name selects.
 """
 
 from __future__ import annotations
@@ -130,14 +131,35 @@ def serve(context: SaslServerContext) -> Callable[[], ServerExchange]:
 
     kind, secret = SCRAM_MECHANISMS[context.mechanism], context.env.entropy.token(32)
     by_token = TokenCredentials(context, partial(new_credential, kind)).find
-    return lambda: ScramServer(kind, context.credential_store(), context.env.entropy, secret, by_token)
+    counts = IterationCounts(kind)
+    return lambda: ScramServer(kind, context.credential_store(), context.env.entropy, secret, by_token, counts)
+
+
+class IterationCounts:
+    """The iteration counts of one mechanism's stored credentials, cached until the credentials change."""
+
+    def __init__(self, kind: ScramMechanism) -> None:
+        self._number = kind.number
+        self._source: Mapping[tuple[str, int], UserScramCredentialRecord] | None = None
+        self._counts: list[int] = []
+
+    def select(self, credential_store: CredentialStore, seed: bytes) -> int:
+        """Return the iteration count of the credential that the random `seed` selects, or the minimum if none exists.
+
+        The seed is a fraction of the sorted counts, so adding or removing a credential changes the result of few seeds.
+        """
+        stored = credential_store.scram
+        if stored is not self._source:
+            counts = sorted(record.iterations for (_, number), record in stored.items() if number == self._number)
+            self._source, self._counts = stored, counts or [MIN_ITERATIONS]
+        return self._counts[int.from_bytes(seed, "big") * len(self._counts) // (1 << 8 * len(seed))]
 
 
 class ScramServer:
     """The server side of a SCRAM exchange.
 
-    `secret` seeds the fake salts of unknown users. `by_token` returns a delegation token's credential, or a string that
-    explains why the token cannot be used.
+    `secret` seeds the fake credentials of unknown users, and `counts` supplies their iteration counts. `by_token`
+    returns a delegation token's credential, or a string that explains why the token cannot be used.
     """
 
     def __init__(
@@ -147,8 +169,10 @@ class ScramServer:
         entropy: Entropy,
         secret: bytes,
         by_token: Callable[[str], Awaitable[ScramIdentity | str]],
+        counts: IterationCounts,
     ) -> None:
         self._by_token = by_token
+        self._counts = counts
         self._kind = kind
         self._credential_store = credential_store
         self._entropy = entropy
@@ -183,7 +207,7 @@ class ScramServer:
         if extensions.get("tokenauth", "").lower() == "true":
             return self._begin_by_token(name)
         self._resolved = self._find(name)
-        return self._server_first(name)
+        return self._server_first(name, is_token=False)
 
     async def _begin_by_token(self, token_id: str) -> Step:
         found = await self._by_token(token_id)
@@ -191,10 +215,10 @@ class ScramServer:
             self._resolved, self._failure_reason = found, f"wrong HMAC for delegation token {token_id!r}"
         else:
             self._failure_reason = found
-        return self._server_first(token_id)
+        return self._server_first(token_id, is_token=True)
 
-    def _server_first(self, name: str) -> Step:
-        fake = self._fake_credential(name)  # computed for known users too, to prevent timing attacks
+    def _server_first(self, name: str, *, is_token: bool) -> Step:
+        fake = self._fake_credential(name, is_token=is_token)  # computed for known users too, to prevent timing attacks
         self._credential = stored = self._resolved.credential if self._resolved else fake
         self._nonce += _letters(self._entropy.token(SALT_LENGTH)).decode()
         first = f"r={self._nonce},s={b64encode(stored.salt).decode()},i={stored.iterations}"
@@ -219,9 +243,13 @@ class ScramServer:
         )
         return None
 
-    def _fake_credential(self, name: str) -> UserScramCredentialRecord:
-        salt = _letters(self._kind.mac(self._secret, name.encode()))
-        return credential(self._kind, name, self._secret, salt, MIN_ITERATIONS)
+    def _fake_credential(self, name: str, *, is_token: bool) -> UserScramCredentialRecord:
+        # If a user and a token of the same name shared a fake salt, equal salts would show that the user is unknown.
+        digest = self._kind.mac(self._secret, f"{'token' if is_token else 'user'}:{name}".encode())
+        salt, seed = _letters(digest), digest[SALT_LENGTH:]
+        # The credentials of real tokens always have the minimum count.
+        iterations = MIN_ITERATIONS if is_token else self._counts.select(self._credential_store, seed)
+        return credential(self._kind, name, self._secret, salt, iterations)
 
     def _end(self, token: bytes, stored: UserScramCredentialRecord) -> Step:
         message = _CLIENT_LAST.fullmatch(token.decode("utf-8", "replace"))

@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import base64
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from blumfeld.cluster.metadata.security import SecurityImage
 from blumfeld.config.kafka_config import Config, Layer
+from blumfeld.env.entropy import SeededEntropy
 from blumfeld.env.environment import Env
 from blumfeld.security.principal import Principal
 from blumfeld.security.sasl.exchange import AuthenticationError, SaslClientContext, SaslServerContext
@@ -66,6 +70,66 @@ async def test_unknown_user_and_wrong_password_are_indistinguishable(user: str, 
     with pytest.raises(AuthenticationError, match=why) as raised:
         await run_exchange(client(user, password), begin())
     assert raised.value.client_message is None
+
+
+def with_iterations(*counts: int, mechanism: str = "SCRAM-SHA-256") -> SecurityImage:
+    """Return an image that has one user for each iteration count."""
+    kind = SCRAM_MECHANISMS[mechanism]
+    records = [credential(kind, f"user-{n}", b"salted", b"salt", count) for n, count in enumerate(counts)]
+    return SecurityImage({(record.name, kind.number): record for record in records})
+
+
+def seeded_servers(image: Callable[[], SecurityImage]) -> Callable[[], Any]:
+    return serve(SaslServerContext("SCRAM-SHA-256", "IN", Config(), replace(ENV, entropy=SeededEntropy(1)), image))
+
+
+def iterations_of(begin: Callable[[], Any], name: str) -> int:
+    return int(begin().step(f"n,,n={name},r=x".encode()).reply.rpartition(b",i=")[2])
+
+
+def test_unknown_users_get_the_iteration_counts_of_stored_credentials() -> None:
+    other = with_iterations(5000, 5000, mechanism="SCRAM-SHA-512")
+    image = SecurityImage({**with_iterations(8192, 16384, 8192, 8192).scram, **other.scram})
+    begin, names = seeded_servers(lambda: image), [f"unknown-{n}" for n in range(400)]
+    counts = [iterations_of(begin, name) for name in names]
+    assert set(counts) == {8192, 16384}
+    assert 250 < Counter(counts)[8192] < 350
+    assert [iterations_of(begin, name) for name in names] == counts
+
+
+def test_fake_iteration_count_follows_credential_changes() -> None:
+    images = [SecurityImage()]
+    begin = seeded_servers(lambda: images[-1])
+    assert iterations_of(begin, "unknown") == 4096
+    images.append(with_iterations(8192))
+    assert iterations_of(begin, "unknown") == 8192
+
+
+def test_credentials_are_scanned_once_per_image() -> None:
+    scans = []
+
+    class Watched(dict[tuple[str, int], Any]):
+        def items(self) -> Any:
+            scans.append(self)
+            return super().items()
+
+    image = SecurityImage(Watched(with_iterations(8192).scram))
+    begin = seeded_servers(lambda: image)
+    assert [iterations_of(begin, name) for name in ("a", "user-0", "b")] == [8192] * 3
+    assert len(scans) == 1
+
+
+async def test_unknown_token_gets_the_iteration_count_of_real_tokens() -> None:
+    begin = seeded_servers(lambda: with_iterations(8192))
+    assert (await begin().step(b"n,,n=unknown,r=x,tokenauth=true")).reply.endswith(b",i=4096")
+
+
+@pytest.mark.parametrize("name", ["user-0", "unknown"])
+async def test_user_and_token_of_the_same_name_get_different_salts(name: str) -> None:
+    begin = seeded_servers(lambda: with_iterations(4096))
+    as_user = begin().step(f"n,,n={name},r=x".encode())
+    as_token = await begin().step(f"n,,n={name},r=x,tokenauth=true".encode())
+    assert as_user.reply.split(b",")[1] != as_token.reply.split(b",")[1]
 
 
 async def test_client_rejects_an_invalid_server_signature() -> None:
