@@ -21,7 +21,7 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, ClassVar, TypeAlias
 
 from blumfeld.broker.context import Context, OrderedResponse
-from blumfeld.broker.network.large_requests import LARGE_REQUEST_BYTES, is_slow_to_decode
+from blumfeld.broker.network.large_requests import LARGE_REQUEST_BYTES, is_slow_to_decode, produce_acks
 from blumfeld.concurrency.executor import ThreadPool
 from blumfeld.concurrency.notifying_future import NotifyingFuture
 from blumfeld.env.threads import RealThreads, Threads
@@ -272,6 +272,8 @@ class Dispatcher:
             header, body = decode_request_header(frame)
             if len(body) > LARGE_REQUEST_BYTES and is_slow_to_decode(key, version, body):
                 pending = PendingResponse(version, header.correlation_id, allows_pipelining=False)
+                # The client may disconnect before the request is decoded.
+                pending.survives_half_close = key == _PRODUCE and produce_acks(body, version) == 0
                 handling = self._decode_and_handle(request_type, handler, Context(header, peer), body)
                 pending.wait_for(handling if self.is_droppable(frame) else asyncio.shield(handling))
                 return pending

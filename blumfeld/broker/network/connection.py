@@ -18,7 +18,7 @@ Invariants:
   response that completes later needs another turn.
 - After a disconnect, no responses are sent. Queued requests in `DROPPABLE_APIS` (most read-only requests, plus
   JoinGroup, SyncGroup and Heartbeat) are dropped. Other requests that were waiting only for the scheduler, or for an
-  acks=0 Produce request that is being validated, still run in order.
+  acks=0 Produce request that is being decoded or validated, still run in order.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ MIN_FRAME_BYTES = 8  # api key, api version, correlation id
 FIRST_ALLOCATION_BYTES = 1 << 20
 CLOSE_GRACE_S = 0.1
 APPEND_GRACE_S = 30.0
-"""How long acks=0 Produce requests that are being validated may continue after their client has disconnected."""
+"""How long acks=0 Produce requests that are being decoded or validated may continue after a disconnect."""
 MAX_QUEUED_REQUESTS = 100
 MANY_REQUESTS = 5
 """The default number of in-flight requests per connection in Apache Kafka's clients."""

@@ -37,6 +37,12 @@ def is_slow_to_decode(key: int, version: int, body: memoryview) -> bool:
         return False  # the decoder reports the error
 
 
+def produce_acks(body: memoryview, version: int) -> int:
+    """Read `acks` from an encoded Produce request for which `is_slow_to_decode` has returned true."""
+    position = _after_string(body, 0, version)
+    return int.from_bytes(body[position : position + 2], "big", signed=True)
+
+
 def _partitions(body: memoryview, version: int) -> int:
     """Estimate a Produce request's partition count, assuming that every topic has as many as the first."""
     topics, position = _count(body, _after_string(body, 0, version) + _ACKS_AND_TIMEOUT_BYTES, version)

@@ -3,10 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+import socket
+import struct
+from collections.abc import AsyncIterator, Callable
+from typing import Any
 
 import pytest
 
+from blumfeld.broker.dispatch import Peer, PendingResponse
+from blumfeld.broker.network import connection as connection_module
 from blumfeld.broker.network.large_requests import is_slow_to_decode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.produce import ProduceRequest
@@ -76,6 +81,62 @@ async def test_large_produce_request_runs_after_a_disconnect(scene: ListenerHarn
     await scene.until(lambda: any(connection._replies for connection in scene.listener._connections) or scene.started)
     writer.transport.abort()
     await scene.until(lambda: scene.started == [2])
+
+
+@pytest.mark.parametrize("is_reset", [False, True], ids=["half-close", "reset"])
+async def test_writes_behind_a_large_produce_request_with_acks_0_run_after_a_disconnect(
+    scene: ListenerHarness, monkeypatch: pytest.MonkeyPatch, is_reset: bool
+) -> None:
+    later: list[Callable[[], None]] = []
+    may_decode = asyncio.Event()
+
+    async def decode_on_demand(work: Callable[[], Any]) -> Any:
+        await may_decode.wait()
+        return work()
+
+    monkeypatch.setattr(scene.listener.dispatcher._decoding, "do", decode_on_demand)
+    monkeypatch.setattr(connection_module.Connection, "_later", lambda _, call: later.append(call))
+    monkeypatch.setattr(connection_module, "APPEND_GRACE_S", 3600.0)
+    request = producing(1, 2000)
+    request.acks = 0
+    _, writer = await scene.connect()
+    writer.write(framed(request, 9, 1) + produce(2))
+    await scene.until(lambda: scene.listener.connections == 1)
+    connection = next(iter(scene.listener._connections))
+    await scene.until(lambda: bool(connection._replies and connection._arrived) and not connection._is_queued)
+    if is_reset:
+        writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        writer.close()
+        await scene.until(lambda: scene.listener.connections == 0)
+    else:
+        writer.write_eof()
+        await scene.until(lambda: len(later) == 1)
+        later[0]()  # The grace period of a half-closed connection ends.
+    is_kept = bool(connection._arrived) and (is_reset or not connection.closing)
+    may_decode.set()
+    await scene.until(lambda: scene.started == [1])
+    scene.waiting[0].set_result(None)
+    assert is_kept
+    await scene.until(lambda: scene.started == [1, 2])
+    scene.respond(1)
+
+
+@pytest.mark.parametrize("version", [3, 9, 13])
+@pytest.mark.parametrize("transactional_id", [None, "id" * 100], ids=["plain", "transactional"])
+@pytest.mark.parametrize("acks", [-1, 0, 1])
+async def test_large_produce_request_survives_a_half_close_only_with_acks_0(
+    scene: ListenerHarness, version: int, transactional_id: str | None, acks: int
+) -> None:
+    request = producing(1, 1001, transactional_id)
+    request.acks = acks
+    peer = Peer(1, "PLAINTEXT", "127.0.0.1", "127.0.0.1", scene.listener.port)
+    pending = scene.listener.dispatcher.start(peer, bytearray(framed(request, version, 1)[4:]))
+    assert isinstance(pending, PendingResponse)
+    survives = pending.survives_half_close
+    await scene.until(lambda: scene.started == [1])
+    scene.respond(0)
+    await scene.until(lambda: pending.is_done)
+    assert survives == (acks == 0)
 
 
 async def test_large_request_counts_toward_the_memory_budget_until_its_response() -> None:
