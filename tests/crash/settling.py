@@ -51,7 +51,9 @@ def settle(
         )
         for transforming in history.transformers:
             committed = kafka.committed(transforming.name)
-            transforming.offsets = {partition: offset for (_, partition), offset in committed.items()}
+            transforming.offsets = {
+                partition: offset for (topic, partition), offset in committed.items() if topic == transforming.source
+            }
         transformed = sum(sum(transforming.offsets.values()) for transforming in history.transformers)
         kafka.wait_until(
             lambda: all(len(reader.seen) >= transformed for reader in history.readers),

@@ -4,6 +4,7 @@ import java.time.Duration;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Random;
@@ -129,10 +130,18 @@ public class Transformer {
         producer.initTransactions();
     }
 
+    /** Seeks to the committed offsets. `Source.rewind` in `source.py` explains the marker. */
     private void goBack() {
+        TopicPartition markerPartition = new TopicPartition(target, 0);
+        Set<TopicPartition> requested = new HashSet<>(places);
+        requested.add(markerPartition);
         while (true) {
             try {
-                Map<TopicPartition, OffsetAndMetadata> committed = consumer.committed(places);
+                long marker = System.nanoTime();
+                consumer.commitSync(Map.of(markerPartition, new OffsetAndMetadata(marker)));
+                Map<TopicPartition, OffsetAndMetadata> committed = consumer.committed(requested);
+                OffsetAndMetadata found = committed.get(markerPartition);
+                if (found == null || found.offset() != marker) continue;
                 for (TopicPartition place : places) {
                     OffsetAndMetadata offset = committed.get(place);
                     consumer.seek(place, offset == null ? 0 : offset.offset());

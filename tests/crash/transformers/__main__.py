@@ -49,7 +49,7 @@ class Transformer:
         number: int,
     ) -> None:
         self._producer = CLIENTS[client](servers)
-        self._source = Source(servers, name, source, partitions)
+        self._source = Source(servers, name, source, partitions, marker_topic=target)
         self._name = name
         self._target = target
         self._partitions = partitions

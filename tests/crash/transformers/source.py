@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import time
+
 from confluent_kafka import Consumer, KafkaException, TopicPartition
 
 from tests.crash.workload import FAST_RECONNECT
@@ -10,11 +12,16 @@ EMPTY_S = 0.1
 
 
 class Source:
-    """A reader of all partitions of a topic that starts at a group's committed offsets."""
+    """A reader of all partitions of a topic that starts at a group's committed offsets.
 
-    def __init__(self, servers: str, group: str, topic: str, partitions: int) -> None:
+    Args:
+        marker_topic: A topic that the group does not read. `rewind` commits an offset for its first partition.
+    """
+
+    def __init__(self, servers: str, group: str, topic: str, partitions: int, marker_topic: str) -> None:
         self.group = group
         self.topic = topic
+        self._marker_topic = marker_topic
         self._places = [TopicPartition(topic, partition) for partition in range(partitions)]
         self.consumer = Consumer(
             {
@@ -31,13 +38,19 @@ class Source:
         )
 
     def rewind(self) -> None:
-        """Seek to the group's committed offsets."""
+        """Seek to the group's committed offsets.
+
+        A replaced coordinator that cannot reach the controller returns outdated offsets, also in Apache Kafka, but it
+        cannot commit. So a response is current if it includes a marker offset that was committed just before.
+        """
         while True:
+            marker = TopicPartition(self._marker_topic, 0, time.monotonic_ns())
             try:
-                offsets = self.consumer.committed(self._places, 5)
+                self.consumer.commit(offsets=[marker], asynchronous=False)
+                found, *offsets = self.consumer.committed([marker, *self._places], 5)
             except KafkaException:
                 continue  # The coordinator is unavailable, or a transaction is pending.
-            if any(place.error for place in offsets):
+            if found.offset != marker.offset or any(place.error for place in offsets):
                 continue
             for place in offsets:
                 place.offset = max(place.offset, 0)
