@@ -11,6 +11,7 @@ import pytest
 
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import Kafka
+from tests.cluster_e2e.helpers import wait_until
 from tests.interop.clients.interface import TIMEOUT_S
 from tests.interop.clients.transactions import ConfluentTransactions, Fenced, read_with_confluent
 from tests.interop.java import require_java
@@ -50,16 +51,21 @@ class Scenario:
 
     def advance(self) -> None:
         """Check on the new broker that the producers continue and that a new instance fences the old one."""
-        assert self._seen() == [b"finished"] or self._seen() == [b"finished", b"decided"]
+        assert self._seen() in ([b"finished"], [b"finished", b"decided"])
         self.open.send(TOPIC, b"still open")
         self.open.commit()
-        assert self._seen() == [b"finished", b"decided", b"open", b"still open"]
+        self._assert_committed([b"finished", b"decided", b"open", b"still open"])
         successor = ConfluentTransactions(self.servers, "done")
         self._write(successor, b"by the heir")
         successor.commit()
         with pytest.raises(Fenced):
             self._write(self.done, b"by the zombie")
-        assert self._seen() == [b"finished", b"decided", b"open", b"still open", b"by the heir"]
+        self._assert_committed([b"finished", b"decided", b"open", b"still open", b"by the heir"])
+
+    def _assert_committed(self, values: list[bytes]) -> None:
+        """Wait for the transaction markers, which a broker writes after its EndTxn response, and compare the values."""
+        wait_until(lambda: len(self._seen()) >= len(values), f"{len(values)} records are committed", TIMEOUT_S)
+        assert self._seen() == values
 
     def _seen(self) -> list[bytes]:
         return read_with_confluent(self.servers, TOPIC, committed=True)
