@@ -89,7 +89,10 @@ def start() -> None:
 
 
 def start_broker(arguments: Sequence[str]) -> None:
-    """Run `blumfeld up` in the container, with a ready file and Kafka's start-up log lines."""
+    """Run `blumfeld up` in the container.
+
+    When the broker is ready, it writes the ready file and logs the same start-up lines as Apache Kafka.
+    """
     from blumfeld.cli.main import main
 
     normalize_listeners(os.environ)

@@ -14,7 +14,7 @@ class ProtocolError(Exception):
 
 
 class ErrorCode(IntEnum):
-    """The error codes of Apache Kafka up to 4.4, with Kafka's names. Members can be used directly as integer fields."""
+    """The error codes of Apache Kafka up to 4.4, with Kafka's names. Each member is also an `int`."""
 
     text: str
     """A description of the error for users."""

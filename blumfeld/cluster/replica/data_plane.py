@@ -102,9 +102,10 @@ class DataPlane:
         self._fetchers.throttle(follower_throttle)
 
     def start_steps(self) -> Generator[None, None, None]:
-        """Start leading and following partitions, once the metadata has caught up with this broker's registration.
+        """Make this broker the leader or a follower of each of its partitions.
 
-        The generator yields between partitions. No metadata may be applied until it is exhausted.
+        Call this method once the metadata includes this broker's registration. The generator yields between partitions.
+        Do not apply metadata updates until the generator has finished.
         """
         yield from self.replicas.start_steps()
         self._schedule_isr_check()

@@ -46,6 +46,6 @@ def to_json(value: Any) -> str:
     try:
         return json.dumps(convert(value), allow_nan=False)
     except RecursionError:
-        raise ValueError("it is nested too deeply") from None
+        raise ValueError("the value is nested too deeply") from None
     except TypeError as error:
         raise ValueError(str(error)) from None

@@ -57,7 +57,7 @@ def _compare_enum(reader: Node, written: Written) -> Iterator[str]:
 
 
 def _number_keywords(reader: Node, written: Written) -> Iterator[str]:
-    """Yield the numeric keywords of the reader's schema that a value of the writer's schema can violate."""
+    """Yield the reader's numeric constraints, such as `minimum`, that are stricter than the writer's."""
     if written.types.isdisjoint(("integer", "number")):
         return
     listed, only_integers = written.listed("integer", "number"), "number" not in written.types

@@ -102,9 +102,9 @@ class Host:
             self.disk.kill()
 
     def cut_power(self) -> None:
-        """Simulate a power failure of the host, which stays off until its next process starts.
+        """Simulate a power failure of the host.
 
-        Unflushed writes may be lost, and peers are not notified.
+        Unflushed writes may be lost, and peers are not notified. Starting a process on the host turns it on again.
         """
         loop = self._end()
         if loop is not None:
