@@ -49,10 +49,7 @@ _CERTIFICATE_LIMITS: Final = {
 
 
 def check_variables(config: Config, environment: Mapping[str, str]) -> None:
-    """Check that this node enforces every access restriction in the environment variables.
-
-    Raise ConfigError for a restriction that would be ignored.
-    """
+    """Raise ConfigError if an environment variable requests a security setting that this node would ignore."""
     listeners = parse_listeners(config)
     endpoints = (*listeners.broker, *listeners.controller)
     allowed = environment.get(ALLOW_PLAINTEXT, "")

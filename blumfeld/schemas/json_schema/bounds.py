@@ -81,7 +81,7 @@ def _number_keywords(reader: Node, written: Written) -> Iterator[str]:
 
 
 def _other_keywords(reader: Node, written: Written, budget: Budget) -> Iterator[str]:
-    """Yield the reader's string, array and object keywords that a value of the writer's schema can violate."""
+    """Yield the reader's constraints on strings, arrays and objects that are stricter than the writer's."""
     values = reader.values
     for type_name, suffix in _SIZES.items():
         if type_name not in written.types:

@@ -38,7 +38,7 @@ class Node:
         return sum(len(item) for item in collections if isinstance(item, dict | list))
 
     def children(self) -> dict[tuple[str, str | int], Node]:
-        """Return the direct subschemas, keyed by (keyword, name or index)."""
+        """Return the direct subschemas. Each key is a pair: the keyword, and the subschema's name or index under it."""
         found: dict[tuple[str, str | int], Node] = {(keyword, ""): node for keyword, node in self.single.items()}
         for keyword, nodes in self.lists.items():
             found.update(((keyword, index), node) for index, node in enumerate(nodes))

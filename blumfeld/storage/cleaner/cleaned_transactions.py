@@ -23,7 +23,7 @@ class CleanedTransactions:
     __slots__ = ("_aborted", "_committed", "_next", "_upcoming", "kept")
 
     def __init__(self, aborted: list[AbortedTransaction]) -> None:
-        """Start a pass. `aborted` lists the aborted transactions that overlap its offset range."""
+        """Start tracking an offset range for compaction. `aborted` lists the aborted transactions that overlap it."""
         self._upcoming = sorted(aborted, key=lambda transaction: transaction.first_offset)
         self._next = 0
         self._aborted: dict[int, tuple[AbortedTransaction, bool]] = {}
