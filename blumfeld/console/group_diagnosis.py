@@ -61,7 +61,8 @@ def _unassigned(group: Group, offsets: Sequence[PartitionLag]) -> list[Diagnosis
     if not unassigned:
         return []
     names = ", ".join(f"{partition.topic}-{partition.partition}" for partition in unassigned[:MAX_LISTED])
-    more = f" and {len(unassigned) - MAX_LISTED} more partitions" if len(unassigned) > MAX_LISTED else ""
+    unlisted = len(unassigned) - MAX_LISTED
+    more = f" and {unlisted} more partition{'' if unlisted == 1 else 's'}" if unlisted > 0 else ""
     reason = "the group is rebalancing" if not _is_settled(group) else "no member subscribes to the topic"
     return [Diagnosis(f"There are unconsumed records in {names}{more}, but no member is assigned: {reason}.")]
 

@@ -441,7 +441,8 @@ def missing_partitions_notice(search: Search, topic: Topic) -> str:
     requested = range(topic.partitions) if search.partition is None else (search.partition,)
     missing = [index for index in requested if index not in topic.extents]
     more = f" and {len(missing) - 5} more" if len(missing) > 5 else ""
-    return f"Skipped partition {', '.join(map(str, missing[:5]))}{more} because no leader responded." if missing else ""
+    noun = "partition" if len(missing) == 1 else "partitions"
+    return f"Skipped {noun} {', '.join(map(str, missing[:5]))}{more} because no leader responded." if missing else ""
 
 
 def _skipped_notices(search: Search, topic: Topic) -> list[str]:
@@ -485,6 +486,8 @@ async def fetch_record(visit: Visit, name: str, partition: int, offset: int) -> 
         extent = topic.extents.get(partition)
         if extent is None:
             raise ValueError(f"The leader of partition {partition} is not responding.")
+        if extent.end <= extent.start:
+            raise ValueError(f"Offset out of range: partition {partition} has no records to read.")
         if not extent.start <= offset < extent.end:
             raise ValueError(
                 f"Offset out of range: partition {partition} has offsets {extent.start:,} to {extent.end - 1:,}."

@@ -405,6 +405,11 @@ async def test_partitions_without_a_leader_are_skipped(world: World) -> None:
     await cluster.close()
 
 
+async def test_offset_in_an_empty_partition_is_reported(surfer: Surfer, kafka: Kafka) -> None:
+    page = await surfer.get(f"/topics/{kafka.topic()}/messages/0/0")
+    assert "Offset out of range: partition 0 has no records to read." in page.main
+
+
 async def test_unknown_topic_partition_offset_or_format_is_reported(surfer: Surfer, kafka: Kafka) -> None:
     name = kafka.topic()
     kafka.produce(name, "a")

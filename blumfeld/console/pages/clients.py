@@ -216,8 +216,9 @@ async def _describe_isr(visit: Visit, topic: str) -> list[str]:
     if not under_min_isr:
         return [f"{topic} now has enough in-sync replicas."]
     worst = min(under_min_isr, key=lambda item: len(item.isr))
-    missing = ", ".join(str(item) for item in worst.replicas if item not in worst.isr)
+    missing = [str(item) for item in worst.replicas if item not in worst.isr]
+    subject = f"broker {missing[0]} is" if len(missing) == 1 else f"brokers {', '.join(missing)} are"
     return [
         f"{topic}-{worst.index} now has an ISR of size {len(worst.isr)}, and min.insync.replicas is {min_isr}:"
-        + (f" broker {missing} is out of sync." if missing else " the replication factor is too low.")
+        + (f" {subject} out of sync." if missing else " the replication factor is too low.")
     ]

@@ -92,7 +92,8 @@ async def add(visit: Visit) -> Response:
     else:
         nodes = [form.number("broker")]
         await visit.controls.ask(nodes[0], "faults/add", **arguments)
-    return visit.redirect("/faults", f"Fault added on broker {', '.join(map(str, nodes))}.")
+    noun = "broker" if len(nodes) == 1 else "brokers"
+    return visit.redirect("/faults", f"Fault added on {noun} {', '.join(map(str, nodes))}.")
 
 
 def _fault_arguments(visit: Visit) -> dict[str, Any]:

@@ -77,7 +77,7 @@ def ranges(topic_partitions: Iterable[Partition]) -> str:
                 runs.append([partition])
         words.append(f"{topic} {', '.join('–'.join(map(str, run)) for run in runs)}")
     more = len(topics) - MAX_TOPICS
-    return "; ".join(words) + (f" and {more} more topics" if more > 0 else "")
+    return "; ".join(words) + (f" and {more} more topic{'' if more == 1 else 's'}" if more > 0 else "")
 
 
 def _partition_table(visit: Visit, details: GroupDetails) -> Table[PartitionRow]:
