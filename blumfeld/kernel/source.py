@@ -7,8 +7,9 @@ Invariants:
 - Both forms give the same results. All numbers are Python integers, which cannot overflow; mypyc's fixed-width types
   are not used. Every access to a buffer is bounds-checked.
 - Malformed records raise only ValueError, after a time that is linear in the size of `data`.
-- Compiled code never releases the GIL, so each loop calls `pause` every `STEPS_PER_PAUSE` records or headers. Calling a
-  Python function lets other threads run, and the function can raise an exception to stop the loop.
+- Compiled code never releases the GIL, so a function that takes `pause` calls it every `STEPS_PER_PAUSE` records or
+  headers of a batch. Calling a Python function lets other threads run, and the function can raise an exception to stop
+  the loop. `timestamp_deltas` and `PlainBatches.recover` take no `pause`.
 - This module imports nothing from the package, so it is compiled alone.
 """
 
