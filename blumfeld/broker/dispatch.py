@@ -43,7 +43,7 @@ Start: TypeAlias = "Callable[[Peer, bytearray, int, float], list[Buffer] | Pendi
 """The type of a function that starts the requests of one API: `start(peer, frame, api_version, waited_s)`."""
 
 _KEY_AND_VERSION = struct.Struct(">hh")
-_PRODUCE = int(ApiKey.PRODUCE)
+PRODUCE_KEY = int(ApiKey.PRODUCE)
 
 DROPPABLE_APIS = frozenset(
     key
@@ -226,7 +226,7 @@ class Dispatcher:
 
         Such a request may start while earlier Produce requests wait for replication.
         """
-        return bool(_KEY_AND_VERSION.unpack_from(frame)[0] == _PRODUCE)
+        return bool(_KEY_AND_VERSION.unpack_from(frame)[0] == PRODUCE_KEY)
 
     def is_droppable(self, frame: bytearray) -> bool:
         """Return whether a request can be dropped if its client has disconnected."""
@@ -273,7 +273,7 @@ class Dispatcher:
             if len(body) > LARGE_REQUEST_BYTES and is_slow_to_decode(key, version, body):
                 pending = PendingResponse(version, header.correlation_id, allows_pipelining=False)
                 # The client may disconnect before the request is decoded.
-                pending.survives_half_close = key == _PRODUCE and produce_acks(body, version) == 0
+                pending.survives_half_close = key == PRODUCE_KEY and produce_acks(body, version) == 0
                 handling = self._decode_and_handle(request_type, handler, Context(header, peer), body)
                 pending.wait_for(handling if self.is_droppable(frame) else asyncio.shield(handling))
                 return pending
@@ -283,8 +283,8 @@ class Dispatcher:
                 return encode_response(header.correlation_id, version, response)
             if response is None:
                 return None
-            pending = _wait(response, version, header.correlation_id, is_produce=key == _PRODUCE)
-            pending.survives_half_close = key == _PRODUCE and getattr(request, "acks", None) == 0
+            pending = _wait(response, version, header.correlation_id, is_produce=key == PRODUCE_KEY)
+            pending.survives_half_close = key == PRODUCE_KEY and getattr(request, "acks", None) == 0
             return pending
 
         return start

@@ -34,6 +34,7 @@ from blumfeld.protocol import records as batches
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.offsets import list_offsets_request
+from blumfeld.registry import SCHEMAS_TOPIC
 from blumfeld.registry.errors import Code, RegistryError
 from blumfeld.registry.records import Record
 from blumfeld.registry.state import State
@@ -44,7 +45,6 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger(__name__)
 
-TOPIC: Final = "_schemas"
 REPLICATION_FACTOR: Final = 3
 MAX_BATCH_BYTES: Final = 8 << 20
 WRITE_ID_HEADER: Final = "blumfeld.write.id"
@@ -101,7 +101,7 @@ class Store:
     def __init__(
         self,
         cluster: ClusterClient,
-        topic: str = TOPIC,
+        topic: str = SCHEMAS_TOPIC,
         *,
         replication_factor: int = REPLICATION_FACTOR,
         default_level: str = "BACKWARD",

@@ -24,6 +24,7 @@ from blumfeld.client.producing import Producer
 from blumfeld.env.environment import Env
 from blumfeld.env.event_loop import RealTimeEventLoop
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.registry import SCHEMAS_TOPIC
 from blumfeld.rpc.node_client import LinkError
 from blumfeld.security.client_security import PLAINTEXT_SECURITY, client_security_from_properties
 from blumfeld.testing import arguments
@@ -47,7 +48,6 @@ DEFAULT_TIMEOUT_S = 15.0
 UNKNOWN_TOPIC_S = 1.0
 """How long to wait for an unknown topic to appear, because a new topic's metadata takes time to propagate."""
 ASSERTION_TIMEOUT_S = 5.0
-SCHEMAS_TOPIC = "_schemas"
 
 
 class Kafka:

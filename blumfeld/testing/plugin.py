@@ -316,8 +316,8 @@ def blumfeld(request: pytest.FixtureRequest, _kafka_of_mark: Cluster | None) -> 
     killed, stopped or paused a broker, that broker is restarted or resumed before the next test.
     """
     from blumfeld.client.errors import RequestFailed
+    from blumfeld.registry import SCHEMAS_TOPIC
     from blumfeld.testing import registry_cleanup
-    from blumfeld.testing.kafka import SCHEMAS_TOPIC
 
     broker = _kafka_of_mark
     if broker is None and request.config.option.blumfeld == BUILTIN:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from blumfeld.client.errors import RequestFailed
 from blumfeld.client.producing import Message
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.testing.kafka import SCHEMAS_TOPIC
+from blumfeld.registry import SCHEMAS_TOPIC
 
 if TYPE_CHECKING:
     from blumfeld.client.consumer.consumer import Consumed

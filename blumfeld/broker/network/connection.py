@@ -30,7 +30,7 @@ from collections.abc import Callable
 from struct import Struct
 from typing import TYPE_CHECKING, cast
 
-from blumfeld.broker.dispatch import Pause, PendingResponse
+from blumfeld.broker.dispatch import PRODUCE_KEY, Pause, PendingResponse
 from blumfeld.broker.network.large_requests import LARGE_REQUEST_BYTES
 from blumfeld.broker.network.request_cost import RequestCostPredictor
 from blumfeld.broker.network.send_buffer import SendBuffer
@@ -57,7 +57,6 @@ MAX_QUEUED_REQUESTS = 100
 MANY_REQUESTS = 5
 """The default number of in-flight requests per connection in Apache Kafka's clients."""
 MAX_QUEUED_BYTES = 64 << 10
-_PRODUCE = int(ApiKey.PRODUCE)
 _FETCH = int(ApiKey.FETCH)
 
 
@@ -411,7 +410,7 @@ class Connection(asyncio.BufferedProtocol):
             return OTHERS
         frame = self._arrived[0]
         key = frame[1]  # all API keys are below 256
-        if key == _PRODUCE:  # its size does not predict its cost, and pipelining is normal
+        if key == PRODUCE_KEY:  # its size does not predict its cost, and pipelining is normal
             return RECORDS if self._request_costs.is_quick(key, 0) else LONG
         if len(self._arrived) > MANY_REQUESTS or not self._request_costs.is_quick(key, len(frame)):
             return LONG

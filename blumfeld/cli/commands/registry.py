@@ -37,9 +37,10 @@ from blumfeld.launch.shutdown_signals import install_shutdown_handlers
 from blumfeld.launch.text_files import read_text_file
 from blumfeld.node.errors import StartError
 from blumfeld.protocol.errors import ProtocolError
+from blumfeld.registry import SCHEMAS_TOPIC
 from blumfeld.registry.access import Access
 from blumfeld.registry.errors import RegistryError
-from blumfeld.registry.store import REPLICATION_FACTOR, TOPIC, Store
+from blumfeld.registry.store import REPLICATION_FACTOR, Store
 
 if TYPE_CHECKING:
     from ssl import SSLContext
@@ -70,7 +71,7 @@ class _Server:
 @command_config_option
 @click.option("--port", type=Integer(0, 65535), help=f"Port of the REST API; 0 picks a free port.  [default: {PORT}]")
 @click.option("--host", help=f"Address to listen on.  [default: {HOST}]")
-@click.option("--topic", help=f"Compacted topic that stores the schemas.  [default: {TOPIC}]")
+@click.option("--topic", help=f"Compacted topic that stores the schemas.  [default: {SCHEMAS_TOPIC}]")
 @click.option(
     "--user",
     default="blumfeld",
@@ -153,7 +154,7 @@ def command(
         variables.check_access_control(has_password=bool(password))
         servers, command_config = _find_cluster(servers, bootstrap, command_config, ready_files, variables)
         cluster, has_credentials = _connect(servers, command_config, variables)
-        default_topic = variables.text("KAFKASTORE_TOPIC", TOPIC)
+        default_topic = variables.text("KAFKASTORE_TOPIC", SCHEMAS_TOPIC)
         store = Store(
             cluster,
             topic or default_topic,

@@ -16,6 +16,7 @@ from blumfeld.client.record_json import to_fields
 from blumfeld.launch.seed.seed_file import Seed, SeedTopic
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_configs import DescribeConfigsRequest
+from blumfeld.registry import SCHEMAS_TOPIC
 from blumfeld.security.acls import AclFilter, Operation, PatternType, Permission, ResourceType
 
 if TYPE_CHECKING:
@@ -23,11 +24,6 @@ if TYPE_CHECKING:
 
     from blumfeld.client.cluster import ClusterClient
 
-SCHEMAS_TOPIC: Final = "_schemas"
-"""The name of the topic in which a schema registry stores its schemas.
-
-It is copied only if the user names it, because its latest records alone are not a valid state.
-"""
 TOPICS_PER_REQUEST: Final = 200
 DYNAMIC_TOPIC_CONFIG: Final = 1
 """The value with which DescribeConfigs marks a config that is set on the topic (DYNAMIC_TOPIC_CONFIG)."""
@@ -53,6 +49,7 @@ async def export_seed(cluster: ClusterClient, topics: Collection[str], records: 
     for topic in metadata.topics:
         missing = topic.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         check(topic.error_code, f"topic {topic.name}", "no such topic" if missing else None)
+    # The schemas topic is copied only if the user names it, because its latest records alone are not a valid state.
     selected = (topic for topic in metadata.topics if topics or not (topic.is_internal or topic.name == SCHEMAS_TOPIC))
     counts = {topic.name or "": len(topic.partitions) for topic in selected}
     names = sorted(counts)
