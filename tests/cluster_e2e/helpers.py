@@ -5,13 +5,18 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Mapping
+from functools import partial
 
 from bench.steady import SteadyProducer
+from blumfeld.client.admin.transactions import Transactions
 from blumfeld.env.environment import Env
+from blumfeld.protocol.messages.describe_configs import DescribeConfigsRequest
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
 from blumfeld.protocol.messages.elect_leaders import ElectLeadersRequest
+from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.rpc.node_client import LinkError, NodeClient
 from blumfeld.testing import Cluster, Kafka
+from tests.raw import Raw
 
 METADATA_TOPIC = "__cluster_metadata"
 ALL_BROKERS = [1, 2, 3]
@@ -117,6 +122,35 @@ def wait_until_all_in_sync(cluster: Cluster) -> None:
         return all(sorted(p.isr_nodes) == sorted(p.replica_nodes) for topic in topics for p in topic.partitions)
 
     wait_until(in_sync, "all replicas are in sync")
+
+
+def wait_for_markers(kafka: Kafka, *transactional_ids: str) -> None:
+    """Wait until the last transaction of each ID is complete, so that read_committed consumers see its outcome.
+
+    A coordinator responds to EndTxn before it writes the markers.
+    """
+    for transactional_id in transactional_ids:
+        kafka._run(Transactions(kafka._cluster).wait_until_complete(transactional_id))
+
+
+def wait_for_configs(address: str, resource_type: int, name: str, configs: Mapping[str, str]) -> None:
+    """Wait until every broker in the cluster at `address` reports these configs for a resource.
+
+    Blumfeld responds to a change when one broker has applied it. Apache Kafka can respond before any broker has.
+    """
+    resource = DescribeConfigsRequest.Resource(
+        resource_type=resource_type, resource_name=name, configuration_keys=list(configs)
+    )
+
+    def has_configs(raw: Raw) -> bool:
+        (result,) = raw.ask(DescribeConfigsRequest(resources=[resource]), 4).results
+        return {config.name: config.value for config in result.configs} == configs
+
+    with Raw(address, REJOIN_TIMEOUT_S) as raw:
+        brokers = raw.ask(MetadataRequest(topics=[]), 9).brokers
+    for broker in brokers:
+        with Raw(f"{broker.host}:{broker.port}", REJOIN_TIMEOUT_S) as raw:
+            wait_until(partial(has_configs, raw), f"broker {broker.node_id} reports {configs} for {name}")
 
 
 def put_leader_on(cluster: Cluster, node: int, config: Mapping[str, str] | None = None) -> str:

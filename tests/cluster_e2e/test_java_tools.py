@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from blumfeld.cluster.metadata.configs import ConfigResourceType
 from blumfeld.node.plan import PLAN_FILE, Plan
 from blumfeld.protocol.primitives import uuid_to_text
 from blumfeld.testing import Cluster, Kafka
@@ -17,6 +18,7 @@ from tests.cluster_e2e.helpers import (
     active_controller,
     leader,
     put_leader_on,
+    wait_for_configs,
     wait_for_isr,
     wait_until,
     wait_until_all_in_sync,
@@ -216,6 +218,9 @@ def test_api_versions_offsets_and_client_metrics_tools(cluster: Cluster, tools: 
     ):
         output = tools.run(tool, "--bootstrap-server", cluster.bootstrap_servers, *arguments)
         assert expected in output, f"{tool} {arguments}: {output}"
+        if "--alter" in arguments:  # the next command may query any broker
+            address = cluster.bootstrap_servers.split(",")[0]
+            wait_for_configs(address, ConfigResourceType.CLIENT_METRICS, "all", {"metrics": "org.apache.kafka."})
 
 
 def test_the_metadata_log_and_its_snapshots(cluster: Cluster, tools: JavaTools, data: Path) -> None:

@@ -77,7 +77,7 @@ def test_eligible_leader_replica_leads_after_the_last_isr_member_dies(cluster: C
     assert described.topics[0].partitions[0].eligible_leader_replicas == [2]
     cluster.brokers[1].kill()
     cluster.brokers[2].restart()
-    assert leader(cluster, "of-two") == 2
+    wait_until(lambda: leader(cluster, "of-two") == 2, "the eligible leader replica leads")
     cluster.brokers[1].restart()
     wait_for_isr(cluster, "of-two", [1, 2])
     assert [record.value for record in cluster.kafka.consume("of-two")] == [b"on both"]

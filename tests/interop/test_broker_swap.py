@@ -32,6 +32,7 @@ from blumfeld.storage.log_manager import LogManager
 from blumfeld.storage.producer_state.state_manager import Verification
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import Kafka
+from tests.cluster_e2e.helpers import wait_for_markers
 from tests.interop.clients.confluent import Confluent
 from tests.interop.clients.interface import ProducerRecord
 from tests.interop.java import require_java
@@ -309,7 +310,7 @@ def test_apache_kafka_data_directory_moves_to_blumfeld_and_back(tmp_path: Path, 
             client.produce("plain", records, codec=codec, idempotent=True)
         client.produce("plain", [ProducerRecord(bytes([n]) * 40_000, partition=0) for n in range(100)])
         client.create_topic("transactions", 1)
-        transact_as_a_client(theirs.bootstrap_servers, "transactions")
+        transact_as_a_client(kafka, "transactions")
         commit(theirs.bootstrap_servers, {0: 7, 1: 9})
         if end == "stopped":  # Apache Kafka checkpoints log start offsets once a minute, so a kill would undo this
             trim(theirs.bootstrap_servers, "plain", 2, 20)
@@ -342,10 +343,10 @@ def test_apache_kafka_data_directory_moves_to_blumfeld_and_back(tmp_path: Path, 
         assert read_cluster_contents(kafka) == expected
 
 
-def transact_as_a_client(servers: str, topic: str) -> None:
-    """Run transactions with two producers, aborting every third one."""
+def transact_as_a_client(kafka: Kafka, topic: str) -> None:
+    """Run transactions with two producers, aborting every third one, and wait for their markers."""
     for name in ("one", "two"):
-        producer = Producer({"bootstrap.servers": servers, "transactional.id": name})
+        producer = Producer({"bootstrap.servers": kafka.bootstrap_servers, "transactional.id": name})
         producer.init_transactions()
         for number in range(9):
             producer.begin_transaction()
@@ -356,6 +357,7 @@ def transact_as_a_client(servers: str, topic: str) -> None:
                 producer.abort_transaction()
             else:
                 producer.commit_transaction()
+        wait_for_markers(kafka, name)
 
 
 def test_newer_metadata_version_is_rejected_without_damaging_the_directory(tmp_path: Path) -> None:

@@ -18,7 +18,8 @@ from blumfeld.launch.process import BrokerProcess
 from blumfeld.node.ports import free_port
 from blumfeld.testing import Kafka
 from tests.certificates import Certificates
-from tests.cluster_e2e.helpers import wait_until
+from tests.cluster_e2e.helpers import wait_for_markers, wait_until
+from tests.interop.clients.transactions import read_with_kafka_python
 from tests.interop.java import java_command, require_java
 from tests.interop.test_java_tools import tool
 from tests.interop.test_raft import CLUSTER_ID, HOST, NAME, kafka_controller
@@ -193,16 +194,11 @@ def test_open_transactions_fail_over_from_apache_kafka_broker(tmp_path: Path) ->
         theirs.wait(READY_S)
         for producer in producers.values():
             producer.commit_transaction(READY_S)
-        consumer = PythonConsumer(
-            topic,
-            bootstrap_servers=f"{HOST}:{ports[OURS]}",
-            auto_offset_reset="earliest",
-            isolation_level="read_committed",
-            consumer_timeout_ms=5_000,
-        )
-        expected = sorted(f"{name}{n}" for name in producers for n in (1, 3) for _ in range(4))
-        assert sorted(record.value.decode() for record in consumer) == expected
-        consumer.close()
+        wait_for_markers(kafka, *producers)
+        expected = sorted(f"{name}{n}".encode() for name in producers for n in (1, 3))
+        for partition in range(4):
+            found = read_with_kafka_python(f"{HOST}:{ports[OURS]}", topic, committed=True, index=partition)
+            assert sorted(found) == expected
 
 
 def secured(home: Path) -> dict[str, str]:

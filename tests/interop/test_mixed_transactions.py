@@ -16,7 +16,7 @@ from blumfeld.client.admin.transactions import Transactions as TransactionsOf
 from blumfeld.launch.process import BrokerProcess
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 from blumfeld.testing import Kafka
-from tests.cluster_e2e.helpers import wait_until
+from tests.cluster_e2e.helpers import wait_for_markers, wait_until
 from tests.interop.clients.transactions import ConfluentTransactions, Java, Transactions, read_with_confluent
 from tests.interop.reassignment import reassign_topic
 from tests.interop.test_mixed_cluster import (
@@ -116,6 +116,7 @@ def test_ongoing_transactions_continue_on_the_new_coordinator(
         app.send(topics[1], b"after")
     committed.commit()
     aborted.abort()
+    wait_for_markers(mixed.kafka, f"{name}-committed", f"{name}-aborted")
     assert read_with_confluent(mixed.servers, topics[0], committed=True) == [b"before", b"after"]
     assert read_with_confluent(mixed.servers, topics[1], committed=True) == [b"after"]
     mixed.coordinate_on(way[0])
@@ -124,6 +125,7 @@ def test_ongoing_transactions_continue_on_the_new_coordinator(
         app.send(topics[1], b"the next")
         app.commit()
         app.close()
+    wait_for_markers(mixed.kafka, f"{name}-committed", f"{name}-aborted")
     assert read_with_confluent(mixed.servers, topics[1], committed=True) == [b"after", b"the next", b"the next"]
 
 
@@ -160,4 +162,5 @@ def test_prepared_transactions_are_completed_by_the_new_coordinator(
         app.send(here, b"the next")
         app.commit()
         app.close()
+    wait_for_markers(mixed.kafka, f"{name}-committed", f"{name}-aborted")
     assert read_with_confluent(mixed.servers, here, committed=True) == [b"counts", b"the next", b"the next"]

@@ -15,6 +15,7 @@ import pytest
 
 from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.testing import Cluster, Kafka, unique_name
+from tests.cluster_e2e.helpers import wait_for_markers
 from tests.interop.clients.interface import TIMEOUT_S
 from tests.interop.clients.transactions import (
     READERS,
@@ -95,6 +96,7 @@ def test_consume_transform_produce_is_exactly_once(kafka: Kafka, start: Start) -
         second.commit()
     second.close()
     kafka.wait_until(lambda: kafka.committed(group) == {(source, 0): len(values)}, "all offsets are committed")
+    wait_for_markers(kafka, name)
     expected = [b"done " + value for value in values]
     for read in READERS:
         assert read(servers, target, committed=True) == expected
@@ -113,6 +115,7 @@ def test_second_instance_fences_the_first(kafka: Kafka, start: Start) -> None:
     with pytest.raises(Fenced):
         zombie.commit()
     successor.commit()
+    wait_for_markers(kafka, name)
     assert read_with_confluent(kafka.bootstrap_servers, topic, committed=True) == [b"heir's"]
 
 
@@ -131,12 +134,14 @@ def test_read_committed_stops_at_open_and_skips_aborted_transactions(kafka: Kafk
         assert read(servers, topic, committed=True) == [b"before"]
         assert read(servers, topic, committed=False) == [b"before", b"open", b"later", b"plain"]
     one.abort()
+    wait_for_markers(kafka, name, name + "-2")
     for read in READERS:
         assert read(servers, topic, committed=True) == [b"before", b"later", b"plain"]
         assert read(servers, topic, committed=False) == [b"before", b"open", b"later", b"plain"]
     one.begin()
     one.send(topic, b"the next")
     one.commit()
+    wait_for_markers(kafka, name)
     assert READERS[0](servers, topic, committed=True) == [b"before", b"later", b"plain", b"the next"]
 
 
@@ -158,6 +163,7 @@ def test_timed_out_transaction_is_aborted(kafka: Kafka, start: Start) -> None:
     again.begin()
     again.send(topic, b"in time")
     again.commit()
+    wait_for_markers(kafka, name)
     assert seen() == [b"plain", b"in time"]
 
 
@@ -234,4 +240,5 @@ def test_transform_is_exactly_once_when_brokers_fail_mid_transaction(three: Clus
     assert not victims
     assert restarting is not None
     restarting.join()
+    wait_for_markers(kafka, name)  # the offsets can become visible before the records
     assert read_with_confluent(kafka.bootstrap_servers, target, committed=True) == values

@@ -11,6 +11,7 @@ import pytest
 from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.testing import Cluster, Kafka, unique_name
+from tests.cluster_e2e.helpers import wait_for_markers
 from tests.interop.clients.interface import TIMEOUT_S
 from tests.interop.clients.transactions import ConfluentTransactions, Fenced, read_with_confluent
 from tests.interop.java_tools import JavaTools, ToolFailed
@@ -88,6 +89,7 @@ def test_list_and_describe_open_and_completed_transactions(command: Command, kaf
     assert producer["ProducerId"] == described["ProducerId"]
     assert producer["CurrentTransactionStartOffset"] == "0"
     app.commit()
+    wait_for_markers(kafka, name)
     (described,) = command("describe", "--transactional-id", name)
     assert described["TopicPartitions"] == ""
     (producer,) = command("describe-producers", "--topic", topic, "--partition", "1", "--broker-id", "1")

@@ -98,9 +98,10 @@ def test_nodes_authenticate_to_each_other(tmp_path: Path, properties: dict[str, 
             for partition in range(3):
                 producer.produce("t", b"hello", partition=partition)
             producer.commit_transaction(TIMEOUT_S)
-        for partition in range(3):
-            low, high = _offsets(client("admin"), partition)
-            assert high - low == 4  # two records, two markers
+        wait_until(  # the coordinator responds to EndTxn before it writes the markers
+            lambda: all(_offsets(client("admin"), partition) == (0, 4) for partition in range(3)),
+            "each partition has two records and two markers",
+        )
         output = trio.log(1)
         health = subprocess.run(
             [sys.executable, "-m", "blumfeld", "health"],

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from typing import Any, Protocol
 
 from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
+from tests.cluster_e2e.helpers import wait_for_configs
 from tests.interop.java_shares import DeliveredRecord, JavaShares
 from tests.raw import Raw
 
@@ -102,10 +103,11 @@ def set_group_config(servers: str, group: str, **configs: object) -> None:
                 name=name.replace("_", "."), config_operation=SET, value=str(value)
             )
         )
-    with Raw(servers.split(",")[0]) as broker:
+    address = servers.split(",")[0]
+    with Raw(address) as broker:
         [result] = broker.ask(IncrementalAlterConfigsRequest(resources=[resource], validate_only=False), 1).responses
     assert not result.error_code, result.error_message
-    time.sleep(0.1)  # let the change reach every broker
+    wait_for_configs(address, GROUP, group, {config.name: config.value for config in resource.configs})
 
 
 def take(member: Member, count: int, timeout_s: float = 60) -> list[DeliveredRecord]:

@@ -354,7 +354,7 @@ TRANSACTIONS: Sequence[type[Transactions]] = (
 )
 
 
-# Each function reads partition 0 up to the end offset that is visible at the isolation level.
+# Each function reads one partition (0 by default) up to the end offset that is visible at the isolation level.
 
 
 def read_with_confluent(servers: str, topic: str, *, committed: bool) -> list[bytes]:
@@ -373,10 +373,10 @@ def read_with_confluent(servers: str, topic: str, *, committed: bool) -> list[by
             return found
 
 
-def read_with_kafka_python(servers: str, topic: str, *, committed: bool) -> list[bytes]:
+def read_with_kafka_python(servers: str, topic: str, *, committed: bool, index: int = 0) -> list[bytes]:
     isolation = "read_committed" if committed else "read_uncommitted"
     consumer = KafkaConsumer(bootstrap_servers=servers, isolation_level=isolation, fetch_max_wait_ms=100)
-    partition = KafkaPythonPartition(topic, 0)
+    partition = KafkaPythonPartition(topic, index)
     consumer.assign([partition])
     consumer.seek_to_beginning(partition)
     end, found = consumer.end_offsets([partition])[partition], []

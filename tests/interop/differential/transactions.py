@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
+from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.add_offsets_to_txn import AddOffsetsToTxnRequest
 from blumfeld.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest, AddPartitionsToTxnTopic
 from blumfeld.protocol.messages.describe_producers import DescribeProducersRequest
@@ -18,12 +19,14 @@ from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
 from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.messages.txn_offset_commit import TxnOffsetCommitRequest
 from blumfeld.protocol.messages.write_txn_markers import WriteTxnMarkersRequest
+from blumfeld.protocol.partitioning import partition_for
 from tests.interop.differential.records import batch, topic_data
 from tests.interop.differential.script import Script
 from tests.interop.differential.topics import create_topics
 
 STATES = ("Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort", "Dead", "What")
 HOUR_MS = 3_600_000
+STATE_PARTITIONS = 50
 
 
 class Producer(NamedTuple):
@@ -40,6 +43,14 @@ def init_producer(script: Script, name: str) -> Producer:
     script.wait_until(lambda: script.send_unrecorded(request, 4).error_code == 0)
     response = script.send_unrecorded(request, 4)
     return Producer(name, response.producer_id, response.producer_epoch)
+
+
+def is_loaded(script: Script) -> bool:
+    """Return whether every partition of the transaction state topic is loaded, by querying one unused ID in each."""
+    names = list({partition_for(name, STATE_PARTITIONS): name for name in map(str, range(1000))}.values())
+    assert len(names) == STATE_PARTITIONS
+    states = script.send_unrecorded(DescribeTransactionsRequest(transactional_ids=names), 0).transaction_states
+    return all(state.error_code == ErrorCode.TRANSACTIONAL_ID_NOT_FOUND for state in states)
 
 
 def wait_for_markers(script: Script, name: str) -> None:
@@ -100,6 +111,7 @@ def producers(script: Script) -> None:
         script.send_unrecorded(request, 4)
         script.wait_until(lambda asked=request: script.send_unrecorded(asked, 4).coordinators[0].error_code != 15)
         script.record(f"transactions/find coordinator of {key!r}", request, 4)
+    script.wait_until(lambda: is_loaded(script))
     init_producer(script, "versions")
     for version in range(6):
         ask(f"version {version}", "versions", version)

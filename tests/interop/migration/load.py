@@ -20,6 +20,7 @@ from pathlib import Path
 from confluent_kafka import Producer
 
 from blumfeld.testing import Kafka
+from tests.cluster_e2e.helpers import wait_for_markers
 from tests.crash.checker import check
 from tests.crash.churn import PARTITIONS, Group, Member, foreign_programs
 from tests.crash.history import CommittedReadHistory, History
@@ -188,6 +189,7 @@ class Clients:
             thread.join()
         self._long_transaction_producer.produce(LONG_TRANSACTION, b"after")
         self._long_transaction_producer.commit_transaction(TIMEOUT_S)
+        wait_for_markers(self._kafka, LONG_TRANSACTION)
         written = [record.value for record in self._kafka.consume(LONG_TRANSACTION, read_committed=True)]
         if written != [b"before", b"after"]:
             self.history.broken.append(f"the long-running transaction wrote {written}")
