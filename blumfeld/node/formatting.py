@@ -4,10 +4,10 @@ This module writes `meta.properties` in each log directory, and the bootstrap sn
 metadata log, which holds the initial voters (KIP-853). Existing files are left unchanged.
 
 `blumfeld.initial.controllers` and `format --initial-controllers` set the initial voters explicitly. Otherwise the
-initial voters of a local cluster are the nodes in its layout (`Plan`). A controller may instead be configured through
-broker properties alone. Such a controller becomes the only initial voter if its `controller.quorum.bootstrap.servers`
-lists no other controller. Broker-only nodes and static quorums (`controller.quorum.voters`, kraft.version 0) need no
-bootstrap snapshot.
+initial voters of a local cluster are the nodes in its layout (`Plan`). A controller that is configured only through
+broker properties has no other nodes in its layout. That controller becomes the only initial voter if its
+`controller.quorum.bootstrap.servers` lists no other controller. Broker-only nodes and static quorums
+(`controller.quorum.voters`, kraft.version 0) need no bootstrap snapshot.
 """
 
 from __future__ import annotations
@@ -60,14 +60,17 @@ def metadata_directory(config: Config) -> str:
 def separate_metadata_root(config: Config) -> str | None:
     """Return `metadata.log.dir` if it is separate from the log directories, and otherwise None.
 
-    Only a separate directory needs its own lock.
+    The node already locks its log directories, so it needs another lock only for a separate metadata directory.
     """
     root = _metadata_root(config)
     return None if realpath(root) in map(realpath, config.log_dirs) else root
 
 
 def bootstrap_records(config: Config, env: Env) -> tuple[Record, ...]:
-    """Return the bootstrap records that this node writes if it is the cluster's first active controller."""
+    """Return the initial metadata records of a new cluster, such as its SCRAM users and ACLs.
+
+    This node writes them to the metadata log if it is the cluster's first active controller.
+    """
     directory = _metadata_root(config)
     users = config.optional_str("blumfeld.create.users")
     acls = config.optional_str("blumfeld.create.acls")
@@ -200,8 +203,8 @@ def require_unformatted(disk: Disk, directories: Sequence[str]) -> None:
 def initial_voters(plan: Plan, node_id: int, config: Config, directory_id: bytes, *, is_alone: bool = True) -> VoterSet:
     """Return the quorum's initial voters: those in `blumfeld.initial.controllers`, or else the nodes in `plan`.
 
-    `plan` is the cluster's layout. The result is empty unless this node is an initial voter. `is_alone` states that
-    this node's configuration lists no other controller, and matters only if `plan` has a single node.
+    `plan` is the cluster's layout. The result is empty unless this node is an initial voter. `is_alone` is true if this
+    node's configuration lists no other controller. That argument matters only if `plan` has a single node.
     """
     initial = initial_controllers(plan, config)
     if len(initial):
@@ -246,9 +249,10 @@ def parse_initial_controllers(text: str, listener: str = "CONTROLLER") -> VoterS
 
 
 def former_directory_id(disk: Disk, directory: str) -> bytes | None:
-    """Return the ID of the lost log directory that `directory` replaced, if the node still votes with that ID.
+    """Return the old directory ID that this node uses as a Raft voter, or None if `directory` stores no such ID.
 
-    Otherwise return None. `format_directory` stores such an ID only in a two-node cluster.
+    When a node of a two-node cluster loses its log directory, `format_directory` stores the lost directory's ID in the
+    replacement, `directory`. The node keeps voting with that ID.
     """
     with suppress(OSError, ValueError):
         identity = decode_properties(disk.read_file(join(directory, META_PROPERTIES)))

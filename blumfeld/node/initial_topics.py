@@ -99,7 +99,10 @@ def _configured_topics(broker: Broker) -> dict[str, NewTopic]:
 
 
 def _with_fewer_replicas(broker: Broker, topic: NewTopic) -> NewTopic:
-    """Return `topic` with a replication factor that the registered brokers can satisfy."""
+    """Return `topic` with its replication factor capped at the number of registered brokers.
+
+    A replication factor of 0 or less is also replaced by that number.
+    """
     brokers = max(1, len(broker.image.cluster.brokers))
     return topic if 0 < topic.replicas <= brokers else topic._replace(replicas=brokers)
 

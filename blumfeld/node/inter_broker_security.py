@@ -123,7 +123,10 @@ class NodeAccess:
 
     @property
     def _listener_config(self) -> Config:
-        """The configuration with the overrides of the target listener and SASL mechanism applied."""
+        """The configuration in which the target listener's `listener.name.*` properties override the general ones.
+
+        The listener's properties for the selected SASL mechanism are included.
+        """
         return self._config.for_listener(self._listener, self._mechanism)
 
     @property

@@ -58,7 +58,7 @@ async def listen(
 
 
 def add_request_metrics(dispatcher: Dispatcher, meter: Meter | None) -> None:
-    """Count and time the dispatcher's requests if metrics are enabled."""
+    """Add middleware to `dispatcher` that counts and times requests, unless metrics are disabled (`meter` is None)."""
     if meter is not None:
         from blumfeld.broker.middleware.request_metrics import RequestMetrics
 

@@ -196,7 +196,9 @@ class Plan:
 
     @classmethod
     def configured(cls, config: Config, cluster_id: str | None, profile: str, new_id: str | None = None) -> Plan:
-        """Create the layout of one node whose ID, listeners, directories and quorum come from broker properties.
+        """Create a cluster layout that contains only the node that the broker properties in `config` describe.
+
+        The node's ID, listeners, directories and quorum all come from those properties.
 
         `new_id` is the cluster ID to use if neither `cluster_id` nor the log directory provides one. Raises ConfigError
         if the listeners are inconsistent or the cluster ID is invalid.
@@ -331,7 +333,8 @@ class Plan:
 def _added_node(nodes: tuple[NodePlan, ...], data: str, pick: Callable[[str, set[int]], int]) -> NodePlan:
     """Return the ID, ports and directory for a node that joins an existing cluster.
 
-    The node's client port follows the ports of the existing nodes. If that port is in use, `pick` chooses a free one.
+    The node's client port is the first node's client port plus the number of existing nodes. If that port is in use,
+    `pick` chooses a free one.
     """
     taken = {port for node in nodes for port in (node.port, node.controller_port)}
     node_id, host, port = max(node.id for node in nodes) + 1, nodes[0].host, nodes[0].port + len(nodes)

@@ -11,9 +11,9 @@ from blumfeld.env.platform import system
 
 @contextmanager
 def naming_errors(path: str) -> Iterator[None]:
-    """Add `path` to an OSError that has no file name.
+    """Set `path` as the file name of any OSError that is raised in the `with` block without one.
 
-    For example, a write to a full disk raises such an error.
+    For example, a write to a full disk raises an OSError without a file name.
     """
     try:
         yield

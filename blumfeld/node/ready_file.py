@@ -93,7 +93,10 @@ class Ready:
             return file.read().removesuffix("\n")
 
     def describe_registry(self) -> str:
-        """Return the registry's line of the startup banner, with a leading newline, or an empty string."""
+        """Return the line of the startup banner that shows the schema registry's URL.
+
+        The line starts with a newline. Return an empty string if there is no schema registry.
+        """
         credentials = f"      USER:PASSWORD in  {self.registry_credentials}" if self.registry_credentials else ""
         return f"\n  schema registry  {self.registry}{credentials}" if self.registry else ""
 

@@ -158,9 +158,9 @@ class Node:
 
     @property
     def overriding_min_isr(self) -> str | None:
-        """The cluster-wide `min.insync.replicas` if it overrides a different value in this broker's static config.
+        """The cluster-wide `min.insync.replicas`, if this broker's static config sets a different value.
 
-        Otherwise the value is None.
+        In that case, the cluster-wide value overrides the static one. In all other cases, this property is None.
         """
         cluster_value = self._loader.image.configs.cluster_defaults.get(MIN_IN_SYNC)
         is_other = (
@@ -268,7 +268,10 @@ class Node:
         await broker.wait_until_loaded()
 
     async def _open_control_port(self, port_number: int) -> None:
-        """Bind the control port, the HTTP API that tests use. Its modules are imported on the first connection."""
+        """Bind the control port, which serves the HTTP API that tests use.
+
+        The modules that implement the API are not imported until the first client connects.
+        """
         port: Port | None = None
         ends = (*self._listeners.broker, *self._listeners.controller)
         is_open = self._authorizer is None and all(end.security_protocol == "PLAINTEXT" for end in ends)
@@ -380,7 +383,10 @@ class Node:
         )
 
     def _register_controller(self, controller: QuorumController) -> ShutdownActions:
-        """Set up this controller's registration in the cluster metadata, and return its shutdown callbacks."""
+        """Set up the component that registers this controller in the cluster metadata.
+
+        Return the callbacks that stop the component at shutdown.
+        """
         if self._registration is None:
             return []
         registrar = ControllerRegistrar(self._channel, self._registration, is_active=lambda: controller.is_active)
@@ -392,7 +398,10 @@ class Node:
         self._member.image = image
 
     def _with_authorization(self, controller: QuorumController | None) -> LocalController | None:
-        """Create the authorizer if one is configured, and return the controller with authorization applied."""
+        """Create the authorizer, and return `controller` in a wrapper that checks requests against the ACLs.
+
+        If no authorizer is configured, return `controller` unchanged.
+        """
         config = self._config
         if not config.str("authorizer.class.name"):
             return controller

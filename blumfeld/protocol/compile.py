@@ -1,7 +1,8 @@
-"""Shared code for generating the encoder and decoder of one message in one version as straight-line Python.
+"""Shared helpers for generating the Python source of each message version's encoder and decoder.
 
-`encoders.py` and `decoders.py` use the struct layouts and the source builder defined here. Code is generated when a
-version of a message is first used, only from the schema and never from input. `schema.Message` caches the functions.
+The generated functions are straight-line code. `encoders.py` and `decoders.py` use the struct layouts and the source
+builder defined here. Code is generated when a version of a message is first used, only from the schema and never from
+input. `schema.Message` caches the functions.
 
 Invariants:
 - A single `struct` call packs or unpacks adjacent fixed-width fields and the length prefix that follows them. The
@@ -122,7 +123,11 @@ class Source:
         return name
 
     def format(self, method: str, codes: str) -> str:
-        """Return the name of a global bound to `struct.Struct(codes).method`, defining it on first use."""
+        """Return the name under which generated code can call a `struct.Struct` method, such as `pack`.
+
+        `codes` is the big-endian struct format without its `>` prefix. The name is a global variable of the generated
+        code, and is defined on first use.
+        """
         name = f"{method}_{codes.replace('?', 't')}"
         if name not in self.globals:
             self.globals[name] = getattr(Format(">" + codes), method)

@@ -181,8 +181,8 @@ class _DecoderSource:
     def _check_element_budget(self, count: str, name: str) -> None:
         """Generate the code that rejects a message with too many elements.
 
-        Array elements and tagged fields both count. Their total in a message may exceed neither the number of input
-        bytes nor MAX_ELEMENTS.
+        Array elements and tagged fields both count. The limit for a whole message is MAX_ELEMENTS or the number of
+        input bytes, whichever is smaller.
         """
         self._source.add(f"room -= {count}")
         with self._source.block("if room < 0:"):

@@ -84,7 +84,11 @@ _PACKERS: Final = {(compact, code): _Packers(compact, code) for compact in (True
 
 
 def _tagged_section(known: dict[int, bytes], unknown: dict[int, bytes] | None) -> bytes:
-    """Encode a struct's tagged fields, preceded by their count. `known` must be in ascending tag order."""
+    """Encode a struct's tagged fields, preceded by their count.
+
+    Both arguments map tags to encoded values. `known` holds the fields that the message class declares, and must be in
+    ascending tag order. `unknown` holds any other tagged fields.
+    """
     fields = dict(sorted({**unknown, **known}.items())) if unknown else known
     pieces = [_LENGTHS[len(fields)]]
     for tag, value in fields.items():
@@ -152,7 +156,7 @@ class _EncoderSource:
         return f"{pack}({', '.join(value for _, value in pending)})"
 
     def _flush_with_length(self, length: str, compact: bool, code: str) -> None:
-        """Generate the code that writes a length prefix, preceded by any fixed-width fields that are not yet written.
+        """Generate the code that writes the pending fixed-width fields and then a length prefix.
 
         A single `struct` call packs the fields and the prefix, unless the prefix is a varint of more than one byte.
         """

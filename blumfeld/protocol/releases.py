@@ -1,4 +1,4 @@
-"""The highest version of each API that Apache Kafka's brokers support, for each release since Kafka 3.0.
+"""The highest API versions that the brokers of each Apache Kafka release support, starting with Kafka 3.0.
 
 The figures come from the message definitions in each release's kafka-clients jar. API versions that are marked unstable
 are excluded.
@@ -118,10 +118,10 @@ RELEASES: Final = tuple(reversed(_LOWERED))
 
 
 def version_limits(release: str) -> dict[ApiKey, int]:
-    """Return the highest version of each API that an Apache Kafka release supports.
+    """Return a mapping from API keys to the highest versions that an Apache Kafka release supports.
 
-    An API is listed only if Blumfeld supports a higher version of it than the release does. An API that the release
-    lacks maps to `ABSENT`.
+    The mapping omits an API unless Blumfeld supports a higher version of it than the release does. An API that the
+    release lacks maps to `ABSENT`.
     """
     limits: dict[ApiKey, int] = {}
     for name in reversed(RELEASES[RELEASES.index(release) :]):

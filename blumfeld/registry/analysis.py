@@ -48,8 +48,8 @@ class Parser:
     """The schema parser for one background job.
 
     Args:
-        digests: A cache of the digests of canonical texts, which all jobs share.
-        is_abandoned: Returns whether the request has ended. The job then stops before its next schema.
+        digests: A cache that holds the hash of each schema's canonical text. All jobs share this cache.
+        is_abandoned: Returns whether the job's request has ended. If so, the job stops before it parses another schema.
     """
 
     def __init__(self, digests: dict[bytes, bytes | None], is_abandoned: Callable[[], bool] = bool) -> None:
@@ -94,7 +94,8 @@ def _digest(text: str) -> bytes:
 class Job(ABC, Generic[T]):
     """A computation that parses schemas in a worker thread.
 
-    Its inputs are the submitted schema `source`, the (version number, schema) pairs in `stored`, or both.
+    A job uses one or both of two inputs. `source` is the schema that a client submitted, and `stored` holds registered
+    schemas as (version number, schema) pairs.
     """
 
     source: Source = _NO_SOURCE
@@ -130,9 +131,10 @@ class Serialize(Job[dict[int, str]]):
 
 @dataclass(frozen=True)
 class Match(Job[list[int]]):
-    """The job that finds the stored versions whose canonical text is `source.text`.
+    """The job that finds the registered versions of a submitted schema by comparing canonical texts.
 
-    A stored text is not always canonical: another registry may have written it, or `normalize` may have been off.
+    `source.text` must be canonical. The stored schemas are parsed first, because their text is not always canonical:
+    another registry may have written it, or `normalize` may have been off.
     """
 
     normalize: bool = False
@@ -146,7 +148,7 @@ class Match(Job[list[int]]):
 class Compare(Job[list[str]]):
     """The job that checks a new schema for compatibility with stored versions, newest first.
 
-    It returns the incompatibilities with the first version that fails the check.
+    It stops at the first incompatible version, and returns the messages that describe the incompatibilities.
     """
 
     level: str = "BACKWARD"

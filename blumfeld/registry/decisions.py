@@ -44,7 +44,7 @@ def register(
     schema_id: int | None = None,
     number: int | None = None,
 ) -> Decision[Version]:
-    """Return the `_schemas` records that register a schema under a subject, together with the resulting version.
+    """Build the `_schemas` records that register a schema under a subject, and return them with the resulting version.
 
     If the schema is already registered, return no records and the existing version. `schema_id` and `number` are the
     schema ID and version that the request asks for, if any.
@@ -124,7 +124,11 @@ def _require_compatible(state: State, results: Results, subject: str, content: C
 
 
 def _registration_records(state: State, new: Version, matches: Sequence[Version]) -> list[Record]:
-    """Return the record of a new version, and tombstones for the soft-deleted versions that it replaces."""
+    """Return the `_schemas` records that store a new schema version.
+
+    They include a tombstone for each earlier, soft-deleted version in `matches` that has the same schema ID, unless
+    another schema references that version.
+    """
     context = context_of(new.subject)
     appended = [] if context in (DEFAULT_CONTEXT, *state.contexts) else [records.context_record(context)]
     appended.append(records.schema_record(new))
@@ -136,7 +140,7 @@ def _registration_records(state: State, new: Version, matches: Sequence[Version]
 
 
 def delete_version(state: State, subject: str, number: int, *, permanent: bool) -> Decision[int]:
-    """Return the `_schemas` records that delete one version of a subject, together with that version's number.
+    """Build the `_schemas` records that delete one version of a subject, and return them with the version number.
 
     The version is soft-deleted unless `permanent` is set. A permanent delete requires an earlier soft delete.
     """
@@ -153,7 +157,7 @@ def delete_version(state: State, subject: str, number: int, *, permanent: bool) 
 
 
 def delete_subject(state: State, subject: str, *, permanent: bool) -> Decision[list[int]]:
-    """Return the `_schemas` records that delete a subject, together with the numbers of the deleted versions.
+    """Build the `_schemas` records that delete a subject, and return them with the deleted version numbers.
 
     The subject is soft-deleted unless `permanent` is set. A permanent delete requires an earlier soft delete, and also
     removes the subject's config and mode.

@@ -140,7 +140,7 @@ def _sorted_json(value: Mapping[str, Any] | None) -> str:
 
 
 def _texts(value: object) -> Iterator[str]:
-    """Yield the keys and scalars of a JSON value in order."""
+    """Yield every object key and non-null scalar in a JSON value as a string, in document order."""
     if isinstance(value, dict):
         for name, item in value.items():
             yield name

@@ -28,7 +28,7 @@ class Candidate(NamedTuple):
 
 
 def subjects(state: State, prefix: str, *, deleted: bool = False) -> list[str]:
-    """Return the sorted subjects that match a prefix. `deleted` includes the soft-deleted ones."""
+    """Return the sorted subjects that match a prefix, including soft-deleted subjects if `deleted` is true."""
     return sorted(
         subject
         for subject, versions in state.subjects.items()
@@ -63,8 +63,9 @@ def version(state: State, subject: str, number: int, *, deleted: bool = False) -
 def by_id(state: State, schema_id: int, hint: str) -> Version:
     """Return a schema version that has the given schema ID. Raises RegistryError if there is none.
 
-    `hint` is a subject name, optionally prefixed with a schema context. That context is searched first. If it is the
-    default context and lacks the ID, the subjects with the same name in the other contexts are searched.
+    `hint` is a subject name, optionally prefixed with a schema context. The ID is looked up in that context first. If
+    that is the default context and the ID is not found, the search continues in the other contexts, but only in
+    subjects that have the name in `hint`.
     """
     context, name = split(hint)
     found = state.by_id.first((context, schema_id))
@@ -93,7 +94,7 @@ def by_guid(state: State, guid: str) -> Version:
 
 
 def by_metadata(state: State, subject: str, properties: Mapping[str, str], *, deleted: bool) -> Version:
-    """Return the latest version whose metadata has all of these properties."""
+    """Return the latest schema version of a subject whose metadata contains all of the given `properties`."""
     for found in reversed(versions(state, subject, deleted=deleted)):
         if properties.items() <= found.content.properties.items():
             return found
@@ -142,9 +143,9 @@ def is_normalized(state: State, candidate: Candidate) -> bool:
 
 
 def identify(state: State, results: Results, candidate: Candidate) -> tuple[Content, list[Version]]:
-    """Return a submitted schema's canonical form, and the versions of the subject that already hold that schema.
+    """Find the versions under which a submitted schema is already registered in its subject.
 
-    Soft-deleted versions are included.
+    Return the schema's canonical form and those versions, including soft-deleted ones.
     """
     subject = candidate.subject
     content = pin(state, subject, candidate.content)

@@ -15,9 +15,10 @@ if TYPE_CHECKING:
 
 
 def pin(state: State, subject: str, content: Content) -> Content:
-    """Return a schema's content with version -1 (latest) in each reference replaced by the actual version number.
+    """Pin a schema's references to fixed versions, and return the updated content.
 
-    Raises InvalidSchemaError if the schema has too many references.
+    In each reference, version -1 (latest) is replaced by the referenced subject's latest version number. Raises
+    InvalidSchemaError if the schema has too many references.
     """
     if len(content.references) > MAX_REFERENCES:
         raise _too_many()
@@ -30,7 +31,7 @@ def pin(state: State, subject: str, content: Content) -> Content:
 
 
 def require_live(state: State, subject: str, content: Content) -> None:
-    """Raise InvalidSchemaError if a direct reference is missing or soft-deleted."""
+    """Raise InvalidSchemaError if a schema directly references a version that is missing or soft-deleted."""
     for reference in content.references:
         if _target(state, subject, reference).deleted:
             raise _missing(reference)

@@ -112,7 +112,10 @@ class ApiRequest:
             raise RegistryError(code, f"Invalid request: {error}.") from None
 
     def choice(self, name: str, allowed: Sequence[str], code: Code) -> str:
-        """Return a field of the body that must be one of `allowed`, in any letter case."""
+        """Return a string field of the request body, converted to upper case.
+
+        Raises RegistryError with `code` unless the converted value is one of `allowed`.
+        """
         value: str = (self.field(name, str, code) or "").upper()
         if value not in allowed:
             raise RegistryError(code, f"The {name} {value[:50]!r} is invalid. Use one of {', '.join(allowed)}.")

@@ -70,7 +70,7 @@ class State:
         self._key_bytes: dict[Key, tuple[bytes, ...]] = {}
 
     def versions(self, subject: str, *, deleted: bool = False) -> list[Version]:
-        """Return a subject's versions in ascending order. `deleted` includes the soft-deleted ones."""
+        """Return a subject's versions in ascending order, including soft-deleted versions if `deleted` is true."""
         found = self.subjects.get(subject, {})
         return [found[number] for number in sorted(found) if deleted or not found[number].deleted]
 
@@ -88,9 +88,10 @@ class State:
         return next((self.modes[scope] for scope in scopes_of(subject) if scope in self.modes), "READWRITE")
 
     def tombstones(self, key: Key) -> list[Record]:
-        """Return a tombstone for each serialized form in which a key occurs in the topic.
+        """Return the tombstones that delete `key` from the `_schemas` topic.
 
-        There can be several forms, because other schema registries order a key's JSON fields differently.
+        The topic can hold the same key as different byte strings, because other schema registries order a key's JSON
+        fields differently. Each of those byte strings needs its own tombstone.
         """
         return [Record(data, None) for data in self._key_bytes.get(key, ())]
 

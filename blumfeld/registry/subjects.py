@@ -52,7 +52,8 @@ def scopes_of(subject: str) -> list[str]:
 def has_prefix(subject: str, prefix: str) -> bool:
     """Return whether a subject matches the `subjectPrefix` parameter.
 
-    A prefix matches subjects of one context only, unless it starts with `:*:`.
+    A prefix that starts with `:*:` matches subjects in all contexts. Any other prefix matches only subjects in the
+    context that it names, or in the default context if it names none.
     """
     context, name = split(subject)
     if prefix.startswith(ANY_CONTEXT):

@@ -81,7 +81,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         return await authenticate(self, self._name, login, timeout_s)
 
     def version_of(self, request_class: type[Request], max_version: int | None = None) -> int:
-        """Return the highest version of a request, up to `max_version`, that both sides support."""
+        """Return the highest API version that both sides support for a request, capped at `max_version`."""
         supported = request_class.VERSIONS
         low, high = self._versions.get(request_class.KEY, (0, -1))
         version = min(high, supported.high if max_version is None else min(supported.high, max_version))

@@ -207,9 +207,9 @@ class HttpConnection(asyncio.Protocol):
             await self._writable.wait()
 
     def _close(self) -> None:
-        """Close the connection once the client has read the rest of the response.
+        """Close the connection once the rest of the response has been sent.
 
-        The write timeout limits the wait.
+        If that takes longer than the write timeout, abort the connection.
         """
         self._timer.cancel()
         self._timer = asyncio.get_running_loop().call_later(self._server.write_timeout_s, self.abort)

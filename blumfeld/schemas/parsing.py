@@ -59,7 +59,10 @@ def parse(
 
 
 def _check_sizes(texts: list[str]) -> None:
-    """Check the sizes of a schema and its references against the limits. The schema is the first entry."""
+    """Raise `InvalidSchemaError` if a schema or its references exceed a size or count limit.
+
+    `texts` holds the text of the schema, followed by the texts of its references.
+    """
     if len(texts) - 1 > MAX_REFERENCES:
         raise InvalidSchemaError(f"The schema exceeds the limit of {MAX_REFERENCES} direct and indirect references.")
     if max(map(len, texts)) > MAX_SCHEMA_CHARS:

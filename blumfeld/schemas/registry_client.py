@@ -48,7 +48,10 @@ class RegistryError(ValueError):
 
     @property
     def is_not_found(self) -> bool:
-        """Whether the registry reported a missing subject, version or schema, as opposed to a wrong URL."""
+        """Whether the registry reported that a subject, version or schema does not exist.
+
+        This is false for an HTTP 404 response that a wrong URL caused.
+        """
         return self.code // 100 == HTTPStatus.NOT_FOUND
 
 
@@ -155,7 +158,10 @@ class RegistryClient:
         return str(self._field(response, "compatibilityLevel", str, ""))
 
     def referenced_texts(self, references: Sequence[Mapping[str, Any]]) -> dict[str, str]:
-        """Fetch direct and indirect references, and return their texts by name with dependencies first."""
+        """Fetch the referenced schemas recursively, and return a mapping from reference names to schema texts.
+
+        In the mapping, each schema comes after the schemas that it references.
+        """
         texts: dict[str, str] = {}
         seen: set[str] = set()
 

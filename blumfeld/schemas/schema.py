@@ -21,7 +21,7 @@ class Budget:
         self._steps = MAX_COMPARISON_STEPS
 
     def spend(self, steps: int = 1) -> None:
-        """Deduct steps, and raise `ComparisonLimitError` when none remain."""
+        """Count `steps` towards the compatibility check's limit, and raise `ComparisonLimitError` if it is exceeded."""
         self._steps -= steps
         if self._steps < 0:
             raise ComparisonLimitError(f"{MAX_COMPARISON_STEPS:,} steps")

@@ -77,8 +77,9 @@ class Encoder:
     def parse(self, text: str) -> Any:
         """Parse JSON text into a value that this encoder can serialize.
 
-        The text is returned unchanged if the schema accepts it as a string and rejects the result of parsing it. String
-        values therefore need no quotes.
+        String values need no quotes. If the text is not valid JSON, or the schema rejects the parsed value, the text
+        itself is returned, provided that the schema accepts it as a string. Invalid JSON that starts with `{` or `[`
+        always raises ValueError.
         """
         try:
             value = json.loads(text)
@@ -183,7 +184,7 @@ class Serde:
         return loaded
 
     def cached(self, schema_id: int | str) -> LoadedSchema | None:
-        """Return a schema if it is loaded, without sending a request."""
+        """Return the cached schema with this ID or GUID, or None if it is not cached. No request is sent."""
         loaded = self._cache.get(schema_id, (0.0, None))[1]
         return loaded if isinstance(loaded, LoadedSchema) else None
 

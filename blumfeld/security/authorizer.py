@@ -68,7 +68,7 @@ class _ResourceTypeIndex:
         self._lengths = tuple(sorted(set(map(len, self.prefixed))))
 
     def masks_for(self, name: str) -> OperationMasks:
-        """Return the combined allow and deny masks of all ACLs that apply to a resource."""
+        """Return two bit masks: the operations that a resource's ACLs allow, and the operations that they deny."""
         allowed, denied = self.wildcard
         literal = self.literal.get(name)
         if literal is not None:

@@ -8,7 +8,7 @@ from blumfeld.protocol.schema import Request, Response
 
 
 class AddOffsetsToTxnRequest(Request, key=ApiKey.ADD_OFFSETS_TO_TXN, versions="0-4", flexible="3+"):
-    """A request to add the group's partition of the offsets topic to a transaction.
+    """A request to add the `__consumer_offsets` partition that stores a group's offsets to a transaction.
 
     Version 2 can return PRODUCER_FENCED (KIP-588). Version 4 can return TRANSACTION_ABORTABLE (KIP-890).
     """

@@ -15,8 +15,9 @@ class AddPartitionsToTxnTopic(Struct):
 class AddPartitionsToTxnRequest(Request, key=ApiKey.ADD_PARTITIONS_TO_TXN, versions="0-5", flexible="3+"):
     """A request to add partitions to transactions.
 
-    Up to version 3, a client sends one transaction. From version 4, a broker sends several transactions. The broker may
-    ask only to verify that the partitions have already been added.
+    Up to version 3, the request comes from a client and covers one transaction. From version 4, it comes from a broker
+    and can cover several transactions. The broker can also ask the coordinator to verify that the partitions are
+    already in a transaction, without adding them.
 
     Version 2 can return PRODUCER_FENCED (KIP-588). Version 4 adds batching and verification (KIP-890). Version 5 can
     return TRANSACTION_ABORTABLE (KIP-890).

@@ -56,7 +56,7 @@ class GroupMetadataKey(Record, key=2, versions="0"):
 
 
 class GroupMetadataValue(Record, key=2, versions="0-4", flexible="4+"):
-    """The state of a classic group's generation, from which a coordinator restores the group.
+    """The stored state of a classic group in one generation. A coordinator restores the group from this record.
 
     Version 1 adds the rebalance timeout (KIP-62). Version 2 adds the timestamp of the current state (KIP-211). Version
     3 adds static membership (KIP-345). Version 4 is flexible (KIP-915).
@@ -288,7 +288,7 @@ class ShareGroupCurrentMemberAssignmentValue(Record, key=14, versions="0", flexi
 
 
 class ShareGroupStatePartitionMetadataKey(Record, key=15, versions="0"):
-    """The key of the record that lists a share group's partitions with stored state (type 15, KIP-932)."""
+    """The key of the record that tracks which partitions of a share group have stored state (type 15, KIP-932)."""
 
     group_id: String
 
@@ -413,7 +413,10 @@ class StreamsGroupCurrentMemberAssignmentKey(Record, key=22, versions="0"):
 
 
 class StreamsGroupCurrentMemberAssignmentValue(Record, key=22, versions="0", flexible="0+"):
-    """A streams group member's assigned tasks and tasks pending revocation, with the epochs of its active tasks."""
+    """The current assignment of a streams group member.
+
+    It lists the member's assigned tasks, its tasks pending revocation, and the epochs of its active tasks.
+    """
 
     member_epoch: Int32
     previous_member_epoch: Int32

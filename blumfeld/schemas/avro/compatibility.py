@@ -61,7 +61,10 @@ def _candidates(reader: Type, budget: Budget) -> dict[tuple[str, str], Type]:
 
 
 def _keys(written: Type) -> list[tuple[str, str]]:
-    """Return the lookup keys of the reader types that can read the writer's type, best match first."""
+    """Return the keys under which to look up a writer's Avro type in the table from `_candidates`, best match first.
+
+    Each key identifies a type in the reader's schema that could read the writer's type.
+    """
     kind, name = written.kind, written.full_name
     if name:
         return [(kind, name), (f"{kind} alias", name), (f"{kind} unqualified", written.name)]
@@ -81,7 +84,7 @@ def _compare_named(
 ) -> Iterator[str]:
     """Yield the incompatibilities between two named Avro types (fixed, enum or record).
 
-    The types of record fields that both schemas have are added to `pending`, to be compared later.
+    If a record field exists in both schemas, its two types are added to `pending` and are compared later.
     """
     if reader.size != writer.size:
         yield f"{where}: {reader.label} has size {reader.size} in the reader's schema, {writer.size} in the writer's."

@@ -11,10 +11,12 @@ from blumfeld.schemas.limits import MAX_JSON_DEPTH
 
 
 class Printer:
-    """A printer for one schema. It defines each named type at its first use.
+    """A converter from one parsed Avro schema to JSON.
+
+    It prints a named type's full definition where the type first occurs, and only the type's name after that.
 
     Args:
-        local: The named types to define; the others are printed by name. None defines all of them.
+        local: The named types to print in full, or None for all. Other named types are printed by name only.
         normalize: Whether to sort custom properties and aliases.
     """
 

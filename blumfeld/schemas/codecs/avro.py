@@ -110,8 +110,9 @@ def _check_expansion(named: Mapping[str, Any], sizes: Mapping[str, int | None]) 
 def _min_encoded_bytes(schema: Any, sizes: dict[str, int | None]) -> int:
     """Return the minimum encoded size of a value in bytes.
 
-    `sizes` collects the sizes of named types, with None for recursive types. Raises ValueError for an array whose items
-    can be zero bytes long, because a few bytes could then claim any number of items.
+    The function stores the minimum size of each named type in `sizes`, or None if the type is recursive. Raises
+    ValueError for an array whose items can be zero bytes long, because a tiny input could then decode to any number of
+    items.
     """
     if isinstance(schema, str):
         if schema in sizes:

@@ -30,9 +30,9 @@ def compare_types(reader: Node, written: Written) -> Iterator[str]:
 
 
 def compare_bounds(reader: Node, written: Written, budget: Budget) -> Iterator[str]:
-    """Yield the constraints of the reader's schema that a value of the writer's schema can violate.
+    """Yield a message for each constraint that the reader's schema requires but the writer's schema does not ensure.
 
-    The constraints checked are enums, ranges, sizes, patterns and uniqueness.
+    This function checks enums, ranges, sizes, patterns and uniqueness.
     """
     if "enum" in reader.values:
         yield from _compare_enum(reader, written)
@@ -81,7 +81,11 @@ def _number_keywords(reader: Node, written: Written) -> Iterator[str]:
 
 
 def _other_keywords(reader: Node, written: Written, budget: Budget) -> Iterator[str]:
-    """Yield the reader's constraints on strings, arrays and objects that are stricter than the writer's."""
+    """Yield the names of the keywords that are stricter in the reader's schema than in the writer's.
+
+    This function checks only `pattern`, `uniqueItems` and the size limits of strings, arrays and objects, such as
+    `maxLength`.
+    """
     values = reader.values
     for type_name, suffix in _SIZES.items():
         if type_name not in written.types:

@@ -59,7 +59,10 @@ class _Comparison:
         """
 
     def check(self, reader: Node, writers: Sequence[Node]) -> list[_Problem]:
-        """Return the reasons why `reader` rejects a value that satisfies all of `writers`."""
+        """Return the incompatibilities between a reader's subschema and the writer's subschemas for the same value.
+
+        The result is empty if `reader` accepts every value that satisfies all subschemas in `writers`.
+        """
         self._budget.spend(1 + len(writers))
         key = reader, tuple(dict.fromkeys(writers))
         if reader is ANYTHING or key in self._successes:
@@ -124,10 +127,10 @@ class _Comparison:
                 )
 
     def _alternatives(self, branches: list[Node], written: Written) -> list[_Problem]:
-        """Compare the writer's schema with the alternative branches of the reader's schema.
+        """Compare the writer's schema with the branches of an `anyOf` or `oneOf` in the reader's schema.
 
         Return an empty list if one branch accepts every value that the writer's schema allows. Otherwise return the
-        shortest list of incompatibilities of any branch, ignoring branches that reject the value's type.
+        incompatibilities of the branch that has the fewest, ignoring branches that reject the value's type.
         """
         if any(self._is_unchanged(branch, written) for branch in branches):
             return []

@@ -36,7 +36,10 @@ class Equality:
         return True
 
     def _pair_children(self, first: Node, second: Node) -> list[tuple[Node, Node]] | None:
-        """Return the corresponding subschemas of two nodes, or None if the nodes themselves differ."""
+        """Pair each direct subschema of `first` with the subschema at the same position in `second`.
+
+        Return None if the two schemas differ in anything other than the contents of their subschemas.
+        """
         self._budget.spend(first.size)
         if first.values != second.values:
             return None

@@ -14,9 +14,10 @@ ALL_TYPES: Final = frozenset({"null", "boolean", "integer", "number", "string", 
 
 @dataclass(eq=False, repr=False)
 class Node:
-    """A subschema. Nodes compare by identity and may refer to each other in cycles.
+    """One subschema of a parsed JSON schema.
 
-    The keywords are those of draft 2020-12, without annotations. `$ref` is part of `allOf`, and `const` is an `enum`.
+    Nodes compare by identity and may refer to each other in cycles. A node stores the keywords of draft 2020-12, except
+    annotations such as `title`. A `$ref` is stored as a member of `allOf`, and a `const` is stored as an `enum`.
     """
 
     values: dict[str, Any] = field(default_factory=dict)

@@ -58,19 +58,20 @@ class Written:
         return None if self.enum is None else [item for item in self.enum.values() if type_of(item) in types]
 
     def alternatives(self) -> list[Node]:
-        """Return the branches of the writer's first `anyOf` or `oneOf` for which no branch has been chosen yet.
+        """Return the branches of the next `anyOf` or `oneOf` in the writer's schema that still has to be checked.
 
-        A branch has been chosen if it is among the subschemas that the value must satisfy. Return an empty list if no
-        such `anyOf` or `oneOf` remains.
+        The compatibility check handles one branch at a time, by adding that branch to the writer's subschemas. An
+        `anyOf` or `oneOf` is therefore skipped if one of its branches is already in `nodes`. Return an empty list if
+        none remains.
         """
         unions = (node.lists.get(keyword) for node in self.nodes for keyword in ("anyOf", "oneOf"))
         return next((branches for branches in unions if branches and self._members.isdisjoint(branches)), [])
 
     def cases(self) -> list[Node]:
-        """Split the writer's values into cases that can be checked separately, and return a subschema for each.
+        """Split the writer's schema into narrower subschemas that can be checked separately.
 
-        There is one case per JSON type or, if there is only one type, per `enum` value. The list is empty if the values
-        cannot be split.
+        If the schema allows several JSON types, return one subschema per type. Otherwise, if it allows several `enum`
+        values, return one subschema per value. Return an empty list if the schema cannot be split.
         """
         if len(self.types) > 1:
             return [Node({"type": frozenset([name])}) for name in sorted(self.types)]
@@ -91,7 +92,7 @@ class Written:
         return found
 
     def undeclared_properties(self, except_patterns: Iterable[str] = ()) -> list[list[Node]]:
-        """Return the constraints on an object property that the writer's schema does not name in `properties`.
+        """Return the writer's constraints on any object property that is not listed under `properties`.
 
         The result is a list of alternatives, each of which is a list of subschemas. The property's value satisfies all
         subschemas of at least one alternative. The `patternProperties` in `except_patterns` are left out.

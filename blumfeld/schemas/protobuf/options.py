@@ -18,7 +18,7 @@ _OCTAL_ESCAPES: Final = {code: f"\\{code:03o}" for code in (*range(32), *b'"\\',
 class Option(NamedTuple):
     """A Protobuf option that has been parsed but not yet applied to its descriptor, `owner`.
 
-    The names of extensions in `path` are in parentheses.
+    `path` holds the parts of the option's dotted name. A part that names an extension is enclosed in parentheses.
     """
 
     owner: Proto

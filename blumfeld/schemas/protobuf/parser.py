@@ -237,7 +237,7 @@ class _Parser:
         return str(tokens.integer(lowest, lowest + size - 1))
 
     def _ranges(self, lowest: int, highest: int) -> Iterator[tuple[int, int]]:
-        """Parse a list of ranges, and yield the first and the last number of each."""
+        """Parse a list of number ranges such as `2, 9 to 11`, and yield the first and the last number of each range."""
         tokens = self._tokens
         while True:
             first = last = tokens.integer(lowest, highest)

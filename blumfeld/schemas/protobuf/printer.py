@@ -101,7 +101,10 @@ class _Printer:
         )
 
     def _implicit_types(self, message: Proto, scope: str) -> dict[str, Proto]:
-        """Return the nested messages that are printed as part of a map or group field, by qualified name."""
+        """Return the nested message types that a map field or a group field defines implicitly.
+
+        These types are printed as part of their field instead of separately. The result is keyed by qualified name.
+        """
         nested = {f".{scope}.{item.name}": item for item in message.nested_type}
         is_entry = [item.options.map_entry for item in message.nested_type]
         # Java counts only spelled-out entries in message indexes, so they stay where they affect an index.

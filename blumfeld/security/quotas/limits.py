@@ -20,7 +20,10 @@ QuotaKey = tuple[str, str]
 
 
 class Limit(NamedTuple):
-    """A quota's rate, and the (user, client ID) key that identifies the clients that share the quota."""
+    """The quota that applies to a client.
+
+    `rate` is the allowed rate. `quota_key` is a (user, client ID) pair, and clients with the same key share the quota.
+    """
 
     quota_key: QuotaKey
     rate: float

@@ -1,7 +1,7 @@
 """Usage meters for quotas. Clients that share a quota share one meter.
 
-Idle meters are evicted whenever a new meter is created. A meter can therefore be removed one quota window after its
-last use (Apache Kafka waits an hour), and short-lived client IDs do not accumulate.
+Creating a meter also evicts some idle meters, so the meters of short-lived client IDs do not accumulate. A meter can be
+evicted as soon as it has been unused for one quota window, whereas Apache Kafka waits an hour.
 """
 
 from __future__ import annotations

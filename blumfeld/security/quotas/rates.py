@@ -69,8 +69,8 @@ class Rate:
     def _effective_window_ms(self, elapsed_ms: int) -> int:
         """Return the length in milliseconds of the period over which the rate is computed.
 
-        The period is never shorter than the window minus one sample, so a new client can use the quota of that whole
-        period in one burst.
+        The period is at least `quota.window.num` - 1 samples long, even if the client has only just started. A new
+        client can therefore use the quota of that whole period in one burst.
         """
         missing = self._window.samples - 1 - elapsed_ms // self._window.sample_ms
         return max(elapsed_ms + max(missing, 0) * self._window.sample_ms, 1)

@@ -136,7 +136,10 @@ def serve(context: SaslServerContext) -> Callable[[], ServerExchange]:
 
 
 class IterationCounts:
-    """The iteration counts of one mechanism's stored credentials, cached until the credentials change."""
+    """A source of realistic iteration counts for the fake SCRAM credentials of unknown users.
+
+    It caches the iteration counts of one mechanism's stored credentials until those credentials change.
+    """
 
     def __init__(self, kind: ScramMechanism) -> None:
         self._number = kind.number
@@ -144,9 +147,10 @@ class IterationCounts:
         self._counts: list[int] = []
 
     def select(self, credential_store: CredentialStore, seed: bytes) -> int:
-        """Return the iteration count of the credential that the random `seed` selects, or the minimum if none exists.
+        """Use `seed` to pick the iteration count of a stored credential, or return `MIN_ITERATIONS` if there is none.
 
-        The seed is a fraction of the sorted counts, so adding or removing a credential changes the result of few seeds.
+        The seed is read as a number between 0 and 1, which gives a position in the sorted list of counts. Most seeds
+        therefore still select the same count after a credential is added or removed.
         """
         stored = credential_store.scram
         if stored is not self._source:
@@ -228,7 +232,7 @@ class ScramServer:
     def _find(self, name: str) -> ScramIdentity | None:
         """Return a user's SCRAM credential and principal, or None if the user has no credential.
 
-        The method also stores the reason that is logged if authentication fails later.
+        The method also prepares the log message for a later authentication failure, such as "wrong password".
         """
         found = self._credential_store.scram.get((name, self._kind.number))
         if found is not None:

@@ -129,7 +129,10 @@ def _seconds(time: Element) -> int:
 
 
 def _days(year: int, month: int, day: int) -> int:
-    """Return the days since 1970-01-01. Years are counted from March so that the leap day comes last."""
+    """Return the number of days from 1970-01-01 to the given date.
+
+    The calculation treats March as the first month of the year, so that a leap day is the last day of its year.
+    """
     if month < 3:
         year, month = year - 1, month + 12
     return 365 * year + year // 4 - year // 100 + year // 400 + (153 * month - 457) // 5 + day - 719_469

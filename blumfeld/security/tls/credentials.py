@@ -28,7 +28,7 @@ class Credentials:
 
     Args:
         config: The broker's configuration.
-        listener: The listener's name. Its prefixed properties take precedence.
+        listener: The listener's name. Its `listener.name.<listener>.*` properties override the general ones.
         is_sasl: Whether clients also authenticate with SASL. A SASL listener requests client certificates only if the
             listener-prefixed `ssl.client.auth` enables them. The certificates do not determine the principal.
     """

@@ -102,7 +102,10 @@ def server_failure(error: BaseException, host: str) -> str | None:
 
 
 def plaintext_client_failure(first: bytes) -> str:
-    """Explain why a connection whose first bytes are not a TLS handshake is rejected."""
+    """Return the reason why a TLS listener rejects a client that did not start with a TLS handshake.
+
+    `first` holds the first bytes that the client sent.
+    """
     if first[:1].isalpha():
         return "the peer is not a Kafka client; it sent HTTP or another text protocol"
     return "the client connected without TLS to a TLS listener; set security.protocol=SSL (or SASL_SSL) on the client"

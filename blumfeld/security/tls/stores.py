@@ -41,7 +41,7 @@ Fingerprints: TypeAlias = tuple[FileFingerprint | None, ...]
 
 
 class _Store(NamedTuple):
-    """The property names that configure a file-based store."""
+    """The names of the properties that set the type, path and password of a key store or trust store file."""
 
     type: str
     location: str
