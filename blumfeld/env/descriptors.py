@@ -15,9 +15,9 @@ RESERVED_DESCRIPTORS: Final = 64
 
 
 def is_reserved_descriptor(descriptor: int) -> bool:
-    """Return whether a newly opened descriptor is among the highest numbers, which are reserved for files.
+    """Return whether a new file descriptor's number is so close to the process's limit that it is reserved for files.
 
-    The OS always assigns the lowest free number, so such a descriptor means that few are left.
+    The OS always assigns the lowest free number, so a high number means that the process has few descriptors left.
     """
     limit = system.open_file_limit()
     return limit is not None and descriptor >= limit - min(RESERVED_DESCRIPTORS, limit // 4)

@@ -57,7 +57,10 @@ class DirectSocket:
         return self._socket.send(data, _MSG_MORE if more else 0)
 
     def prepare_large_send(self) -> None:
-        """Prepare for a large response by limiting the send buffer if the peer is on the same host."""
+        """Limit the socket's send buffer (SO_SNDBUF) before a large response is sent.
+
+        Do nothing unless the peer is on the same host.
+        """
         if not self._prepared_for_large_send:
             self._prepared_for_large_send = True
             with suppress(OSError):  # the peer has disconnected

@@ -165,9 +165,10 @@ _Name = tuple[Directory[FaultyNode], str]
 
 
 class _Change:
-    """A directory change that moves `node` from `source` to `target`.
+    """A creation, removal or rename of the file or directory `node`.
 
-    `source` is None for a creation, and `target` is None for a removal.
+    `source` is the old directory entry and `target` is the new one. `source` is None for a creation, and `target` is
+    None for a removal.
     """
 
     __slots__ = ("node", "source", "target")
@@ -193,10 +194,11 @@ def _durable(directory: Directory[FaultyNode]) -> dict[str, Directory[FaultyNode
 
 
 class Fault:
-    """A rule that makes calls of `operation` fail with errno `code` if their path contains `path`.
+    """An injected disk fault, which makes matching disk calls fail with errno `code`.
 
-    If `code` is None, the calls silently do nothing. The first `after` matching calls succeed and the next `times`
-    calls fail (all of them if `times` is None). `hits` counts the failures.
+    A call matches if its method name is `operation` (None matches any method) and its file path contains `path`. If
+    `code` is None, the calls silently do nothing instead of failing. The first `after` matching calls succeed and the
+    next `times` calls fail (all of them if `times` is None). `hits` counts the failures.
     """
 
     __slots__ = ("after", "code", "hits", "operation", "path", "times")

@@ -50,7 +50,8 @@ class ReadBuffers:
     def _allocate(self, size: int, too_small: list[int]) -> memoryview:
         """Allocate a buffer, and add it to the pool if there is room.
 
-        To make room, evict the free buffers that were too small for this read. `too_small` holds their indexes.
+        `too_small` holds the indexes of the unused buffers in the pool that are smaller than `size`. Those buffers are
+        evicted as needed to make room.
         """
         capacity = -(-size // STEP_BYTES) * STEP_BYTES
         while too_small and self._pooled_bytes + capacity > MAX_POOLED_BYTES:

@@ -21,7 +21,7 @@ T = TypeVar("T")
 
 
 class Threads(Protocol):
-    """The interface for creating thread pools, counting context switches and tuning the process for load."""
+    """The interface for creating thread pools, counting context switches and configuring the memory allocator."""
 
     def pool(self, count: int, name: str) -> Executor:
         """Create a pool of up to `count` threads with the name prefix `name`."""

@@ -225,9 +225,10 @@ class ForkServer:
                 self._process.kill()
 
     def _close_after_fork(self) -> None:
-        """Close the fork server's sockets in a child that the client process has forked itself.
+        """Close the inherited connections to the fork server and its brokers after the client process calls `os.fork`.
 
-        Otherwise that child would keep the fork server and its brokers running.
+        This runs in the new child process, whose open descriptors would otherwise keep the fork server and its brokers
+        running.
         """
         self._socket.close()
         for child in self._children:
@@ -376,9 +377,9 @@ def _reap(status_sockets: dict[int, socket.socket]) -> None:
 def _stop_children(status_sockets: dict[int, socket.socket], control: socket.socket, orphan: int | None) -> None:
     """Wait for the children to exit, and kill those that remain after the grace period.
 
-    Children stop when the client exits, because that closes their standard input. `orphan` is the client's PID if the
-    client is a pytest-xdist worker whose main pytest process has exited. That worker receives SIGINT so that it stops
-    its brokers, and is also killed after the grace period.
+    The client is the process that requested the forks. The children stop when the client exits, because that closes
+    their standard input. `orphan` is the client's PID if the client is a pytest-xdist worker whose main pytest process
+    has exited. That worker receives SIGINT so that it stops its brokers, and is also killed after the grace period.
     """
     deadline = time.monotonic() + GRACE_S
     _signal(orphan, signal.SIGINT)

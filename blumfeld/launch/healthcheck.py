@@ -44,9 +44,10 @@ class HealthCheckError(Exception):
 
 
 def health() -> int | None:
-    """Check the health of the nodes in `$BLUMFELD_READY_FILE`, or of a standalone schema registry.
+    """Check that the nodes listed in the file `$BLUMFELD_READY_FILE` respond.
 
-    Print the result and return the exit code. Return None if there is nothing to check.
+    If no nodes are listed, check the standalone schema registry instead, if there is one. Print the result and return
+    the exit code. Return None if there is nothing to check.
     """
     ready_file = os.environ.get(READY_FILE, "")
     url_file = ready_file + REGISTRY_SUFFIX

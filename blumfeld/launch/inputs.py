@@ -56,9 +56,9 @@ class Inputs(NamedTuple):
         return [_with_copied_paths(layer, self.environment) for layer in resolved]
 
     def check(self, config: Config) -> None:
-        """Check that `config` enforces every access restriction that environment variables or Java options request.
+        """Raise ConfigError if the environment requests a security setting that a node with `config` would ignore.
 
-        Raise ConfigError for a restriction that would be ignored.
+        Such settings come from the environment variables of other Kafka images, including Java options in `KAFKA_OPTS`.
         """
         if ALLOW_PLAINTEXT in self.environment or any(name in self.environment for name in JAVA_OPTIONS):
             from blumfeld.launch.container.variable_checks import check_variables
@@ -165,7 +165,10 @@ def _sasl_layers(environment: Mapping[str, str], given: Mapping[str, str | list[
 
 
 def with_placeholders_resolved(layers: Sequence[Layer], environment: Mapping[str, str]) -> Sequence[Layer]:
-    """Return the layers with config provider placeholders replaced by their values. Raises ConfigError."""
+    """Replace the config provider placeholders, such as `${env:NAME}`, in each configuration source.
+
+    Return the updated sources. Raises ConfigError.
+    """
     if not any(name == PROVIDERS or "${" in text for layer in layers for name, text in layer.properties.items()):
         return layers
     from blumfeld.launch.providers import resolve_layers

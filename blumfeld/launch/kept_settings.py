@@ -49,9 +49,10 @@ class Settings(NamedTuple):
     unset: tuple[str, ...] = ()
 
     def without(self, newer: Settings) -> Settings:
-        """Return these saved settings without those that `newer` replaces or removes.
+        """Return a copy of these saved settings, omitting each setting that `newer` replaces or unsets.
 
-        A setting that opens the control port is dropped too, because a later start must not inherit it.
+        A setting that opens the control port (the HTTP API for tests) is omitted too, because a later start must not
+        inherit it.
         """
         replaced = {*parse_settings(newer.values), *newer.unset}
         values = (text for text in without_names(replaced, self.values) if not _opens_control_port(text))
@@ -102,7 +103,7 @@ NO_SETTINGS: Final = Settings()
 
 
 class SavedSettings(NamedTuple):
-    """The effective saved settings of a node or cluster, and the files to write them to."""
+    """The settings to save for the next start of a node or cluster, and the files to write them to."""
 
     settings: Settings
     files: Sequence[tuple[str, Settings]] = ()
@@ -168,7 +169,10 @@ def of_data(data: str | None) -> Settings:
 
 
 def of_node(node: NodePlan) -> Settings:
-    """Return the saved overrides of one node of a cluster. Raises PlanError and OSError."""
+    """Return the settings that were saved for one node only, which override the cluster-wide settings.
+
+    Raises PlanError and OSError.
+    """
     return NO_SETTINGS if node.directory is None else _read(node.directory + NODE_SUFFIX)
 
 
@@ -190,11 +194,11 @@ def of_log_directories(directories: Iterable[str]) -> Settings:
 def files_of_log_directories(
     directories: Sequence[str], settings: Settings, changes: Settings
 ) -> list[tuple[str, Settings]]:
-    """Return the (path, settings) pairs to save for a node with these log directories.
+    """Return the settings files to write for the node that uses these log directories, as (path, settings) pairs.
 
-    If a `cluster.json` lists the node, the result is one file next to that `cluster.json`. It holds the node's saved
-    overrides of the cluster's settings, updated with `changes`. Otherwise the result is one file with `settings` in
-    each log directory.
+    A standalone node gets one file in each log directory, and each file holds `settings`. A node that is listed in a
+    `cluster.json` gets a single file next to that `cluster.json`. That file holds only the node-specific settings: the
+    previously saved ones, updated with `changes`.
     """
     planned = _planned_node(directories[0])
     if planned is not None:
@@ -203,9 +207,10 @@ def files_of_log_directories(
 
 
 def _planned_node(directory: str) -> tuple[Plan, NodePlan] | None:
-    """Return a pair: the parsed `cluster.json` that lists the log directory, and the node that owns the directory.
+    """Look up a log directory in the `cluster.json` of its parent directory.
 
-    Return None if no `cluster.json` lists the directory.
+    Return the parsed file and the entry of the node that uses the log directory. Return None if there is no such file
+    or entry.
     """
     path = os.path.abspath(directory)
     if not is_cluster_directory(os.path.dirname(path)):
@@ -215,9 +220,10 @@ def _planned_node(directory: str) -> tuple[Plan, NodePlan] | None:
 
 
 def remaining_overrides(plan: Plan, newer: Settings) -> list[tuple[str, Settings]]:
-    """Return each node's saved overrides, except those replaced or removed by the cluster-wide settings `newer`.
+    """Return the node-specific saved settings that still apply after a change to the cluster-wide settings.
 
-    The result is a list of (path, settings) pairs to save.
+    A node's setting is dropped if the new cluster-wide settings, `newer`, set or unset the same name. The result is a
+    list of (path, settings) pairs to save.
     """
     nodes = [(node.directory, of_node(node)) for node in plan.nodes]
     return [(path + NODE_SUFFIX, own.without(newer)) for path, own in nodes if path is not None and own != NO_SETTINGS]

@@ -212,9 +212,10 @@ async def _start_registry(registry: RegistryProcess, address: str, stopping: asy
 
 
 def _with_current_listener(ready: Ready, node: Node, paths: list[str]) -> Ready:
-    """Return a copy of the ready file content `ready` with the current address of the broker's first listener.
+    """Update the broker's address in the ready files at `paths`, so that health checks use the current address.
 
-    The ready files at `paths` are rewritten too, so that health checks use the new address.
+    A ready file is the JSON file in which a running node publishes its address. `ready` is the previous content, and
+    the updated content is returned.
     """
     ready = replace(ready, brokers=(replace(ready.brokers[0], host=node.host, port=node.port, tls=node.has_tls),))
     for path in paths:

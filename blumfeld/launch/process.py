@@ -165,8 +165,8 @@ class BrokerProcess:
     def poll_ready(self) -> Ready | None:
         """Return the ready file's content, or None if the child is not ready yet.
 
-        The child's startup output is passed to `on_line` first. Raises StartFailed if the child exited before it was
-        ready.
+        Before the content is returned, this method waits briefly until the child's startup output has been passed to
+        the `on_line` callback. Raises StartFailed if the child exited before it was ready.
         """
         ready = Ready.read(self._ready_file)
         if ready is not None and self._copier is not None:

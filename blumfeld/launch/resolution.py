@@ -88,7 +88,10 @@ class StartOptions(NamedTuple):
 
 
 class Resolved(NamedTuple):
-    """The nodes to start, with their IDs, ports and directories (`plan`), and the configuration of one of them."""
+    """The result of `resolve`: the nodes to start and the configuration of one node.
+
+    `plan` lists the ID, ports and directory of each node. `config` is the configuration of the node `node_id`.
+    """
 
     plan: Plan
     node_id: int
@@ -177,7 +180,10 @@ class _Sources(NamedTuple):
 
 
 def _inherited(kept: Settings, request: StartOptions, directory: str) -> Settings:
-    """Return the settings inherited from earlier starts. Raises PlanError if the saved `--config` file is missing."""
+    """Return the settings saved by earlier starts that the current command line does not replace.
+
+    Raises PlanError if the saved `--config` path no longer exists.
+    """
     inherited = kept.without(request.changes)
     inherited.check_config_file(directory)
     if (request.brokers or 1) > 1:  # a single broker that grows into a cluster may have saved its ID
@@ -277,7 +283,7 @@ def _resolve_single_with_saved(sources: _Sources, given: Config, *, dry: bool) -
 
 
 def _unset_warnings(request: StartOptions, values: tuple[str, ...]) -> list[str]:
-    """Return a warning for each `--unset` name that is not among the saved `values`."""
+    """Return a warning for each `--unset` option that names a setting that is not saved in the data directory."""
     names = parse_settings(values)
     return [
         f"--unset {name} has no effect: no such setting is kept in the data directory"
@@ -301,8 +307,9 @@ def _override_warnings(given: Config) -> list[str]:
 def _without_inherited_control(config: Config, request: StartOptions, settings: Settings) -> Config:
     """Disable the control port (the HTTP API for tests) if only saved settings enable it.
 
-    This applies if the port is enabled by a profile or properties file that was selected at an earlier start, not at
-    this one. `settings` is the saved settings combined with the options in `request`.
+    A `--profile` or `--config` option is saved in the data directory and reused at later starts. Such an option may
+    enable the control port only if the current command selects it. `settings` is the saved settings combined with the
+    options in `request`.
     """
     origin = config.origin(CONTROL_PORT)
     is_inherited = origin == f"profile {settings.profile}" or (

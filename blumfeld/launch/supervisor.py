@@ -156,11 +156,11 @@ class Supervisor:
                 return
 
     def _replace_directory_id(self, node_id: int) -> None:
-        """Give an in-memory node a new directory ID before its restart.
+        """Assign a new log directory ID to a node that keeps its data in memory, before that node restarts.
 
-        The node needs a new ID because it lost its log and votes. As an exception, the node keeps its ID if the running
-        nodes are not a majority of the quorum. Its vote is then needed to elect the most up-to-date node as the quorum
-        leader.
+        The node needs a new ID because it lost its metadata log and its record of the Raft votes that it cast. As an
+        exception, the node keeps its ID if the running nodes are not a majority of the quorum. Its vote is then needed
+        to elect the most up-to-date node as the quorum leader.
         """
         if self._plan.node(node_id).directory is None and 2 * self._ready_count > len(self._children):
             from blumfeld.env.entropy import SystemEntropy
@@ -180,7 +180,8 @@ class Supervisor:
         """Stop all broker processes and return the first nonzero exit code, or 0.
 
         The exit code of a broker that was stopped through the control port is ignored. The exit code of a broker that
-        exited unexpectedly before this call counts only if no other broker was still running.
+        had already exited unexpectedly is ignored too, unless all remaining brokers had also exited unexpectedly before
+        this call.
         """
         with self._lock:
             self._stopping.set()

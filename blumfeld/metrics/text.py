@@ -41,7 +41,7 @@ def format_labels(**labels: object) -> str:
 async def in_chunks(texts: Iterable[str], monotonic: Callable[[], float]) -> AsyncIterator[bytes]:
     """Join the strings into encoded chunks, and let other tasks run between the chunks.
 
-    A chunk ends when generating it has taken one time slice of the event loop.
+    A chunk ends when the time spent generating it reaches the limit for which one task may block the event loop.
     """
     pending: list[str] = []
     time_slice = TimeSlice(monotonic)

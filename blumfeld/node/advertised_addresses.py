@@ -112,9 +112,9 @@ async def check_controller_reachable(config: Config, listeners: Listeners, node_
 async def check_broker_reachable(cluster: ClusterImage, own_id: int, own: RegisteredEndpoint, names: Resolver) -> None:
     """Check that brokers on other hosts can reach this broker's registered address.
 
-    Raise StartError if the address is a loopback address and another broker is on a different host. Another broker
-    counts as being on a different host if its inter-broker or controller listener has a remote address, or if it
-    registered the same loopback address and port as this broker.
+    Raise StartError if the address is a loopback address and another broker is on a different host. A broker is on a
+    different host if its inter-broker or controller listener has a remote address. A broker that registered a loopback
+    address with the same port as this broker is also assumed to be on a different host.
     """
     if not is_loopback(own.host):
         return

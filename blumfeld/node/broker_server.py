@@ -220,7 +220,10 @@ class BrokerRole:
 
     @property
     def last_epoch(self) -> int:
-        """The current broker epoch or, before registration, the epoch of the last clean shutdown."""
+        """The current broker epoch.
+
+        Until the broker has registered, this is the broker epoch that was recorded at its last clean shutdown.
+        """
         epoch = self._lifecycle.broker_epoch
         return epoch if epoch >= 0 else self._logs.clean_shutdown_broker_epoch
 
@@ -289,9 +292,9 @@ class BrokerRole:
             self._throttling = None
 
     def set_middleware(self, layer: Layer, middleware: Middleware | None) -> None:
-        """Install middleware at position `layer` of the middleware chain, on all current and future listeners.
+        """Install request middleware on all current and future listeners of this broker.
 
-        Passing None removes that layer's middleware.
+        `layer` is the position in the middleware chain. Passing None as `middleware` clears that position.
         """
         self._middleware[layer] = middleware
         for listener in self._serving:
@@ -312,7 +315,8 @@ class BrokerRole:
     def _is_other_broker_stopping(self, changed: Iterable[int], image: MetadataImage) -> bool:
         """Return whether any broker in `changed`, other than this one, is in controlled shutdown.
 
-        Such a broker does not stop until all brokers have applied the metadata that moves its leaderships away.
+        `changed` holds broker IDs. A broker in controlled shutdown keeps running until all brokers have applied the
+        metadata change that gives its partitions new leaders.
         """
         brokers, own_id = image.cluster.brokers, self.broker.node_id
         return any(i in brokers and brokers[i].in_controlled_shutdown for i in changed if i != own_id)

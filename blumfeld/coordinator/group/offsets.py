@@ -104,7 +104,8 @@ class Offsets:
     ) -> Decision:
         """Handle a TxnOffsetCommit request and return the records to write and the response.
 
-        Stale members are fenced (KIP-447) only if the request identifies a member.
+        A commit from a stale group member is rejected (KIP-447). This check runs only if the request has a generation,
+        a member ID or an instance ID.
         """
         error = self._validate_transactional_commit(request) or self._validate_size(request)
         response = commit_response(request, error)
@@ -300,7 +301,7 @@ def _no_offset(partition: int, error: ErrorCode = ErrorCode.NONE) -> _PartitionR
 
 
 def _is_of_another_topic(committed: CommittedOffset, topic_id: bytes) -> bool:
-    """Return whether the topic was deleted and recreated after the commit."""
+    """Return whether the topic was deleted and recreated after this offset was committed."""
     return ZERO_UUID not in (committed.topic_id, topic_id) and committed.topic_id != topic_id
 
 

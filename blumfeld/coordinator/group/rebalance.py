@@ -117,7 +117,10 @@ class Rebalances:
         )
 
     def await_pending(self, group: ClassicGroup, member_id: str, timeout_ms: int) -> None:
-        """Register a newly issued member ID, which the client must use to join within `timeout_ms`."""
+        """Register a newly issued member ID as pending.
+
+        The ID expires unless the client sends another JoinGroup request with it within `timeout_ms`.
+        """
         group.pending_joins[member_id] = None
         self._timers.schedule(("session", group.group_id, member_id), timeout_ms)
 
@@ -131,7 +134,10 @@ class Rebalances:
             self._timers.cancel(("sync", group.group_id))
 
     def remove_member(self, group: ClassicGroup, member_id: str, responses: list[Completion]) -> None:
-        """Remove a member or a pending member, and fail its pending requests with UNKNOWN_MEMBER_ID."""
+        """Remove a member from the group, and fail its waiting requests with UNKNOWN_MEMBER_ID.
+
+        `member_id` may also be an ID that was issued to a client that has not joined with it yet.
+        """
         self.cancel_session(group, member_id)
         member = group.remove(member_id)
         if member is not None:

@@ -126,7 +126,7 @@ class EncodedMember(NamedTuple):
 
 
 def stored(member: Member, protocol: str | None) -> EncodedMember:
-    """Return a member's entry for the group metadata record, encoding it only if it is not cached.
+    """Return a member's encoded entry for the group metadata record, and cache the entry on the member.
 
     The cache lets members be encoded one at a time, before the record is built. Encoding 1,000 members at once would
     block the event loop for 4 ms.

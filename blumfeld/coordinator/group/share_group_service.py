@@ -80,7 +80,7 @@ class ShareGroupCoordinator:
     # --- Membership ---
 
     def heartbeat(self, request: ShareGroupHeartbeatRequest, client: Client) -> Reply[ShareGroupHeartbeatResponse]:
-        """Handle ShareGroupHeartbeat, and start initializing any new partitions."""
+        """Handle ShareGroupHeartbeat, and start creating share state for the group's partitions that have none."""
         invalid = _validation_error(request)
         if invalid is not None:
             return heartbeat_error(ErrorCode.INVALID_REQUEST, invalid)
@@ -106,8 +106,8 @@ class ShareGroupCoordinator:
     ) -> ShareGroupHeartbeatResponse:
         """Handle the heartbeat of a member that joins a share group.
 
-        If partitions are being initialized, wait briefly and process the heartbeat again, so that the response can
-        include them.
+        If the share state of some partitions is being initialized, wait briefly and process the heartbeat again. The
+        response can then assign those partitions to the member.
         """
         response = await reply if isinstance(reply, Awaitable) else reply
         initialization = self._initializations.get(request.group_id)

@@ -180,13 +180,16 @@ class CoordinatorRuntime(Generic[M]):
         return None if shard is None or not shard.is_committed else query(shard.machine)
 
     def execute(self, index: int, decide: Callable[[M, int], Decision]) -> None:
-        """Run an operation that has no response on the state machine of partition `index`, if it is loaded."""
+        """Run an operation on the state machine of partition `index`, without sending a response.
+
+        Do nothing if the partition is not loaded.
+        """
         shard = self._shards.get(index)
         if shard is not None and shard.state is State.ACTIVE:
             shard.execute(decide(shard.machine, self._clock.time_ms()))
 
     def execute_all(self, decide: Callable[[M, int], Decision]) -> None:
-        """Run an operation that has no response on the state machine of every loaded partition."""
+        """Run an operation on the state machine of every loaded partition, without sending a response."""
         now_ms = self._clock.time_ms()
         for machine, shard in list(self.machines()):
             shard.execute(decide(machine, now_ms))
@@ -331,8 +334,8 @@ class CoordinatorRuntime(Generic[M]):
     def clock_moved(self, grace_period_ms: Callable[[M, tuple[str, ...]], int] | None = None) -> None:
         """Recheck the deadlines after a test has advanced, paused or resumed the clock.
 
-        `grace_period_ms` is called with a state machine and a timer key. It returns the real time in ms that must pass
-        before that timer may expire.
+        `grace_period_ms` can delay timers that are now due or almost due. It is called with a state machine and a timer
+        key, and returns how many milliseconds of real time must pass before that timer may expire.
         """
         now, loop = self._now(), asyncio.get_running_loop()
         for entry in self._deadlines.overdue(now + _MAX_GRACE_PERIOD_MS) if grace_period_ms is not None else ():

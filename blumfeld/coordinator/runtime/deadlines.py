@@ -24,8 +24,9 @@ _HEAP_SLACK = 64
 class Deadline:
     """The time at which one coordinator timer expires.
 
-    A caller may set `due_ms` to any time at or after `queued_ms`, the time of the deadline's heap entry. If `queued_ms`
-    is NEVER, the deadline has expired or was cancelled.
+    `due_ms` is the expiry time, and `queued_ms` is the time under which the deadline is stored in the queue's heap. A
+    caller may change `due_ms` directly, but not to a time before `queued_ms`. If `queued_ms` is NEVER, the deadline has
+    expired or was cancelled.
     """
 
     __slots__ = ("due_ms", "key", "queued_ms")

@@ -92,7 +92,7 @@ class RequestTicket(Ticket, Generic[R]):
 
 
 def client_error(error: ErrorCode) -> ErrorCode:
-    """Map a write error to an error code that coordinator clients handle correctly."""
+    """Convert the error of a failed log write to an error code that Kafka clients expect from a coordinator."""
     return _CLIENT_ERRORS.get(error, error)
 
 

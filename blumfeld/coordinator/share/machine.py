@@ -233,9 +233,10 @@ class ShareMachine:
         return NOTHING
 
     def _prune(self) -> Decision:
-        """Delete the records before the oldest snapshot that a share partition still needs.
+        """Delete the records at the start of this `__share_group_state` partition that are no longer needed.
 
-        The deletion waits until all snapshots are committed.
+        Each share partition's latest snapshot is kept, and all records before the oldest of those snapshots are
+        deleted. The deletion waits until the snapshots are committed.
         """
         oldest = min(self._snapshot_offsets.values())
         if oldest <= self._pruned:
@@ -246,7 +247,7 @@ class ShareMachine:
     def _renew_snapshots(self, now_ms: int) -> Decision:
         """Append a new snapshot for each share partition whose latest snapshot is old, so that the log can be pruned.
 
-        Nothing is written if the latest snapshot of every share partition is already such a periodic copy. Without this
+        Nothing is written if this method already wrote the latest snapshot of every share partition. Without this
         check, an idle coordinator would rewrite the same snapshots forever.
         """
         oldest_ms = now_ms - self._config.snapshot_interval_ms
@@ -320,7 +321,11 @@ class ShareMachine:
         batches: Sequence[StateBatch],
         now_ms: int,
     ) -> LogRecord:
-        """Return an update record, or a snapshot record if enough updates have accumulated."""
+        """Return the record that persists a change to a share partition's state.
+
+        This is normally an update record. It is a full snapshot record if the number of updates since the last snapshot
+        has reached the configured limit.
+        """
         if self._updates.get(key, 0) < self._config.updates_per_snapshot:
             return records.update(
                 key,

@@ -82,7 +82,7 @@ class Transaction(NamedTuple):
         return self.state in PREPARED
 
     def initialized(self, producer_id: int, producer_epoch: int, timeout_ms: int, now_ms: int) -> Transaction:
-        """Return the state after InitProducerId."""
+        """Return the transaction in the EMPTY state, with the producer ID, epoch and timeout from InitProducerId."""
         return self._next(
             TransactionState.EMPTY,
             now_ms,

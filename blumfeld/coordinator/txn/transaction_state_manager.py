@@ -366,7 +366,7 @@ class TransactionMachine:
     # --- Timeouts and expiry ---
 
     def _abort_timed_out(self, now_ms: int) -> Decision:
-        """Schedule a separate abort for each transaction that has timed out."""
+        """Find the open transactions that have timed out, and start one timer per transaction that aborts it."""
         if self._open:
             self._timers.schedule(ABORT_KEY, self._config.abort_interval_ms)
         for transactional_id in self._open:
@@ -410,7 +410,10 @@ class TransactionMachine:
         return records.transaction_record(transactional_id, transaction, self._context.transaction_version)
 
     def _previous_epoch(self, transactional_id: str, current: Transaction) -> int:
-        """Return the producer's previous epoch, which identifies a retried InitProducerId request."""
+        """Return the epoch that the producer had before its last epoch bump.
+
+        An InitProducerId request that carries this epoch is a retry.
+        """
         if current.client_version >= EPOCH_BUMP_VERSION and current.state is not TransactionState.EMPTY:
             return current.producer_epoch - 1 if current.producer_epoch else MAX_ISSUED_EPOCH
         return self._previous_epochs.get(transactional_id, NO_EPOCH)

@@ -64,7 +64,10 @@ def _key(path: str) -> str:
 
 
 def native_path(path: str) -> str:
-    """Return `path`, with Windows' extended-length prefix if it is long or contains a device name."""
+    """Return `path` in a form that Windows can open.
+
+    The extended-length prefix is added if the path is long or contains a reserved device name, such as `CON`.
+    """
     absolute = _absolute(path)
     if absolute.startswith("\\\\?\\") or (len(absolute) <= _MAX_PLAIN_PATH and not _DEVICE_NAME.search(absolute)):
         return path

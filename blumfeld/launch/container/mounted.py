@@ -56,10 +56,11 @@ def bitnami_file(name: str, environment: Mapping[str, str]) -> str | None:
 
 
 def copied_path(path: str, environment: Mapping[str, str]) -> str:
-    """Map the path of a missing file in Bitnami's config directory to the mounted file of the same name.
+    """Redirect a path in Bitnami's config directory to the file of the same name that is mounted into the container.
 
-    Any other `path` is returned unchanged. Configurations refer to such missing files because Bitnami's image copies
-    mounted files into its config directory at startup. Blumfeld's image does not copy them.
+    Bitnami's image copies mounted files into its config directory at startup, so configurations refer to those copies.
+    Blumfeld's image makes no copies. `path` is returned unchanged if it exists, is outside that directory, or matches
+    no mounted file.
     """
     if not path.startswith(f"{BITNAMI_CONFIG}/") or os.path.exists(path):
         return path
@@ -82,8 +83,8 @@ def _may_exist(path: str) -> bool:
 def mounted_data(environment: Mapping[str, str]) -> str | None:
     """Return the data directory to use, or None if the image lists no candidates.
 
-    The candidates are the paths in `BLUMFELD_MOUNTED_DATA`. The first one that already has data is preferred, then the
-    first one on a mounted volume, then the last one.
+    The candidates are the paths in `BLUMFELD_MOUNTED_DATA`. Return the first candidate that already has data. If none
+    has data, return the first candidate on a mounted volume. If none is on a volume, return the last candidate.
     """
     directories = [directory for directory in environment.get(MOUNTED_DATA, "").split(os.pathsep) if directory]
     if not directories:

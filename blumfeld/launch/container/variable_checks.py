@@ -86,10 +86,11 @@ def _check_limits(limits: Mapping[str, str], defined: Mapping[str, str], origin:
 
 
 def check_mounted_file(path: str, from_file: Mapping[str, str], environment: Mapping[str, str]) -> None:
-    """Raise ConfigError if a variable overrides a security setting in a mounted Bitnami properties file.
+    """Raise ConfigError if an environment variable would override a security setting from a mounted properties file.
 
-    Bitnami's image ignores all variables when the file is mounted, so a Compose file may contain outdated variables.
-    Blumfeld would apply those variables, which could disable security.
+    Only a file that is mounted at the path used by Bitnami's image is checked. That image ignores all variables when
+    the file is mounted, so a Compose file may contain outdated variables. Blumfeld would apply those variables, which
+    could disable security.
     """
     if os.path.dirname(path) != os.path.normpath(bitnami_mount(environment)) or not _restricts_access(from_file):
         return
@@ -137,7 +138,11 @@ def _restricts_access(properties: Mapping[str, str]) -> bool:
 
 
 def _security_part(name: str, text: str) -> set[str]:
-    """Return the security-relevant elements of a property's value, so that two values can be compared."""
+    """Return the parts of a broker property's value that affect security, so that two values can be compared.
+
+    For `listeners`, these are the listener names. For a security property, they are all items of its comma-separated
+    value. For any other property, the result is empty.
+    """
     if name == "listeners":
         return {listener.partition(":")[0].upper() for listener in split_list(text)}
     return set(split_list(text)) if name.startswith(_SECURITY) else set()

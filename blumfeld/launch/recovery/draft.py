@@ -28,9 +28,10 @@ _COMPACTED = ("__consumer_offsets", "__transaction_state")
 
 
 class Move(NamedTuple):
-    """A planned rename of a stray log directory to the partition log `restored`.
+    """A planned directory rename that turns a stray log into a regular partition log.
 
-    `displaced` is the existing log of that partition, if there is one.
+    `stray` describes the log before the rename, and `restored` describes it afterwards. `displaced` is the partition's
+    existing log, if there is one.
     """
 
     node: StoppedNode
@@ -114,10 +115,11 @@ class Draft:
             partition_logs.move_back(node.env.disk, move.stray.path, move.restored)
 
     def clear_foreign_producers(self, logs: LogManager) -> None:
-        """Clear the producer state of the logs whose producer IDs were allocated under different cluster metadata.
+        """Clear the producer state of each restored log whose original topic ID is not in the cluster metadata.
 
-        The repaired cluster may allocate those IDs to new producers, whose batches would then be dropped as duplicates.
-        A log with an open transaction keeps its state, because clearing it would expose the uncommitted records.
+        The producer IDs in such a log may have been allocated under different metadata. The repaired cluster may
+        therefore give the same IDs to new producers, whose batches would then be dropped as duplicates. A log with an
+        open transaction keeps its state, because clearing it would expose the uncommitted records.
         """
         for log in filter(None, (logs.get(*key) for key in sorted(self.foreign))):
             if log.log_end_offset and log.last_stable_offset == log.high_watermark == log.log_end_offset:

@@ -68,7 +68,11 @@ def choose_leaders(
 def _find_logs(
     topic_id: bytes, key: tuple[str, int], partition: PartitionRegistration, nodes: Mapping[int, StoppedNode]
 ) -> tuple[dict[int, tuple[int, int]], tuple[bytes, ...]]:
-    """Return the last leader epoch and end offset of each readable replica, and the directory id of every replica."""
+    """Find the logs of one partition's replicas on the nodes being repaired.
+
+    Return a pair. The first item maps the broker ID of each replica found to its log's (last leader epoch, end offset).
+    The second item has the log directory ID of every replica of the partition.
+    """
     ends, directories = {}, []
     for replica in partition.replicas:
         node, directory = nodes.get(replica), partition.directory(replica)

@@ -94,7 +94,10 @@ class StoppedNode:
 
     @cached_property
     def logs(self) -> dict[tuple[str, int], PartitionLog]:
-        """The node's non-stray logs by (topic, partition), including those that the repair plans to restore."""
+        """The node's partition logs, by (topic, partition).
+
+        A stray log is included only after `Draft.restore` has scheduled it to become a regular partition log.
+        """
         return {log.key: log for path in self.log_dirs for log in live_logs(self.env.disk, path)}
 
     @cached_property
@@ -118,8 +121,8 @@ class StoppedNode:
     def as_voter(self, known: VoterSet) -> Voter:
         """Return this node's entry for the voter set of the metadata quorum.
 
-        If a controller listener binds to all interfaces, its host is taken from this node's entry in the former voter
-        set `known`.
+        `known` is the voter set from before the repair. If a controller listener binds to all interfaces, the result
+        uses the host that `known` has for that listener.
         """
         ends = [Endpoint(end.name, end.host, end.port) for end in parse_listeners(self.config).controller_advertised]
         former = known.get(self.id)

@@ -37,9 +37,10 @@ class Survey(NamedTuple):
 def survey(
     repair: Repair, all_nodes: Sequence[StoppedNode], survivor_id: int | None = None, source: str | None = None
 ) -> Survey:
-    """Read each stopped node's copy of the metadata, choose one to repair from, and add findings to `repair`.
+    """Read each stopped node's copy of the cluster metadata, and choose the copy on which to base the repair.
 
-    The newest copy is chosen, unless `survivor_id` names a node or `source` names a directory. Raises StartError.
+    A description of each copy is added to `repair.findings`. The newest copy is chosen, unless `survivor_id` names a
+    node or `source` names a directory. Raises StartError.
     """
     nodes = [node for node in all_nodes if node.log_dirs]
     copies = {node.id: read_metadata(node) for node in nodes}
@@ -116,9 +117,10 @@ def require_controller(node: StoppedNode) -> None:
 
 
 def _restore_known_strays(repair: Repair, draft: Draft, nodes: Sequence[StoppedNode]) -> None:
-    """Plan to restore the stray logs whose topic ID and replica assignment match the rebuilt metadata.
+    """Plan to turn stray logs back into partition logs if the rebuilt metadata assigns their partitions to the node.
 
-    The broker marked these logs as stray only because it once ran with metadata that did not list their partitions.
+    A log's topic ID must match the metadata too. The broker marked these logs as stray only because it once ran with
+    metadata that did not list their partitions.
     """
     for node in nodes:
         for name, topic_id in draft.topic_ids.items():
@@ -131,9 +133,10 @@ def _restore_known_strays(repair: Repair, draft: Draft, nodes: Sequence[StoppedN
 
 
 def compensate_for_lost_metadata(repair: Repair, draft: Draft, nodes: Sequence[StoppedNode]) -> None:
-    """Protect the partition logs from the effects of lost metadata.
+    """Edit the `draft` metadata so that brokers keep their records even though some metadata records were lost.
 
-    Topics that have logs but no metadata are recreated. Retention is disabled, in case a retention config was lost.
+    Topics that have logs but no metadata are recreated. Every topic that does not set `retention.ms` gets
+    `retention.ms=-1`, in case that config was lost.
     """
     holders: dict[tuple[str, int], list[StoppedNode]] = {}
     for node in nodes:
@@ -156,10 +159,10 @@ def compensate_for_lost_metadata(repair: Repair, draft: Draft, nodes: Sequence[S
 
 
 def plan_rejoin(nodes: Sequence[StoppedNode], cluster_id: str | None = None) -> Repair:
-    """Plan to clear the nodes' metadata, so that they fetch it from the quorum. Raises StartError.
+    """Plan a repair that clears each node's metadata log, so that the node fetches the metadata from the quorum again.
 
     If `cluster_id` is given, it replaces the nodes' cluster ID. It must be the ID of a cluster that `recover copy`
-    created from the nodes' current cluster.
+    created from the nodes' current cluster. Raises StartError.
     """
     repair = Repair()
     for node in nodes:

@@ -63,8 +63,9 @@ class StoredMetadata(NamedTuple):
 def read_metadata(node: StoppedNode) -> StoredMetadata:
     """Read a node's metadata log and snapshots.
 
-    The node may have discarded a damaged metadata log and not yet caught up from the quorum. In that case, the backups
-    of damaged logs are read too, and the newest copy is returned.
+    A node that finds its metadata log damaged backs up that log and fetches the metadata from the quorum again. If the
+    node stopped before it had caught up, a backup may be newer than the current log. In that case, those backups are
+    read too, and the newest copy is returned.
     """
     disk, directory = node.env.disk, node.metadata_directory
     copies = [StoredMetadata(directory, salvage(disk, directory))]
@@ -76,9 +77,10 @@ def read_metadata(node: StoppedNode) -> StoredMetadata:
 
 
 def replay(stored: StoredMetadata) -> MetadataImage:
-    """Build a metadata image from stored records, skipping those that depend on unreadable records.
+    """Build a metadata image from the records that were salvaged from a metadata log.
 
-    Raises StartError if the records were written in a newer format.
+    A record is skipped if it cannot be applied, for example because an earlier record was unreadable. Raises StartError
+    if the records were written in a newer format.
     """
     delta = MetadataDelta()
     try:
@@ -125,7 +127,10 @@ def _committed(records: Iterable[Record]) -> Iterator[Record]:
 
 
 def next_position(copies: Sequence[StoredMetadata]) -> OffsetAndEpoch:
-    """Return the offset and epoch for a new metadata snapshot that is ahead of all the given metadata logs."""
+    """Return the offset and epoch for a new metadata snapshot.
+
+    Both values are higher than those at the end of each metadata log in `copies`.
+    """
     ends = [copy.found.end for copy in copies]
     return OffsetAndEpoch(
         max(end.offset for end in ends) + OFFSET_MARGIN, rebuild_epoch(max(end.epoch for end in ends))

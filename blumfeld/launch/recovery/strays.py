@@ -1,8 +1,8 @@
 """`recover strays`: restore stray partition logs.
 
-If all voters are among the stopped nodes, the metadata is rewritten, so unknown topics can be recreated. Otherwise the
-metadata cannot be changed. A stray log can then replace only the empty log of a partition whose sole replica is on the
-node that holds the stray log.
+If the command runs on the directories of all quorum voters, it rewrites the metadata and can recreate missing topics.
+Otherwise it cannot change the metadata. It then restores a stray log only if the partition exists, is empty, and has
+its only replica on the same node as the stray log.
 
 Invariant: a stray log never replaces a partition's log if any replica of that partition has records.
 """

@@ -65,7 +65,7 @@ class Authority:
     def issue(self, name: str, hosts: Iterable[str] = (), *, valid: timedelta = VALID) -> Issued:
         """Issue a client or server certificate for `CN=name`, with `hosts` as its subject alternative names.
 
-        A negative `valid` produces an expired certificate.
+        `valid` is the certificate's lifetime. A negative lifetime produces a certificate that has already expired.
         """
         key = ec.generate_private_key(ec.SECP256R1())
         builder = (

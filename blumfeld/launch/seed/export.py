@@ -72,7 +72,10 @@ async def export_seed(cluster: ClusterClient, topics: Collection[str], records: 
 
 
 async def _configs(cluster: ClusterClient, names: Iterable[str]) -> dict[str, dict[str, str]]:
-    """Return the topic-level config overrides of each topic, without the cluster-specific ones."""
+    """Return the topic-level config overrides of each topic.
+
+    Configs that apply only to the source cluster (`CLUSTER_SPECIFIC_CONFIGS`) are omitted.
+    """
     resource = DescribeConfigsRequest.Resource
     request = DescribeConfigsRequest(
         resources=[

@@ -233,7 +233,10 @@ def _dotted_topics(pairs: Iterable[tuple[Any, Any]], depth: int = 0) -> Iterator
 
 
 def _is_topic(table: Any, depth: int = 0) -> bool:
-    """Return whether a nested TOML table contains only topic settings or further topic tables."""
+    """Return whether a nested TOML table in a seed file defines a topic.
+
+    It does if each of its entries is a topic field, such as `partitions`, or another table that defines a topic.
+    """
     if not isinstance(table, Mapping) or depth > MAX_NAME_PARTS:
         return False
     return all(key in _TOPIC_KEYS or _is_topic(value, depth + 1) for key, value in table.items())

@@ -1,9 +1,9 @@
 """Compute and persist the target assignments of groups.
 
-A small group is assigned while the request is handled. A large group is assigned in the background, in slices. Each
-slice computes for less than a millisecond or writes a limited number of records. The members' target assignments are
-written first, and the assignment epoch is written last. Until the epoch is written, the members keep their current
-assignments, and a crash restarts the computation.
+The assignment of a small group is computed while the heartbeat is handled. The assignment of a large group is computed
+in the background, in time slices. Each slice computes for less than a millisecond or writes a limited number of
+records. The members' target assignments are written first, and the assignment epoch is written last. Until the epoch is
+written, the members keep their current assignments, and a crash restarts the computation.
 """
 
 from __future__ import annotations
@@ -148,7 +148,10 @@ class TargetAssignmentBuilder(Generic[G]):
     def _changed(
         self, group: G, members: Iterable[str], targets: Mapping[str, Assignment], present: Container[str]
     ) -> Iterator[LogRecord]:
-        """Yield a record for each changed target assignment, skipping members that have left in the meantime."""
+        """Yield a record for each member whose target assignment has changed.
+
+        Members that are not in `present` are skipped, because they left the group during the computation.
+        """
         for member_id in members:
             target = targets.get(member_id, NO_PARTITIONS)
             if group.targets.get(member_id) != target and member_id in present:

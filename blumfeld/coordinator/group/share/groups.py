@@ -123,7 +123,7 @@ class ShareGroups(ModernGroups[ShareGroup]):
         return Decision(responses=[Completion(ticket, response)], await_commit=True)
 
     def _member(self, group: ShareGroup, request: ShareGroupHeartbeatRequest, *, may_join: bool) -> ShareMember:
-        """Validate the member ID and epoch, and return the member's state before this request."""
+        """Validate a heartbeat's member ID and epoch, and return the member as it was before the heartbeat."""
         member = group.members.get(request.member_id)
         if member is None and len(group.members) >= self._shard.config.share_max_size:
             raise RequestRejected(

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def missing(states: StatePartitionMetadata, names: Iterable[str], metadata: Metadata) -> dict[bytes, StateTopic]:
-    """Return the partitions of the given topics that are neither initialized nor initializing."""
+    """Return the partitions of the given topics whose share state is neither initialized nor being initialized."""
     result = {}
     for name in names:
         topic = metadata.topic(name)
@@ -39,7 +39,10 @@ def never_initialized(states: StatePartitionMetadata) -> StateTopics:
 
 
 def mark_initializing(states: StatePartitionMetadata, topics: StateTopics) -> StatePartitionMetadata:
-    """Mark partitions as initializing, and cancel any pending deletion of their topics."""
+    """Mark the share state of the given partitions as being initialized.
+
+    Any pending deletion of their topics' share state is cancelled.
+    """
     deleting = {topic_id: name for topic_id, name in states.deleting.items() if topic_id not in topics}
     return states._replace(initializing=_with(states.initializing, topics), deleting=deleting)
 

@@ -77,7 +77,7 @@ class _Process:
 
 
 class _Quota:
-    """The maximum number of tasks per member.
+    """The maximum number of tasks that the assignor gives to one member.
 
     Whenever a member reaches the limit, the limit is recomputed so that the remaining tasks are spread evenly over the
     remaining members.
@@ -251,7 +251,10 @@ class _StickyAssignor:
         return None
 
     def _least_loaded(self, member_ids: Iterable[str], task: Task | None = None) -> str | None:
-        """Return the least loaded of the given members. With `task`, skip processes that already have that task."""
+        """Return the member in `member_ids` whose process has the lowest load, or None if no member qualifies.
+
+        If `task` is given, skip each member whose process already has that task.
+        """
         return min(
             (member_id for member_id in member_ids if task is None or task not in self._process_of(member_id).tasks),
             key=lambda member_id: (self._process_of(member_id).load, self._count(member_id)),

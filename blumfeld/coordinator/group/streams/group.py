@@ -97,7 +97,7 @@ class StreamsGroup(ModernGroup[StreamsMember]):
         return ErrorCode.ILLEGAL_GENERATION if in_transaction else ErrorCode.STALE_MEMBER_EPOCH
 
     def _owned_all_since(self, member: StreamsMember, request: OffsetCommitRequest, epoch: int) -> bool:
-        """Return whether the member owns the active task of every partition in an offset commit (KIP-1251).
+        """Return whether the member owns the active task for each partition in an OffsetCommit request (KIP-1251).
 
         Each task must have been assigned to the member in `epoch` or earlier.
         """
@@ -155,7 +155,10 @@ class StreamsGroup(ModernGroup[StreamsMember]):
         return self.active.get((subtopology, partition), member.member_id) != member.member_id
 
     def is_in_process(self, subtopology: str, partition: int, member: StreamsMember) -> bool:
-        """Return whether another member in the same process owns the task as active, standby or warm-up."""
+        """Return whether another member of the same Kafka Streams process has the task.
+
+        Active, standby and warm-up tasks all count.
+        """
         task, own_id = (subtopology, partition), member.member_id
         owner = self.active.get(task, own_id)
         if owner != own_id and self.members[owner].process_id == member.process_id:

@@ -226,7 +226,7 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
     def _member(
         self, group: StreamsGroup, request: StreamsGroupHeartbeatRequest, reported: Target | None, *, may_join: bool
     ) -> StreamsMember:
-        """Validate the member ID and epoch, and return the member's state before this request."""
+        """Validate a heartbeat's member ID and epoch, and return the member as it was before the heartbeat."""
         member = group.members.get(request.member_id)
         if may_join:
             if member is None and len(group.members) >= self._shard.config.streams_max_size:
@@ -456,8 +456,8 @@ def _topology(group: StreamsGroup, request: StreamsGroupHeartbeatRequest, to_wri
 
     If the group has no topology yet, the record for the request's topology is appended to `to_write`.
 
-    Raise RequestRejected if the request's topology differs from the group's and does not have an older topology epoch.
-    Also raise it if both the group and the request lack a topology.
+    Otherwise the group's topology is used. Raise RequestRejected if the request has a different topology with the same
+    or a newer topology epoch. Also raise it if neither the group nor the request has a topology.
     """
     if request.topology is None:
         if group.topology is None:

@@ -119,7 +119,10 @@ class StreamsMember(NamedTuple):
 
 
 def _active(ids: Iterable[StreamsGroupCurrentMemberAssignmentValue.TaskIds], member_epoch: int) -> ActiveTasks:
-    """Decode active tasks. Older records have no per-task epochs, so the member epoch is used."""
+    """Read a member's active tasks and their assignment epochs from a current assignment record.
+
+    Older records have no assignment epochs. In that case, each task gets `member_epoch`.
+    """
     active = {}
     for task_ids in sorted(ids, key=lambda task_ids: task_ids.subtopology_id):
         epochs = task_ids.assignment_epochs

@@ -1,8 +1,8 @@
 """Reconcile a streams member's tasks with its target assignment, one step per heartbeat.
 
 A member first revokes the tasks that are not in its target (UnrevokedTasks). After it acknowledges the revocation, it
-gets the target epoch and the target tasks that no other member blocks. It gets the rest as other members revoke them
-(UnreleasedTasks), and is then Stable.
+gets the target epoch and each target task that is available. It then waits until other members have revoked its
+remaining target tasks (UnreleasedTasks). Once it has all of its target tasks, it is Stable.
 
 A member cannot get an active task while another member has it as an active task. In addition, a member never gets a
 task that another thread of its process has in any role, because the threads share the task's state directory.
@@ -29,7 +29,10 @@ class TaskOwners(Protocol):
         ...
 
     def is_in_process(self, subtopology: str, partition: int, member: StreamsMember) -> bool:
-        """Return whether another member in the same process owns the task as active, standby or warm-up."""
+        """Return whether another member of the same Kafka Streams process has the task.
+
+        Active, standby and warm-up tasks all count.
+        """
         ...
 
 
@@ -119,7 +122,10 @@ def _difference(owned: Mapping[str, Iterable[int]], target: Tasks, is_taken: Cal
 
 
 def _merge_active(kept: ActiveTasks, added: Mapping[str, list[int]], epoch: int) -> ActiveTasks:
-    """Merge kept and new active tasks. The new tasks get `epoch` as their assignment epoch."""
+    """Combine the active tasks that a member keeps with its newly assigned active tasks.
+
+    The new tasks get `epoch` as their assignment epoch.
+    """
     return {
         name: dict(sorted((*kept.get(name, {}).items(), *((p, epoch) for p in added.get(name, ())))))
         for name in sorted({*kept, *added})

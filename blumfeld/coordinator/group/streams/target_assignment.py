@@ -40,10 +40,11 @@ class Assignments:
         return {STANDBYS: str(self._shard.setting(group_id, f"streams.{STANDBYS}"))}
 
     def spec(self, group: StreamsGroup, members: Mapping[str, StreamsMember]) -> GroupSpec:
-        """Return a placeholder `GroupSpec` whose partition counts estimate the cost of assigning the group's tasks.
+        """Return a placeholder `GroupSpec` that only indicates how expensive this group's assignment is to compute.
 
-        `TargetAssignmentBuilder` uses the counts to decide whether to compute the assignment in the background. The
-        streams assignor ignores the placeholder and reads its input from the group.
+        The placeholder's partition counts are proportional to the number of tasks. `TargetAssignmentBuilder` uses those
+        counts to decide whether to compute the assignment in the background. The streams assignor ignores the
+        placeholder and reads its input from the group.
         """
         counts = {} if group.configured is None else group.configured.task_counts
         cost = TASK_COST * (1 + int(self.configs(group.group_id)[STANDBYS]))

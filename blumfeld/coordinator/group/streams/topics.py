@@ -155,7 +155,8 @@ class _PartitionCounts:
     def _count_copartitioned_topics(self) -> None:
         """Check that co-partitioned topics have equal partition counts.
 
-        A repartition topic whose count the topology does not set is adjusted to match the other topics.
+        If the topology sets no partition count for a repartition topic, that topic gets the same count as the topics
+        that it is co-partitioned with.
         """
         is_fixed = {
             info.name: info.partitions != 0
@@ -182,7 +183,10 @@ class _PartitionCounts:
                     self._decided[name] = count
 
     def _missing(self) -> Iterator[NewTopic]:
-        """Yield the internal topics to create, and check the partition counts of those that exist."""
+        """Yield the repartition and changelog topics that must be created.
+
+        Raise `_IncorrectlyPartitioned` if such a topic already exists with the wrong partition count.
+        """
         internal_topics = {
             info.name: info
             for subtopology in self._subtopologies
