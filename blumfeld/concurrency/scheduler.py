@@ -84,7 +84,10 @@ class Scheduler:
         self.stalls = LoopLagHistogram(monotonic, on_often_late)
 
     def enqueue(self, worker: Worker) -> None:
-        """Queue a worker, so that the scheduler calls its `take_turn` method in one of the next passes."""
+        """Queue a worker, such as a connection, so that the scheduler calls its `take_turn` method.
+
+        The call happens later, when the worker reaches the front of its queue.
+        """
         self._queues[worker.queue_class].append(worker)
         if not self._is_scheduled:
             self._schedule()
@@ -94,9 +97,9 @@ class Scheduler:
         asyncio.get_running_loop().call_soon(self._run_pass)
 
     def _run_pass(self) -> None:
-        """Run the queued workers for `BURST_S` in total, shared equally among the queues.
+        """Run queued workers for about `BURST_S` seconds, dividing that time equally among the non-empty queues.
 
-        The remaining workers run after the event loop has polled its sockets.
+        Workers that are still queued afterwards run once the event loop has polled its sockets.
         """
         began = self._monotonic()
         waiting = [*filter(None, self._queues)]

@@ -105,7 +105,10 @@ class TimeSlicer:
         return future
 
     async def done(self, work: Generator[None, None, T]) -> T:
-        """Run a generator after the work that is already queued, and return its result or raise its exception."""
+        """Queue a generator to run in time slices, and wait until it has finished.
+
+        The generator starts after the work that is already queued. Return its result or raise its exception.
+        """
         future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
         self.do(_run_into_future(work, future))
         return await future

@@ -60,14 +60,14 @@ def derive_addresses(config: Config, port: int | None = None) -> Config:
 
 
 def _from_advertised(config: Config, proposed: list[_Address], advertised: list[_Address], port: int | None) -> Layer:
-    """Derive `listeners` from the advertised addresses.
+    """Derive the `listeners` property from `advertised.listeners`.
 
-    The listeners bind to the advertised hosts if all of those hosts are loopback and the current `listeners` is the
-    default that `blumfeld up` generated. Otherwise they bind to all interfaces.
+    The listeners normally bind to all interfaces. They bind to the advertised hosts instead if two conditions hold: all
+    of those hosts are loopback, and the current `listeners` value is the default that `blumfeld up` generated.
 
-    With a port mapping such as `-p 19092:9092`, the broker advertises the host port, but connections arrive at the
-    container port. The broker therefore also listens on the `--port` value or, without that option, on the image's
-    default port for the listener name.
+    With a container port mapping such as `-p 19092:9092`, the broker advertises the host port, but connections arrive
+    at the container port. The broker therefore also listens on the port given by `--port`. Without that option, it uses
+    the container image's default port for the listener with the same name.
     """
     controllers = {name.upper() for name in config.list("controller.listener.names")}
     bound = [address for address in advertised if address.name not in controllers]
@@ -139,7 +139,7 @@ def _with_port(config: Config, listeners: list[_Address], advertised: list[_Addr
 
 
 def per_broker_listeners(config: Config, controller_ports: Sequence[int], host: str) -> list[dict[str, str]]:
-    """Return the listener properties of each of several brokers that share one configuration.
+    """Return the listener properties for each broker of a local cluster whose brokers share one configuration.
 
     Each broker's ports are one higher than those of the previous broker.
 

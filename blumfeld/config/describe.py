@@ -126,9 +126,10 @@ def describe_topic(config: Config, overrides: Mapping[str, str]) -> Iterator[Con
 
 
 def _settings(config: Config, names: Sequence[str]) -> list[Synonym]:
-    """Return the configured values and the defaults of the broker properties `names` as synonyms.
+    """Return the DescribeConfigs synonyms for the broker properties in `names`.
 
-    The synonyms are sorted by config source. Those with the same source keep the order of `names`.
+    There is one synonym for each configured value and each default. The synonyms are sorted by config source. Synonyms
+    with the same source keep the order of `names`.
     """
     found = []
     for name in names:
@@ -144,11 +145,11 @@ def _starting_at(name: str, synonyms: list[Synonym]) -> Iterator[Synonym]:
 
 
 def _topic_synonyms(config: Config, option: Option) -> list[Synonym]:
-    """Return the broker properties that supply the default of a topic option.
+    """Return the DescribeConfigs synonyms of a topic option, which are the broker properties that set its default.
 
-    The first broker property has the same unit as the topic option, and the others can have other units, such as hours.
-    Configured values are always returned. As in Apache Kafka, the properties' default values are returned only if the
-    first broker property is configured or has a default.
+    An option can have several such properties: a primary one in the option's own unit, and alternatives that may use
+    other units, such as hours. Their configured values are always included. As in Apache Kafka, their built-in defaults
+    are included only if the primary property is configured or has a built-in default.
     """
     names = [name for name, _ in option.synonyms]
     found = _settings(config, names)

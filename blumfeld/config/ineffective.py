@@ -58,7 +58,10 @@ def ineffective_settings(config: Config) -> Iterator[str]:
 
 
 def _is_provided(config: Config, option: Option, text: str) -> bool:
-    """Return whether an ignored setting only asks for behavior that the broker already has."""
+    """Return whether the broker already behaves as a setting requests, even though it ignores the setting.
+
+    For example, this is true if the setting has its default value.
+    """
     if text.endswith(".OAuthBearerLoginCallbackHandler"):
         return any(name.endswith("token.endpoint.url") for layer in config.layers for name in layer.properties)
     return text.strip().lower() in ("", (format_value(option, option.default) or "").lower())

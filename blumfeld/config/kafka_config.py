@@ -201,7 +201,10 @@ class Config(Mapping[str, Value]):
         return name in self._settings
 
     def origin(self, name: _Str) -> _Str:
-        """Return the name of the source of a property's effective value. This also works for unknown properties."""
+        """Return where a property's effective value came from, such as a file name or "default".
+
+        The property does not have to be in the table of broker options.
+        """
         index = self.precedence(name)
         return self._layers[index].origin if index >= 0 else "default"
 
@@ -226,10 +229,11 @@ class Config(Mapping[str, Value]):
         return HIDDEN if option.sensitive and value is not None else format_value(option, value)
 
     def with_dynamic(self, cluster: Mapping[_Str, _Str], broker: Mapping[_Str, _Str]) -> Config:
-        """Return this configuration with the cluster-wide and per-broker dynamic configs, replacing any earlier ones.
+        """Return a copy of this configuration with the given cluster-wide and per-broker dynamic configs.
 
-        An invalid value is skipped with a warning instead of raising an error. Dynamic configs are validated when they
-        are set, so such a value was probably accepted by a node that runs a newer version.
+        They replace all earlier dynamic configs. An invalid value is skipped with a warning instead of raising an
+        error. Dynamic configs are validated when they are set, so such a value was probably accepted by a node that
+        runs a newer version.
         """
         static = [layer for layer in self._layers if layer.source is Source.STATIC_BROKER]
         warnings: list[_Str] = []

@@ -238,9 +238,10 @@ def _inter_broker(config: Config, broker: tuple[Endpoint, ...]) -> str:
 
 
 def check_roles(config: Config, node_id: int) -> None:
-    """Raise ConfigError if `process.roles` is inconsistent with the quorum properties.
+    """Raise ConfigError if `process.roles` is inconsistent with the `controller.quorum.*` properties.
 
-    A static voter list must contain this node if and only if it is a controller, and a broker needs a quorum address.
+    If `controller.quorum.voters` is set, it must list this node if and only if the node is a controller. A node that is
+    only a broker needs either that property or `controller.quorum.bootstrap.servers`.
     """
     roles = config.list("process.roles")
     voters = {voter.id for voter in parse_voters(config)}

@@ -61,13 +61,19 @@ _STANDARD_PLUGINS = {
 
 
 def is_standard_plugin(name: str, text: str) -> bool:
-    """Return whether a setting can be applied without loading a custom Java security or policy plugin."""
+    """Return whether a setting works without a custom Java security or policy plugin.
+
+    The result is false only if `name` is a plugin property and `text` is neither empty nor a standard value.
+    """
     standard = _STANDARD_PLUGINS.get(name)
     return standard is None or text.strip().rpartition(".")[2].upper() in ("", *standard)
 
 
 def is_known(name: str) -> bool:
-    """Return whether a property is a broker option, a listener override, or an authorizer or provider setting."""
+    """Return whether the broker recognizes a property name.
+
+    It recognizes broker options, their per-listener overrides, authorizer settings and `config.providers.*` settings.
+    """
     return name in AUTHORIZER_PROPERTIES or name.startswith("config.providers.") or find_option(name) is not None
 
 

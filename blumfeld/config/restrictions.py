@@ -47,7 +47,10 @@ def bound_endpoints(config: Config) -> tuple[Endpoint, ...]:
 
 
 def declared_listeners(config: Config) -> set[str]:
-    """Return the lower-case names of all listeners, including those that only other nodes bind."""
+    """Return the lower-case listener names in `listener.security.protocol.map` and `controller.listener.names`.
+
+    The result can include listeners that this node does not bind.
+    """
     names = (*config.str("listener.security.protocol.map").split(","), *config.list("controller.listener.names"))
     return {name.partition(":")[0].strip().lower() for name in names}
 

@@ -185,7 +185,11 @@ def _joining_controllers(config: Config) -> Iterator[ConfigError]:
 
 
 def _dynamic_security(config: Config) -> Iterator[ConfigError]:
-    """Yield a ConfigError for each dynamic config that uses a provider placeholder or a Java plugin."""
+    """Yield a ConfigError for each dynamic config that names a custom Java plugin or has a forbidden placeholder.
+
+    Config provider placeholders are forbidden in sensitive dynamic configs, because providers resolve only static
+    properties.
+    """
     for layer in config.layers:
         for name, text in layer.properties.items() if layer.is_dynamic else ():
             option, value = find_option(name), str(text)

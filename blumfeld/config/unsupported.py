@@ -76,8 +76,10 @@ def _check_zookeeper(config: Config, *, alone: bool) -> None:
     """Raise ConfigError if `zookeeper.connect` is set without `process.roles`.
 
     ZooKeeper is not supported, so each such node would form its own cluster. The error lists the KRaft properties to
-    use instead. As an exception, `zookeeper.connect` from an environment variable is accepted unless other settings
-    suggest several brokers, because that variable is common in single-broker Compose files.
+    use instead.
+
+    There is one exception, because single-broker Compose files often set `zookeeper.connect` in an environment
+    variable. Such a variable is accepted if no other setting suggests a cluster of several brokers.
     """
     layer = next((layer for layer in reversed(config.layers) if layer.properties.get(_ZOOKEEPER)), None)
     if layer is None or _user_setting(config, _ROLES):
@@ -117,5 +119,8 @@ def _multi_broker_hint(config: Config) -> str | None:
 
 
 def _user_setting(config: Config, name: str) -> Setting | None:
-    """Return the value that the user set for an option, ignoring defaults from `up`, the image and the profile."""
+    """Return the user's own setting of an option, or None if there is none.
+
+    Defaults from `blumfeld up`, the container image and the profile do not count as the user's settings.
+    """
     return next((setting for setting in config.settings(name) if not is_implicit_origin(setting.origin)), None)

@@ -235,10 +235,11 @@ def _property(variable: str, prefix: str) -> str:
 
 
 def _topics(text: str, separator: str | None) -> str | list[str]:
-    """Split `KAFKA_CREATE_TOPICS` into topics if a custom separator is given; otherwise return comma-separated text.
+    r"""Split the value of `KAFKA_CREATE_TOPICS` into one entry per topic.
 
-    Newlines always separate topics, and so does each character of `separator`. In `separator`, the escapes `\\n` and
-    `\\t` stand for a newline and a tab.
+    Newlines always separate entries. If `separator` is given, each of its characters does too, and the result is a
+    list. Otherwise the result is a comma-separated string. In `separator`, the escapes `\n` and `\t` stand for a
+    newline and a tab.
     """
     if not separator:
         return text.strip().replace("\n", ",")

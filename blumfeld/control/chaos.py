@@ -171,10 +171,10 @@ def _subject(broker: Broker, request: Any) -> tuple[str, int | None] | None:
 
 
 async def _remove_member(broker: Broker, commit: Any) -> bool:
-    """Remove a committing member from its group, as if its session had expired.
+    """Remove the sender of an offset commit from its group, as if its session had expired.
 
-    Return whether the member was removed. If the fault only failed the offset commit, the member would stay in the
-    group, and the next rebalance would wait for its session to expire.
+    Return whether the member was removed. Failing the commit alone would leave the member in the group, and the next
+    rebalance would then have to wait for the member's session to expire.
     """
     if not commit.member_id:
         return False

@@ -81,7 +81,11 @@ class ChaosSchedule:
         self._stream_counts: Counter[ApiKey] = Counter()
 
     def next_effect(self, key: ApiKey, subject: str, client_id: str) -> Effect | None:
-        """Count a request for a topic, group or transactional ID, and return the fault to inject, if any."""
+        """Return the fault that chaos mode should inject into a client's request, or None for no fault.
+
+        `subject` is the request's topic, group or transactional ID. Each call advances the schedule for that API and
+        subject.
+        """
         stream, effects = self._stream(key, subject), EFFECTS[key]
         if client_id in stream.retrying:
             stream.retrying.remove(client_id)

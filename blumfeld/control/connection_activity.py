@@ -26,7 +26,7 @@ _ROUTINE_ERRORS: Final = frozenset({"MEMBER_ID_REQUIRED", "REBALANCE_IN_PROGRESS
 
 @dataclass(slots=True)
 class ErrorSummary:
-    """All occurrences of one error code that a connection received from one API."""
+    """A summary of how often and when one API returned one error code on a connection."""
 
     first_ms: int
     last_ms: int = 0

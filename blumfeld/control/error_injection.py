@@ -227,7 +227,7 @@ _DENY_ALL: Any = _DenyAll()
 
 
 class _DeniedRequest(AuthorizedRequest):
-    """A request context that denies every operation, even on topics that do not exist."""
+    """A request context in which every authorization check fails, including checks on topics that do not exist."""
 
     __slots__ = ()
 

@@ -32,7 +32,10 @@ _INTERNAL_CLIENT_ID: Final = re.compile(r"blumfeld-(testing|console|registry)|(b
 
 
 def is_internal_client(client_id: str) -> bool:
-    """Return whether a client ID belongs to another node, `blumfeld.testing`, the console or the registry."""
+    """Return whether a client ID belongs to one of Blumfeld's own clients rather than to an application.
+
+    These clients are other nodes, `blumfeld.testing`, the web console and the schema registry.
+    """
     return _INTERNAL_CLIENT_ID.fullmatch(client_id) is not None
 
 

@@ -61,9 +61,10 @@ class FaultInjector(Middleware):
             self._purgatory.expire_matching(is_fetch)  # complete the waiting fetches, which would miss the fault
 
     def remove(self, fault_id: str) -> Fault | None:
-        """Remove a fault, and resume the requests that its `drop` effect has suspended.
+        """Remove a request fault and return it, or None if the ID is unknown.
 
-        If the fault dropped a request's response, that request's connection is closed.
+        If the fault has the `drop` effect, the requests that it was holding are released. A connection on which the
+        fault dropped a response is closed.
         """
         fault = self._faults.pop(fault_id, None)
         if fault is not None:

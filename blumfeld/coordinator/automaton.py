@@ -191,9 +191,9 @@ def _accepts(node: tuple[Any, Any], flags: int, character: str) -> bool:
 
 
 def _unions(sets: Iterable[int]) -> list[int]:
-    """Return a table with the union of every combination of the given bit sets.
+    """Return a lookup table with the union of every subset of the given bit masks.
 
-    Bit n of a table index says whether the n-th set is included.
+    Entry `i` is the bitwise OR of the masks whose positions in `sets` correspond to the 1 bits of `i`.
     """
     unions = [0]
     for positions in sets:

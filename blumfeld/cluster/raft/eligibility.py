@@ -50,15 +50,16 @@ class Eligibility:
         return self.floor is START or in_log_order(end) >= in_log_order(self.floor)
 
     def note_own_log(self, end: OffsetAndEpoch) -> None:
-        """Let this replica vote normally again if its log, which ends at `end`, has caught up.
+        """Lift this replica's voting restrictions if its own log has caught up.
 
-        The log has caught up if it is not empty and is at least as up to date as the log that the replica lost.
+        `end` is the end of this replica's log. The log has caught up if it is not empty and is at least as up to date
+        as the log that the replica lost.
         """
         if end.offset > 0 and self.reaches_floor(end):
             self.floor, self.is_blank = START, False
 
     def note_voter(self, node_id: int, end: OffsetAndEpoch) -> None:
-        """Record another voter's reported log end, and raise this replica's vote floor to that position.
+        """Record the log end that another voter reported, and raise this replica's vote floor if it is lower.
 
         The vote floor is the position that a candidate's log must reach to get this replica's vote.
         """

@@ -98,12 +98,12 @@ class HistoryChecker:
         return await self._compare(endpoint, response.epoch)
 
     async def check_quorum(self, voters: Collection[Endpoint], servers: Collection[Endpoint]) -> Verdict | None:
-        """Compare this replica's log with that of the current leader, before the replica starts.
+        """Compare this replica's metadata log with the current leader's log, before the replica starts.
 
-        Each of the other voters and bootstrap servers is asked which node leads, and that leader's log is compared with
-        the local log. The result is DIVERGED only if so many voters name a leader with a diverged log that the
-        remaining voters could not form a majority. One voter that lost its disk and formed its own quorum therefore
-        cannot make the others discard their logs. Returns None if the check is inconclusive.
+        This method asks each of the other voters and bootstrap servers for the leader, and compares that leader's log
+        with the local log. A voter counts as diverged if the two logs conflict. The result is DIVERGED only if the
+        voters that have not diverged are too few to form a majority. One voter that lost its disk and formed its own
+        quorum therefore cannot make the others discard their logs. Return None if the check is inconclusive.
         """
         tasks = {peer: asyncio.ensure_future(self._check_peer(peer)) for peer in dict.fromkeys((*voters, *servers))}
         tolerated = len(self._log.voters) - self._log.voters.majority
@@ -166,10 +166,12 @@ class HistoryChecker:
         return Verdict.COMPATIBLE
 
     def _committed_position(self, leader_epoch: int) -> OffsetAndEpoch | None:
-        """Return a recent offset and epoch that are known to be committed.
+        """Return a recent position (end offset and epoch) up to which the local log is known to be committed.
 
-        The position was committed in `leader_epoch` or earlier. The first batch of an epoch is known to be committed if
-        a second batch of that epoch follows, because a leader waits for that commit before it appends again.
+        The position's epoch is at most `leader_epoch`. Return None if no such position is known.
+
+        A leader waits until the first batch of its epoch is committed before it appends again. A second batch in the
+        same epoch therefore proves that the first one was committed.
         """
         log = self._log
         for epoch, start in reversed(log.epochs):

@@ -74,7 +74,10 @@ class AlterPartitionQueue:
         )
 
     def handle_failure(self, error: ErrorCode) -> list[Partition]:
-        """Apply an error to every proposal in flight, and return the partitions whose proposals were rolled back."""
+        """Handle the failure of a whole AlterPartition request by applying `error` to each of its ISR proposals.
+
+        Return the partitions whose proposals were rolled back.
+        """
         in_flight, self._in_flight = self._in_flight, {}
         return [p.partition for p in in_flight.values() if self._handle_error(p, error)]
 
@@ -120,7 +123,8 @@ def _to_partition_request(
 ) -> _PartitionRequest:
     """Convert an ISR proposal to a partition entry of an AlterPartition request.
 
-    `members` caches the entry of each (broker ID, broker epoch) pair, because most partitions have the same members.
+    `members` is a cache that maps (broker ID, broker epoch) to the request's `BrokerState` struct. The structs are
+    shared because most partitions have the same ISR members.
     """
     for member in proposal.isr:
         if member not in members:

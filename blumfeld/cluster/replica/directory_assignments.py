@@ -107,9 +107,10 @@ class DirectoryAssignments:
         )
 
     def _handle_response(self, sent: dict[_Replica, bytes], response: AssignReplicasToDirsResponse) -> None:
-        """Remove the assignments that the controller has responded to from the pending ones.
+        """Handle an AssignReplicasToDirs response by removing the acknowledged assignments from the pending set.
 
-        A partition-level error is not retried, because it means that the replica was moved or deleted.
+        An assignment with a partition-level error is removed too, and is not retried. Such an error means that the
+        replica was moved or deleted.
         """
         for directory in response.directories:
             for topic in directory.topics:

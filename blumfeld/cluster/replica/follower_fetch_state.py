@@ -224,10 +224,10 @@ class FollowerFetchState:
         self._session.reset()
 
     def handle_response(self, request_number: int, response: FetchResponse, now: float) -> Iterator[Partition]:
-        """Apply a fetch response, yielding each partition whose log offsets changed.
+        """Apply a Fetch response to the local replicas, and yield each partition whose log offsets changed.
 
-        The caller must exhaust the generator. Other work may run between yields, but not another response of this
-        session.
+        The caller must exhaust the generator. Other work may run between yields, but the caller must not apply another
+        response of the same fetch session until the generator has finished.
         """
         if response.error_code != ErrorCode.NONE:
             if request_number == self._session.request_number:
@@ -378,10 +378,10 @@ class FollowerFetchState:
         return self._resume_after_truncation(partition, partition.truncate_to(truncation_offset), now)
 
     def _resume_after_truncation(self, partition: Partition, truncated: bool, now: float) -> bool:
-        """Resume fetching a partition after a truncation attempt, with a backoff if the attempt failed.
+        """Resume fetching a partition after an attempt to truncate its log.
 
-        The partition's data in responses to earlier requests is ignored from now on. `truncated` is whether the attempt
-        succeeded, and is returned unchanged.
+        `truncated` is whether the attempt succeeded, and is returned unchanged. If it failed, fetching resumes after a
+        backoff. In both cases, the partition's data is ignored in responses to requests that were already sent.
         """
         self._states[partition].stale_request_number = self._session.request_number
         if truncated:

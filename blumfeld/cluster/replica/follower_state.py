@@ -115,7 +115,10 @@ class Follower:
         """The number of consecutive fetches that repeated an offset at which the leader has records."""
 
     def start_epoch(self, leader_end_offset: int, now: float) -> None:
-        """Reset the lag timers of an ISR member when this broker remains the leader in a new leader epoch."""
+        """Mark this in-sync follower as caught up at the start of a new leader epoch.
+
+        This is used when the same broker also led the previous epoch.
+        """
         self.last_fetch_leader_end = leader_end_offset
         self.last_fetch = self.last_caught_up = now
 

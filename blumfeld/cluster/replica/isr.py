@@ -95,9 +95,10 @@ class Isr:
         """
 
     def on_brokers_changed(self, brokers: Iterable[int]) -> None:
-        """Let the leader propose the given brokers for the ISR again, because their registrations have changed.
+        """Allow the given brokers to be proposed for the ISR again, because their registrations have changed.
 
-        A broker that the controller rejected as ineligible is not proposed again until its registration changes.
+        If the controller rejects a broker as ineligible, the leader stops proposing that broker until its registration
+        changes.
         """
         if self.ineligible:
             self.ineligible = self.ineligible.difference(brokers)

@@ -173,10 +173,10 @@ class LeaderState:
     # Follower progress
 
     def mark_caught_up(self, end_offset: int) -> None:
-        """Update the last caught-up time of the followers that had the whole log before an append.
+        """Update the last caught-up time of each follower that was fully caught up just before an append.
 
-        `end_offset` is the log end offset before the append. A follower at that offset counts as caught up at the time
-        of its broker's most recent fetch request.
+        `end_offset` is the leader's log end offset before the append. For a follower at that offset, the last caught-up
+        time becomes the time of the most recent Fetch request from the follower's broker.
         """
         last_fetch = self.membership.last_fetch
         for follower in self.followers.values():

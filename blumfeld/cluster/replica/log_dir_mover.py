@@ -105,9 +105,11 @@ class LogDirMover:
         return len(self._running)
 
     def start_move(self, partition: Partition, directory: DataDirectory) -> None:
-        """Start moving a replica to another log directory, replacing any move to a different one.
+        """Start moving a replica to the log directory `directory`.
 
-        If the replica is already in `directory`, any move in progress is cancelled. Raises OSError on disk errors.
+        If the replica is already being moved to a different directory, that move is cancelled. If that move has already
+        swapped the logs, it finishes first instead. No new move starts if the replica is already in `directory`. Raises
+        OSError on disk errors.
         """
         running = self._running.get(partition)
         if running is not None:
@@ -144,7 +146,7 @@ class LogDirMover:
             running.wakeup.set()
 
     def abandon(self, partition: Partition) -> None:
-        """Abandon the move of a replica whose logs are about to be removed."""
+        """Stop a replica's move to another log directory, because the replica's logs are about to be removed."""
         running = self._running.get(partition)
         if running is not None:
             running.move.stage, running.next_destination = Stage.DONE, None

@@ -354,7 +354,10 @@ class Partition:
         return ErrorCode.NOT_LEADER_OR_FOLLOWER
 
     def read_offsets(self, current_leader_epoch: int) -> PartitionReadResult:
-        """Check the client's leader epoch and return the log's offsets without reading records."""
+        """Return a read result that has the log's current offsets and no records.
+
+        The result has an error instead if `check_epoch` rejects the request, for example for a stale leader epoch.
+        """
         error = self.check_epoch(current_leader_epoch, must_lead=False)
         return empty_result(self.log) if error is _NONE else error_result(error)
 

@@ -172,9 +172,10 @@ class Purgatory:
         self._rearm()
 
     def expire_matching(self, matches: Callable[[TryComplete[Any]], bool], within_s: float = 1e9) -> None:
-        """Expire the matching delayed requests now, without waiting for their deadlines.
+        """Expire selected delayed requests now, without waiting for their deadlines.
 
-        A request matches if `matches` accepts its callback and its deadline is at most `within_s` seconds away.
+        A request is expired if `matches` returns true for its `try_complete` callback and its deadline is at most
+        `within_s` seconds away.
         """
         until = self._clock.monotonic() + within_s
         for deadline, _, waiter in list(self._deadlines):

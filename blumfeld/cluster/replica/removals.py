@@ -65,11 +65,10 @@ class RecordedRemovals:
         self._recreated.clear()
 
     def allows_deletion(self, stored: StoredLog) -> bool:
-        """Return whether the metadata log allows deleting this replica's log.
+        """Return whether the metadata log recorded a removal that allows this replica's log to be deleted.
 
-        That is the case if the metadata log recorded that the topic was deleted or the replica was reassigned to other
-        brokers. A reassignment does not allow the deletion if the log contains a leader epoch that began after the
-        reassignment.
+        The removal is either the deletion of the topic or the reassignment of the replica to other brokers. A
+        reassignment does not count if the log contains a newer leader epoch than the one at the reassignment.
         """
         if stored.topic_id is None:
             return False
@@ -79,9 +78,10 @@ class RecordedRemovals:
         return last_epoch is not None and stored.latest_epoch <= last_epoch
 
     def was_abandoned(self, stored: StoredLog) -> bool:
-        """Return whether this log is obsolete because an unclean election recreated the replica in another directory.
+        """Return whether a stored log is obsolete because its replica was recreated in another log directory.
 
-        Such an election can take place while this log's directory is missing.
+        This happens if an unclean election makes the replica the leader while the directory with the old log is
+        missing.
         """
         if stored.topic_id is None:
             return False

@@ -114,7 +114,7 @@ class ReplicaFetcher:
             self._fetch_at(self._env.clock.monotonic() + self._overtake_after_s)
 
     def send_changes_soon(self) -> None:
-        """Bring the next fetch forward, so that recently added partitions are fetched without delay."""
+        """Send the next Fetch request earlier than scheduled, so that newly added partitions are fetched promptly."""
         soon = self._env.clock.monotonic() + OVERTAKE_AFTER_S
         is_late = self._timer is not None and self._due > soon and not self._fetch_state.expects_immediate_response
         if is_late and self._fetch_state.may_overtake:
@@ -125,7 +125,11 @@ class ReplicaFetcher:
         self._fetch_state.unfollow(partition)
 
     def restart(self) -> None:
-        """Reconnect and start a new fetch session, so that the leader gets this broker's epoch for every partition."""
+        """Reconnect to the leader and start a new fetch session.
+
+        The new session begins with a full fetch, so the leader records this broker's current broker epoch for every
+        partition.
+        """
         self._disconnect()
         self.resume()
 
@@ -307,7 +311,11 @@ class ReplicaFetcher:
         _log.debug("Fetching from broker %d failed; retrying in %g s: %s", self._leader_id, delay_s, error)
 
     async def _resolve_out_of_range(self, client: NodeClient) -> None:
-        """Look up the leader's log start and end offsets for out-of-range partitions, and truncate their logs."""
+        """Recover the partitions whose fetch failed with OFFSET_OUT_OF_RANGE.
+
+        The leader's log start and end offsets are requested with ListOffsets. Each local log is then truncated or
+        discarded if necessary.
+        """
         try:
             out_of_range = self._fetch_state.out_of_range_partitions()
             ends = await self._list_offsets(client, out_of_range, LATEST)
@@ -429,11 +437,12 @@ class ReplicaFetcherManager:
             self._fetchers[leader].unfollow(partition)
 
     def brokers_changed(self, broker_ids: Iterable[int]) -> None:
-        """Resume the fetchers of the leaders whose registration has changed.
+        """Resume fetching from each leader whose broker registration has changed.
 
-        If this broker itself was fenced and then unfenced in the same broker epoch, all fetchers reconnect. Such a
-        fencing suggests a network outage. After an outage, TCP retransmission backoff can stall the old connections for
-        as long again as the outage lasted, which would also block acks=all produce requests.
+        If this broker itself was fenced and then unfenced in the same broker epoch, all fetchers reconnect, because the
+        fencing suggests a network outage. After an outage, TCP retransmission backoff can keep the old connections
+        stalled for a further period as long as the outage itself. That stall would also block acks=all produce
+        requests.
         """
         changed = set(broker_ids)
         own = self._membership.cluster.brokers.get(self._membership.node_id)

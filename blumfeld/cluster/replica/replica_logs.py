@@ -97,7 +97,10 @@ class ReplicaLogs:
         return logs.create(topic, index, topic_id, overrides, directory_id=directory, holds_data=holds_data)
 
     def is_loss_accepted(self, registration: PartitionRegistration) -> bool:
-        """Return whether this replica became leader in an unclean election and may thus lead despite data loss."""
+        """Return whether this replica may be opened even though it has lost records.
+
+        That is the case if an unclean election has made it the partition's leader and its log directory is online.
+        """
         return (
             registration.leader == self._node_id
             and registration.leader_recovery_state == RECOVERING
@@ -130,7 +133,7 @@ class ReplicaLogs:
     def _holds_data(self, registration: PartitionRegistration) -> bool:
         """Return whether this replica's existing log may hold records that the partition still needs.
 
-        If so, and the log's directory is offline or missing, the replica must not be recreated with an empty log.
+        Such a replica must not be recreated with an empty log while its log directory is offline or missing.
         """
         directory = registration.directory(self._node_id)
         if directory == UNASSIGNED_DIRECTORY and registration.partition_epoch == 0:

@@ -179,9 +179,9 @@ class ReplicaManager:
         return ErrorCode.NOT_LEADER_OR_FOLLOWER
 
     def lost_end_offset(self, topic: str, index: int) -> int:
-        """Return the former log end offset of a replica that has lost records.
+        """Return the log end offset that a replica had before it lost records.
 
-        This is the offset at the last clean shutdown, or -1 if it is unknown.
+        The offset was recorded at the last clean shutdown. Return -1 if it is unknown.
         """
         return self.logs.lost_end_offset(topic, index)
 
@@ -288,8 +288,8 @@ class ReplicaManager:
     def shrink_isrs(self) -> None:
         """Propose removing lagging followers from the ISRs of all partitions that this broker leads.
 
-        Partitions in a failed log directory are skipped, so that an unreadable leader does not become the only ISR
-        member.
+        Partitions in a failed log directory are skipped. Their followers lag because the leader's log cannot be read,
+        and removing them would leave the failed leader as the only ISR member.
         """
         for _ in self.shrink_isrs_steps():
             pass
@@ -457,7 +457,7 @@ class ReplicaManager:
             self._log_dir_mover.wake(partition)
 
     def _report_found(self, partition: Partition) -> None:
-        """Report a replica's log directory to the controller, to correct metadata that lists the log as lost."""
+        """Report a replica's log directory to the controller after a log that was marked as lost has been found."""
         if not partition.log.offline:
             self._report_directory(partition.topic_id, partition.index, self.logs.directory_of(partition.log))
 

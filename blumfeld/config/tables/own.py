@@ -104,5 +104,8 @@ OPTIONS = (
 
 
 def as_version_setting(release: str) -> str:
-    """Return the setting for `--as-version`. A patch level is dropped: 3.9.1 serves the same APIs as 3.9."""
+    """Convert the Kafka release given with `--as-version` to a `blumfeld.as.version=...` setting.
+
+    The patch version is dropped, because 3.9.1 serves the same APIs as 3.9.
+    """
     return "blumfeld.as.version=" + ".".join(release.split(".")[:2])

@@ -211,7 +211,10 @@ class ClassicGroup:
 
     @property
     def has_all_joined(self) -> bool:
-        """Whether all members have rejoined and every newly issued member ID has been used to join."""
+        """Whether every member has sent its JoinGroup request for this rebalance, and no new member is pending.
+
+        A new member is pending if it has received its member ID (KIP-394) but has not joined with that ID yet.
+        """
         return self.awaiting_join == len(self.members) and not self.pending_joins
 
     @property
@@ -315,10 +318,11 @@ class ClassicGroup:
 
 
 def max_metadata_bytes(protocols: Iterable[MemberProtocol]) -> int:
-    """Return the size in bytes of the largest metadata field among the protocols that a group member supports.
+    """Return the size in bytes of the largest protocol metadata that a group member sent in JoinGroup.
 
-    The group metadata record stores one of these fields as the member's subscription, so the result is an upper bound
-    on the size of that subscription.
+    A member sends metadata for each protocol that it supports. The group metadata record stores only the metadata of
+    the selected protocol, as the member's subscription. The result is therefore an upper bound on that subscription's
+    size.
     """
     return max((len(metadata) for _, metadata in protocols), default=0)
 

@@ -53,9 +53,10 @@ class Expiry:
         self._timers.schedule(SWEEP_KEY, self._config.retention_check_interval_ms)
 
     def sweep(self, now_ms: int) -> Decision:
-        """Delete the expired offsets and empty groups in the next batch of groups.
+        """Check the next batch of groups, and delete their expired offsets and any groups that have expired.
 
-        A new pass over all groups starts if none is in progress. A failed write ends the pass.
+        A scan of all groups takes one or more calls. This call continues the current scan, or starts a new one if none
+        is in progress. If writing the tombstones fails, the scan ends early.
         """
         remaining = self._remaining or [*self._groups, *self._modern]
         self._remaining = []
@@ -130,7 +131,7 @@ class Expiry:
     ) -> list[int]:
         """Return the partitions of `topic` for which the group's committed offset has expired.
 
-        The list ends with -1 if the topic also has offsets that have not expired.
+        If the group keeps at least one offset of this topic, the marker value -1 is appended to the list.
         """
         expired, has_unexpired = [], False
         retention_ms = self._config.offsets_retention_ms

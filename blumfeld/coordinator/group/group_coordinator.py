@@ -256,7 +256,11 @@ class GroupCoordinator:
     # --- Offsets ---
 
     def commit_offsets(self, request: OffsetCommitRequest, version: int) -> Reply[OffsetCommitResponse]:
-        """Handle OffsetCommit. The partitions must exist, and both topic names and IDs must be set."""
+        """Handle an OffsetCommit request.
+
+        The caller must have checked that the partitions exist, and must have set both the name and the ID of each
+        topic.
+        """
         return self.submit(
             request.group_id,
             lambda machine, ticket, now_ms: machine.commit(request, version, ticket, now_ms),
@@ -279,7 +283,7 @@ class GroupCoordinator:
         return self.read(group_id, lambda machine: machine.offsets.of_group(group_id), lambda error: {})
 
     def delete_offsets(self, request: OffsetDeleteRequest) -> Reply[OffsetDeleteResponse]:
-        """Handle OffsetDelete. The partitions must exist."""
+        """Handle an OffsetDelete request. The caller must have checked that the partitions exist."""
         if not request.group_id:
             return OffsetDeleteResponse(error_code=ErrorCode.INVALID_GROUP_ID, topics=[])
         return self.submit(
@@ -291,7 +295,10 @@ class GroupCoordinator:
     def commit_transactional_offsets(
         self, request: OffsetCommitRequest, transaction: Transaction
     ) -> Reply[OffsetCommitResponse]:
-        """Handle TxnOffsetCommit. The partitions must exist, and the transaction must already be verified."""
+        """Handle a TxnOffsetCommit request.
+
+        The caller must have checked that the partitions exist, and must have verified the transaction.
+        """
         return self.runtime.request(
             self.partition_for(request.group_id),
             lambda machine, ticket, now_ms: machine.commit_in_transaction(request, ticket, now_ms),

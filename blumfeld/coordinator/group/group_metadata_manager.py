@@ -271,9 +271,10 @@ class GroupMachine:
     # --- Timers ---
 
     def grace_period_ms(self, key: tuple[str, ...], tracker: HeartbeatTracker | None) -> int:
-        """Return how many milliseconds of real time a session timer must wait after a test has advanced the clock.
+        """Return the grace period that a member's session gets after a test has advanced the clock.
 
-        The wait lets a live member send its next heartbeat. Return 0 if `key` is not the key of a session timer.
+        The period is in milliseconds of real time. It keeps the session from expiring before a live member can send its
+        next heartbeat. Return 0 if `key` does not identify a session timer.
         """
 
         def classic_ms(session_timeout_ms: int, connection_id: int = -1) -> int:

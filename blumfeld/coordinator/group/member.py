@@ -117,10 +117,10 @@ class Member:
 
     @property
     def is_awaiting_response(self) -> bool:
-        """Whether a pending JoinGroup or SyncGroup response keeps the member's session from expiring.
+        """Whether the member is waiting for a JoinGroup or SyncGroup response, so that its session must not expire.
 
-        The value is False while a new member waits for its first JoinGroup response, so that this wait can time out
-        after `NEW_MEMBER_JOIN_TIMEOUT_MS`.
+        A new member that waits for its first JoinGroup response is an exception. The value is False for such a member,
+        so that it can time out after `NEW_MEMBER_JOIN_TIMEOUT_MS`.
         """
         is_waiting = self.join_ticket is not None or self.sync_ticket is not None or self.has_queued_response
         return is_waiting and not self.is_new

@@ -29,7 +29,7 @@ _NOT_STARTED = -1
 
 
 class _ListenerContext:
-    """A listener, the next offset to deliver to it, and the last leader reported to it."""
+    """The delivery progress of one Raft listener: its next offset and the last leader that was reported to it."""
 
     __slots__ = ("listener", "next_offset", "reported_leader")
 
@@ -40,7 +40,7 @@ class _ListenerContext:
 
 
 class Delivery:
-    """Tracks the listeners of one replica and delivers committed data to them."""
+    """Delivers committed metadata to the Raft listeners, which are the components that consume the metadata log."""
 
     def __init__(self, open_snapshot: Callable[[OffsetAndEpoch], Snapshot]) -> None:
         self._open_snapshot = open_snapshot

@@ -92,7 +92,7 @@ class EffectExecutor:
         _ACTIONS[type(effect)](self, effect)
 
     def deliver(self) -> None:
-        """Deliver committed batches to the listeners, up to the high watermark."""
+        """Deliver the committed batches of the metadata log to the Raft listeners, up to the high watermark."""
         self._on_bytes(self.delivery.deliver(self.storage.log, self.core.log, self.core.high_watermark))
 
     # --- Log ---

@@ -32,10 +32,11 @@ class DamagedLogError(InconsistentLogError):
 
 
 def verify(disk: Disk, directory: str) -> int:
-    """Verify the newest snapshot and all segments, and return the offset from which the log has no gaps.
+    """Check the newest metadata snapshot and all log segments for damage.
 
-    A gap below the newest snapshot is not damage: a power cut can bring back a segment that retention had removed.
-    Raises DamagedLogError, CorruptBatch or OSError.
+    Return the offset at which the contiguous part of the log starts. A gap in the log below the newest snapshot is not
+    damage: after a power failure, an old segment that retention had deleted can reappear. Raises DamagedLogError,
+    CorruptBatch or OSError.
     """
     snapshots = snapshot_files(disk, directory)
     latest = max(snapshots, default=BOOTSTRAP_SNAPSHOT)

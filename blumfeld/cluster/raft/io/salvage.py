@@ -47,8 +47,9 @@ class Salvaged:
 def salvage(disk: Disk, directory: str) -> Salvaged:
     """Read as much as possible from a damaged metadata directory, without changing it.
 
-    Reading starts from the newest snapshot from which all metadata can be recovered. If every starting point loses some
-    metadata, the newest snapshot is used. Raises OSError.
+    Each snapshot is tried as the starting point, newest first, and then the start of the log. The first attempt that
+    loses no metadata is returned. If every attempt loses some, the attempt from the newest snapshot is returned. Raises
+    OSError.
     """
     if not disk.exists(directory):
         return Salvaged()
@@ -90,9 +91,9 @@ def _salvage_from(disk: Disk, directory: str, start: OffsetAndEpoch, snapshot: s
 
 
 def _read_file(disk: Disk, path: str, offset: int, keep_from: int, found: Salvaged) -> int:
-    """Read one metadata file and collect its batches at or above offset `keep_from` in `found`.
+    """Read the batches of one metadata file, and add them to `found`.
 
-    Return the offset after the last batch.
+    Batches below offset `keep_from` are skipped. Return the offset after the last batch.
     """
     data = memoryview(disk.read_file(path))
     position = 0

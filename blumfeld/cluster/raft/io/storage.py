@@ -173,7 +173,7 @@ class RaftStorage:
         self.append(batches.voters_batch(effect.batch, timestamp_ms=self._clock.time_ms()), effect.batch)
 
     def append(self, data: bytes, batch: BatchInfo) -> None:
-        """Append a batch as the leader, and check that it received the offsets given by `batch`."""
+        """Append the encoded batch `data` as the leader, and check that the log assigned the offsets in `batch`."""
         result = self.log.append_as_leader(data, batch.epoch, now_ms=self._clock.time_ms(), origin="raft")
         self._check(result, batch)
 
@@ -336,11 +336,12 @@ class RaftStorage:
             self._disk.remove(partial)
 
     def retention_start(self, outline: LogOutline, now_ms: int) -> OffsetAndEpoch | None:
-        """Return the snapshot whose end offset should become the log start offset under the retention limits.
+        """Choose the oldest snapshot to keep under the retention limits of the metadata log, and return its ID.
 
-        Return None if the log is within its retention limits. Snapshots are dropped, oldest first, until the oldest
-        remaining one is within the time limit and the log and snapshots together are within the size limit. The latest
-        snapshot is always kept.
+        That snapshot's end offset should become the log start offset. Return None if no snapshot needs to be deleted.
+
+        Snapshots are given up oldest first, until two conditions hold: the oldest remaining snapshot is within the time
+        limit, and the log and snapshots together are within the size limit. The latest snapshot is always kept.
         """
         options = self._options
         ids = outline.snapshots

@@ -37,8 +37,8 @@ class _ApiCodec(NamedTuple):
 def read_request(request: Request, cluster_id: str) -> core.Request | ErrorCode:
     """Convert a Kafka protocol request to a request for the Raft state machine.
 
-    Return an error code instead if the request has the wrong cluster id or does not refer to the metadata partition
-    alone.
+    Return an error code instead if the request has the wrong cluster id, omits the metadata partition, or lists any
+    other partition.
     """
     request_cluster_id: str | None = getattr(request, "cluster_id", None)
     if request_cluster_id is not None and request_cluster_id != cluster_id:
@@ -73,7 +73,7 @@ def write_request(request: core.Request, cluster_id: str) -> Request:
 def read_response(response: Response, listener: str) -> core.Response:
     """Convert a Kafka protocol response to a response for the Raft state machine.
 
-    The leader's endpoint is given the listener name `listener`.
+    A response gives the leader's host and port but no listener name, so `listener` supplies that name.
     """
     if isinstance(response, FetchResponse):
         return fetches.read_fetch_response(response, listener)

@@ -34,7 +34,10 @@ def metadata_partition(topics: list[Any], name: str = "topic_name", index: str =
 
 
 def voter_key(voter_id: int, directory_id: bytes) -> ReplicaKey | None:
-    """Return the key of the voter that a request is addressed to, or None if the request names none."""
+    """Return the node ID and directory ID of the voter that a Raft request is addressed to.
+
+    Return None if the request does not name a voter.
+    """
     return ReplicaKey(voter_id, directory_id) if voter_id >= 0 else None
 
 

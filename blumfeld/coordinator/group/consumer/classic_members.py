@@ -123,9 +123,10 @@ class ClassicMembers:
         return Decision(responses=responses, await_commit=True)
 
     def _becomes_classic(self, group: ConsumerGroup) -> bool:
-        """Return whether the group can be downgraded to a classic group.
+        """Return whether a consumer group can become a classic group once one consumer-protocol member is replaced.
 
-        The check assumes that the group's only KIP-848 member is leaving.
+        All other members must already use the classic protocol. The migration policy and `group.max.size` must also
+        allow the downgrade.
         """
         config = self._shard.config
         are_classic = group.classic_members == len(group.members) - 1
@@ -203,7 +204,10 @@ class ClassicMembers:
         return ErrorCode.REBALANCE_IN_PROGRESS
 
     def _await_join(self, group: ConsumerGroup, member: ConsumerMember) -> None:
-        """Start the member's rebalance timeout, unless it is already running."""
+        """Start the timer within which a classic member must send JoinGroup, unless that timer is already running.
+
+        The timer lasts for the member's rebalance timeout.
+        """
         key = (group.group_id, member.member_id)
         if key not in self._rejoining:
             self._rejoining.add(key)

@@ -197,7 +197,11 @@ def _as_classic_member(member: ConsumerMember, classic: ClassicMembership) -> Me
 def complete_downgrade(
     shard: GroupShardState, group_id: str, memberships: dict[str, ClassicMembership], now_ms: int
 ) -> Decision:
-    """Complete a downgrade: restore the members' protocols, start their sessions and trigger a rebalance."""
+    """Finish converting a consumer group to a classic group.
+
+    This restores each member's list of supported protocols, starts the members' session timers and triggers a
+    rebalance.
+    """
     group = shard.classic[group_id]
     for member in list(group.members.values()):
         group.update(

@@ -135,7 +135,7 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
         return partition in self.partition_owners.get(topic_id, ())
 
     def has_unreleased_partitions(self, member: ConsumerMember) -> bool:
-        """Return whether `member` is waiting for a target partition that another member has not revoked yet."""
+        """Return whether `member` is waiting for another member to release a partition of its target assignment."""
         return member.state is MemberState.UNRELEASED_PARTITIONS and any(
             partition not in member.owned.get(topic_id, ()) and self.has_owner(topic_id, partition)
             for topic_id, partitions in self.targets.get(member.member_id, NO_PARTITIONS).items()
@@ -164,7 +164,7 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
         return self._with_regexes(names, self.regexes_only_of(members))
 
     def regexes_only_of(self, members: Collection[ConsumerMember]) -> list[str]:
-        """Return the regular expressions that only the given members subscribe to."""
+        """Return the subscribed regular expressions that would have no subscribers left without the given members."""
         counts: dict[str, int] = {}
         count(counts, (member.subscribed_regex for member in members if member.subscribed_regex), 1)
         return [pattern for pattern, number in counts.items() if self.regex_subscribers.get(pattern) == number]
@@ -249,9 +249,9 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
 
 
 def _owned_all_since(member: ConsumerMember, request: OffsetCommitRequest, epoch: int) -> bool:
-    """Return whether the member owns all partitions in an offset commit (KIP-1251).
+    """Return whether the member has owned every partition in an offset commit since `epoch` or earlier (KIP-1251).
 
-    Each partition must have been assigned to the member in `epoch` or earlier.
+    A partition that is pending revocation still counts as owned.
     """
     for topic in request.topics:
         owned = member.owned.get(topic.topic_id, {})

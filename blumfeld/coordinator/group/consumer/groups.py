@@ -378,8 +378,8 @@ def describe_error(group_id: str, error: ErrorCode, message: str | None = None) 
 def _check_epoch(member: ConsumerMember, epoch: int, reported: ReportedPartitions) -> None:
     """Raise RequestRejected with FENCED_MEMBER_EPOCH if a heartbeat has the wrong member epoch.
 
-    The member may have missed a response, so its previous epoch is accepted if it reports only partitions that are
-    still assigned to it.
+    The member may have missed the response that gave it the current epoch. Its previous epoch is therefore accepted
+    too, provided that every partition in `reported` is still assigned to the member.
     """
     if epoch == member.member_epoch:
         return

@@ -126,7 +126,10 @@ class ConsumerMember(NamedTuple):
 def _owned(
     topics: Iterable[ConsumerGroupCurrentMemberAssignmentValue.TopicPartitions], member_epoch: int
 ) -> dict[bytes, dict[int, int]]:
-    """Decode assigned partitions. Older records have no per-partition epochs, so the member epoch is used."""
+    """Convert the partitions in a member's assignment record to `{topic ID: {partition: assignment epoch}}`.
+
+    Older records do not store the epoch in which each partition was assigned, so `member_epoch` is used instead.
+    """
     owned: dict[bytes, dict[int, int]] = {}
     for topic in topics:
         epochs = topic.assignment_epochs

@@ -184,7 +184,8 @@ class Membership:
     ) -> tuple[int, Assignment]:
         """Return the assignment epoch and the member's target assignment.
 
-        A new assignment is computed first if one is due.
+        If the group's target assignment is older than `epoch` and the assignment interval has elapsed, the computation
+        of a new one is started first.
         """
         wait_ms = self._assignment_wait_ms(group, now_ms) if group.assignment_epoch < epoch else 0
         if wait_ms and (member.classic is not None or group.classic_members):

@@ -58,10 +58,11 @@ class Regexes:
         self._topic_filters: dict[str, Callable[[str], bool]] = {}
 
     def set_topic_filter(self, group_id: str, is_visible: Callable[[str], bool]) -> None:
-        """Set the authorization filter for the next resolution of a group's regular expression subscriptions.
+        """Restrict the topics that a group's regular expression subscriptions can match to the authorized ones.
 
-        Only topics that pass `is_visible` can match. The call has no effect unless a resolution is scheduled and has
-        not started yet.
+        `is_visible` returns whether a topic is authorized. The filter applies to the next time that the expressions are
+        matched against the topic names. The call has no effect unless that matching is scheduled and has not started
+        yet.
         """
         if group_id in self._in_progress and self._in_progress[group_id] is None:
             self._topic_filters[group_id] = is_visible

@@ -237,7 +237,7 @@ class ModernGroup(Generic[M]):
 
 
 def count(counts: dict[str, int], names: Iterable[str], change: int) -> None:
-    """Add `change` to the count of each name, and remove the names whose count reaches zero."""
+    """Add `change` to `counts[name]` for each name in `names`, and delete the entries that reach zero."""
     for name in names:
         number = counts.get(name, 0) + change
         if number:

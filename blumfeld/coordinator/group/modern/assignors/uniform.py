@@ -84,9 +84,10 @@ def _assign_homogeneous(spec: GroupSpec) -> Generator[None, None, dict[str, Assi
 def _kept(
     target: Assignment, subscribed: dict[bytes, set[int]], quota: int, free: list[tuple[bytes, int]]
 ) -> tuple[Assignment, int]:
-    """Return the partitions that a member keeps from its previous assignment, and how many more it may receive.
+    """Decide which partitions of its previous assignment a member keeps.
 
-    The member keeps at most `quota` partitions. Its other partitions are appended to `free`.
+    The member keeps at most `quota` partitions, and only those of subscribed topics. Partitions beyond the quota are
+    appended to `free`. Return the kept partitions and the number of additional partitions that the member may receive.
     """
     load = sum(map(len, target.values()))
     if load <= quota and all(topic_id in subscribed for topic_id in target):
