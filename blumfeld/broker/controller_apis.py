@@ -51,7 +51,10 @@ def controller_dispatcher(node: ControllerNode, authorizer: Authorizer | None) -
 
 
 def controller_table(authorizer: Authorizer | None = None) -> Mapping[int, Api]:
-    """Return the APIs of a controller listener. `authorizer` is used only for log level changes."""
+    """Return the APIs of a controller listener, by API key.
+
+    `authorizer` is used only to check the ACLs of requests that change log levels.
+    """
     return {
         int(row.key): Api(row.key, row.first_version, row.last_version, partial(_load, row, authorizer))
         for row in CONTROLLER_APIS.values()

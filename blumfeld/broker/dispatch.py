@@ -66,7 +66,7 @@ DROPPABLE_APIS = frozenset(
 
 
 def _no_mute(seconds: float) -> None:
-    """Do nothing. This is the `mute` callback of a peer without a connection."""
+    """Do nothing. This is the `mute` callback of a `Peer` that has no network connection to mute."""
 
 
 @dataclass(slots=True)
@@ -179,7 +179,10 @@ class PendingResponse:
 
 
 class Pause(PendingResponse):
-    """A placeholder in a connection's response queue that sends nothing but delays the connection's later requests."""
+    """An entry in a connection's response queue that delays the connection's later requests for a given time.
+
+    No response is sent for this entry.
+    """
 
     __slots__ = ()
 
@@ -210,10 +213,10 @@ class Dispatcher:
         self._decoding = ThreadPool(threads or RealThreads(), "decoder")
 
     def set_middleware(self, layer: Layer, middleware: Middleware | None) -> None:
-        """Install `middleware` at position `layer` of the middleware chain, or clear that position if it is None.
+        """Install `middleware` at position `layer` of the chain, or remove that layer if `middleware` is None.
 
-        Running requests are unaffected. The wrapped handlers are cached. If a middleware changes which APIs it wraps,
-        install it again to clear that cache.
+        Running requests are unaffected. The dispatcher caches each handler after wrapping it in the middleware. If a
+        middleware changes which APIs it wraps, install it again to clear that cache.
         """
         if middleware is None:
             self._middleware.pop(layer, None)

@@ -26,8 +26,8 @@ MAX_FORWARD_TIMEOUT_MS: Final = 60_000
 def forward_timeout_ms(broker: Broker, timeout_ms: int | None) -> float:
     """Return the timeout in milliseconds for forwarding a request to the controller.
 
-    The client's timeout is capped at `request.timeout.ms`. If the client gave none, the result is `request.timeout.ms`,
-    capped at one minute.
+    The result is the smaller of the client's `timeout_ms` and this broker's `request.timeout.ms`. If the client gave no
+    timeout, one minute is used in place of `timeout_ms`.
     """
     limit = broker.config.int("request.timeout.ms")
     return float(min(limit, MAX_FORWARD_TIMEOUT_MS) if timeout_ms is None else max(min(timeout_ms, limit), 1))

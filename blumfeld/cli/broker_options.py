@@ -115,7 +115,10 @@ _START = (
 
 
 def with_options(settings: tuple[str, ...], metrics_port: str | None, as_version: str | None) -> tuple[str, ...]:
-    """Return `settings` with an entry added for `--metrics-port` and `--as-version`, if given."""
+    """Return `settings` plus the broker properties that correspond to `--metrics-port` and `--as-version`.
+
+    An option that was not given adds no property.
+    """
     if as_version is not None:
         settings = (*settings, as_version_setting(as_version))
     return settings if metrics_port is None else (*settings, f"blumfeld.metrics.port={metrics_port}")

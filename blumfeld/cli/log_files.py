@@ -71,9 +71,10 @@ class NotALogFileError(UnreadableFileError):
 
 
 def suffix_of(path: str) -> str:
-    """Return a file's type: a suffix such as `.log` if the file is named after an offset, or else the whole name.
+    """Return the part of a file's name that identifies its type.
 
-    Temporary suffixes such as `.deleted` are ignored.
+    For a file that is named after an offset, this is the suffix, such as `.log`. For any other file, it is the whole
+    name. Temporary suffixes such as `.deleted` are ignored.
     """
     name = paths.name(path)
     for temporary_suffix in _TEMPORARY_SUFFIXES:
@@ -273,7 +274,10 @@ def _describe_control_record(record: Record) -> str:
 
 
 def _describe_metadata_record(record: Record) -> tuple[Buffer | None, str]:
-    """Return a metadata record's value and its description, with passwords and keys redacted."""
+    """Return a metadata record's encoded value and a description of it, with secrets redacted from both.
+
+    The secrets are passwords and cryptographic keys.
+    """
     from blumfeld.protocol.messages.metadata_log import decode_versioned_metadata_record, encode_metadata_record
 
     if record.value is None:

@@ -306,8 +306,8 @@ def _verify_indexes(disk: RealDisk, segment: SegmentSummary) -> Iterator[Problem
 def _verify_aborted(disk: RealDisk, segment: SegmentSummary, path: str) -> Iterator[Problem]:
     """Yield the mismatches between a segment's aborted transactions and its transaction index.
 
-    An index entry may start before the transaction's first remaining batch, because compaction can remove earlier
-    batches.
+    The first offset in an index entry may be lower than the transaction's first offset in the log. This is not a
+    mismatch, because compaction can remove the transaction's earlier batches.
     """
     listed = {(item["producer_id"], item["last_offset"]): item["first_offset"] for item in _items(disk, path)}
     for producer_id, first, last in segment.aborted:

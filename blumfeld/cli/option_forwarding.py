@@ -88,7 +88,8 @@ def _forwarded_arguments(context: click.Context, subcommand: click.Command) -> l
 def _report_unused(context: click.Context, option: click.Option, subcommand: click.Command) -> None:
     """Report an option that the subcommand does not accept.
 
-    A flag affects only the output format, so it causes a warning. Any other option causes a usage error.
+    A boolean flag causes only a warning, because such flags affect only the output format. An option that takes a value
+    causes a usage error.
     """
     message = f"{_long_name(option)} does not apply to `{subcommand.name}`"
     if not option.is_flag:

@@ -92,7 +92,10 @@ class ReassignmentPlan:
     async def of(
         cls, cluster: ClusterClient, layout: Layout, targets: Mapping[TopicPartition, tuple[int, ...]]
     ) -> ReassignmentPlan:
-        """Build a plan that moves partitions to the `targets` replicas, and fetch the partition sizes."""
+        """Build a reassignment plan from `targets`, which maps each partition to its new replica list.
+
+        Also fetch the size of each partition that must be copied to a new replica.
+        """
         moves = layout.moves(targets)
         leaders = [(key, layout.partitions[key].leader) for key, move in moves.items() if move.adding]
         sizes = await replica_sizes(cluster, leaders)

@@ -34,7 +34,8 @@ class RecordDecoder:
     async def decode(self, record: Consumed) -> tuple[Consumed, dict[str, Any]]:
         """Decode a record's key and value to JSON text.
 
-        Return the decoded record, and the fields that decoding adds or replaces in the output of `consume --json`.
+        Return the decoded record and a dict of fields for `consume --json`. The dict holds the decoded key and value,
+        their schema IDs and message names, and their original bytes in Base64.
         """
         texts: dict[str, Any] = {}
         fields: dict[str, Any] = {}

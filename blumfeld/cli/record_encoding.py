@@ -143,7 +143,8 @@ class RecordEncoder:
 def _without_schemas(fields: dict[str, Any], encoded_parts: Container[str]) -> dict[str, Any]:
     """Return a copy of a `consume --json` record without its `*_schema_id` and `*_message` fields.
 
-    A key or value that has a schema is set to None. The original bytes in `key_base64` and `value_base64` are kept.
+    If the record's key or value has a schema, the `key` or `value` field is set to None. The original bytes in
+    `key_base64` and `value_base64` are kept.
     """
     plain = dict(fields)
     for part in PARTS:

@@ -62,7 +62,10 @@ def warn_of_ignored_registry(reason: str) -> None:
 
 
 def registry_options(function: Callable[..., None]) -> Callable[..., None]:
-    """Add the registry options to a command, whose `registry` argument is then `RegistryOptions` or None."""
+    """Add the schema registry options, such as `--registry`, to a command.
+
+    The command receives their values in its `registry` argument, which is a `RegistryOptions` or None.
+    """
 
     @click.option(
         "--registry",

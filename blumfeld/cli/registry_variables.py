@@ -106,7 +106,7 @@ class Variables:
         return {_property_name(name.removeprefix("KAFKASTORE_")): self.text(name) for name in names}
 
     def tls_properties(self) -> dict[str, str]:
-        """Return the `ssl.*` properties of the listener, under the names that a broker uses."""
+        """Return the `SCHEMA_REGISTRY_SSL_*` variables, converted to the equivalent `ssl.*` broker properties."""
         legacy = "REQUIRED" if self.flag("SSL_CLIENT_AUTH", default=False) else "NONE"
         client_auth = self.choice("SSL_CLIENT_AUTHENTICATION", ("NONE", "REQUESTED", "REQUIRED"), legacy)
         names = [name for name in self._values if name.startswith("SSL_") and not name.startswith("SSL_CLIENT_AUTH")]
@@ -140,7 +140,10 @@ def _property_name(variable: str) -> str:
 
 
 def listener_context(properties: Mapping[str, str], origin: str) -> SSLContext:
-    """Build the listener's TLS context from a broker's `ssl.*` properties. Raises ValueError."""
+    """Build the TLS context of the schema registry's HTTPS listener. Raises ValueError.
+
+    `properties` holds the registry's TLS settings, under the `ssl.*` names that a broker would use.
+    """
     from blumfeld.config.kafka_config import Config, Layer
     from blumfeld.security.tls.contexts import require_key_store, server_context
 

@@ -37,9 +37,9 @@ def _changed(
     request: AlterClientQuotasRequest,
     accepted: Collection[QuotaEntity],
 ) -> list[tuple[QuotaEntity, str]]:
-    """Return the (entity, quota key) pairs whose values the AlterClientQuotas request changes.
+    """Return the (entity, quota key) pairs for which the AlterClientQuotas request differs from the current `quotas`.
 
-    Only the entities in `accepted`, whose changes the controller accepted, are considered.
+    Only the entities in `accepted` are considered. These are the entities for which the controller returned no error.
     """
     return [
         (entity, op.key)

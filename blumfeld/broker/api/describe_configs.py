@@ -133,7 +133,7 @@ def _broker(node: NodeContext, config: Config, name: str) -> Iterable[ConfigEntr
 
 
 def _as_cluster_default(entry: ConfigEntry) -> ConfigEntry:
-    """Return a copy of a config entry that contains only the cluster-wide default value."""
+    """Return a copy of a broker config entry with the cluster-wide dynamic default as its value and only source."""
     synonyms = tuple(s for s in entry.synonyms if s.source is Source.DYNAMIC_DEFAULT_BROKER)
     value = synonyms[0].value if synonyms else entry.value
     return entry._replace(value=value, source=Source.DYNAMIC_DEFAULT_BROKER, synonyms=synonyms)

@@ -100,7 +100,8 @@ async def _fetch_in_slices(
 ) -> FetchResponse | EncodedResponse:
     """Complete a large fetch in time slices, so that other requests can run in between.
 
-    `pending` is the unfinished part of the first read of the partitions, or None if that read has finished.
+    The caller has already started to read the partitions. `pending` is an awaitable that finishes this read, or None if
+    the read has already finished.
     """
     monotonic = broker.env.clock.monotonic
     deadline = monotonic() + request.max_wait_ms / 1000
@@ -132,7 +133,8 @@ async def _fetch_in_slices(
 def _read_steps(operation: FetchOperation, now: float | None) -> Generator[None, None, None]:
     """Read the partitions of a fetch a few at a time, and yield in between.
 
-    `now` is the current time when the fetch reads its partitions for the first time, and None on any later read.
+    A waiting fetch can read its partitions several times. Pass the current time as `now` for the first read, and None
+    for later reads.
     """
     operation.begin_reading(now)
     entries = list(operation.plan.entries)
@@ -254,7 +256,8 @@ class FetchOperation:
     def read_all(self, now: float | None) -> None:
         """Read all partitions of this fetch without yielding to the event loop.
 
-        `now` is the current time when the fetch reads its partitions for the first time, and None on any later read.
+        A waiting fetch can read its partitions several times. Pass the current time as `now` for the first read, and
+        None for later reads.
         """
         self.begin_reading(now)
         if not self.is_superseded:
@@ -433,7 +436,10 @@ class FetchOperation:
         return not (session.entries if session is not None else self.readings)
 
     def keys(self) -> list[Hashable]:
-        """Return the purgatory keys whose changes can complete this fetch."""
+        """Return the keys under which this fetch waits in the purgatory.
+
+        A fetch in a session has one key for the whole session. Any other fetch has one key per partition.
+        """
         session = self.plan.session
         if session is not None:
             session.has_changed = False
@@ -460,10 +466,10 @@ class FetchOperation:
         return self.respond()
 
     def wake(self, key: Hashable) -> Hashable | None:
-        """Return the triggered purgatory `key` if the fetch should read its partitions again, and otherwise None.
+        """Decide whether a waiting fetch should read its partitions again after the purgatory has triggered `key`.
 
-        None means that the fetch should keep waiting. For a large fetch that is processed in time slices, the purgatory
-        calls this method instead of `try_complete`.
+        Return `key` if it should, or None to keep waiting. For a large fetch that is processed in time slices, the
+        purgatory calls this method instead of `try_complete`.
         """
         return key if self.is_worth_reading(key) else None
 
@@ -587,7 +593,11 @@ class FetchOperation:
         )
 
     def _end(self, partition: Partition) -> int:
-        """Return the offset up to which this client may read."""
+        """Return the offset at which this fetch must stop reading a partition.
+
+        This is the log end offset for a follower, the last stable offset for a `read_committed` consumer, and the high
+        watermark for other consumers.
+        """
         log = partition.log
         if self._replica_id >= 0:
             return log.log_end_offset
@@ -652,7 +662,7 @@ def _expected_bytes(log: Log, offset: int) -> int:
 
 
 def _has_unsent_offsets(entry: FetchEntry) -> bool:
-    """Return whether the follower needs a new high watermark or log start offset for the entry's partition."""
+    """Return whether this partition's high watermark or log start offset is newer than the value the follower has."""
     partition = entry.partition
     return partition is not None and (
         partition.high_watermark > entry.sent_high_watermark

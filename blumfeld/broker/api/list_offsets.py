@@ -123,7 +123,8 @@ class _ListOffsets:
     ) -> _PartitionResponse:
         """Return the ListOffsets result for one partition.
 
-        If the lookup ran in a worker thread, `cold` is that lookup and `result` is its outcome.
+        `cold` and `result` are given only after a timestamp lookup has run in a worker thread. `cold` describes the
+        lookup, and `result` is its outcome.
         """
         replicas, index = self._broker.replicas, data.partition_index
         partition = replicas.partitions_of(topic_response.name).get(index)

@@ -101,10 +101,10 @@ async def _respond_after_failover(broker: Broker, context: Context, request: Met
 
 
 async def _wait_for_new_leaders(broker: Broker, request: MetadataRequest, unreachable: frozenset[int]) -> None:
-    """Wait a limited time for the unreachable leaders of the requested partitions to be replaced.
+    """Wait a limited time until none of the requested partitions is led by a broker in `unreachable`.
 
-    Moving thousands of leaderships takes several steps, so the wait is extended as long as the topic metadata or the
-    controller epoch keeps changing.
+    The controller needs several steps to elect new leaders for thousands of partitions. The wait is therefore extended
+    while the topic metadata or the controller epoch keeps changing, up to `MAX_ELECTION_WAITS` waits in total.
     """
     waiting = list(request.topics or ())
 
@@ -213,9 +213,9 @@ def _cluster_operations(context: Context) -> int:
 
 
 def _access(context: Context, request: MetadataRequest, *, is_by_name: bool) -> Permissions | None:
-    """Return the client's permissions if they can affect the response.
+    """Return the client's ACL permissions, or None if they cannot affect the Metadata response.
 
-    None means that the client gets the same response as an unrestricted client.
+    With None, the client gets the same response as an unrestricted client.
     """
     access = context.access
     if access is None or is_by_name or request.include_topic_authorized_operations:

@@ -98,7 +98,10 @@ async def _merge_async(
 
 
 def _merged(responses: list[OffsetCommitResponse], rejected: list[_TopicResponse]) -> OffsetCommitResponse:
-    """Merge partial responses and rejected partitions into one entry per topic."""
+    """Build one OffsetCommit response from the responses to the parts of a request and the errors in `rejected`.
+
+    The response has one entry per topic.
+    """
     by_topic = {(topic.name, topic.topic_id): topic for topic in rejected}
     for response in responses:
         for topic in response.topics:

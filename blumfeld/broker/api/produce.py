@@ -334,7 +334,7 @@ def _raise_on_error(response: ProduceResponse) -> None:
 
 
 def _add_hints(broker: Broker, context: Context, response: ProduceResponse) -> None:
-    """Add the current leader and its endpoint for partitions that another broker leads (KIP-951)."""
+    """Add the current leader and its address to a Produce response, for each NOT_LEADER_OR_FOLLOWER error (KIP-951)."""
     leaders = set()
     for topic in response.responses:
         for partition_response in topic.partition_responses:

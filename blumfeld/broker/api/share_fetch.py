@@ -338,7 +338,10 @@ class ShareFetchOperation:
     # Waiting.
 
     def keys(self) -> list[Hashable]:
-        """Return the purgatory keys whose changes can complete this fetch."""
+        """Return the keys under which this share fetch waits in the purgatory.
+
+        Each partition has one key for share-partition changes and one for high watermark changes.
+        """
         return [
             key
             for share_partition in self._share_partitions
@@ -372,9 +375,10 @@ class ShareFetchOperation:
         return {} if fetched is None and key is EXPIRED else fetched
 
     def _is_taken(self, key: Hashable) -> bool:
-        """Return whether the partition that triggered `key` has no records left for this fetch to acquire.
+        """Return whether the partition that woke this fetch has no records left to acquire.
 
-        This is common, because many share fetches can be waiting for the same record.
+        `key` is the purgatory key that identifies the partition. The result is often True, because many share fetches
+        can be waiting for the same record and only one acquires it.
         """
         for share_partition in self._share_partitions:
             if key is share_partition.signal or key is share_partition.partition.committed:

@@ -56,7 +56,8 @@ def txn_offset_commit(
 def _existing_topics(topics: TopicsImage, request: TxnOffsetCommitRequest) -> OffsetCommitRequest:
     """Convert the request to an OffsetCommit request that contains only the partitions that exist.
 
-    Topic IDs are added because they are needed to accept a commit with an older member epoch (KIP-1251).
+    The result includes topic IDs. The group coordinator needs them to decide whether to accept a commit that has an
+    older member epoch (KIP-1251).
     """
     known = []
     for topic in request.topics:

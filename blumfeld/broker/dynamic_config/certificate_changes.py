@@ -34,7 +34,10 @@ def changes_certificates(context: Context, resource: ConfigResource, names: Iter
 
 
 def may_alter_broker(context: Context, resource: ConfigResource) -> bool:
-    """Return whether the resource is a single broker and the client is authorized to alter its configs."""
+    """Return whether the config resource names a specific broker and the client is authorized to alter its configs.
+
+    The result is False for the resource that holds the cluster-wide broker defaults.
+    """
     if resource.type != ConfigResourceType.BROKER or not resource.name:
         return False
     access = context.access

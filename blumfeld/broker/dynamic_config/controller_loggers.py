@@ -26,7 +26,10 @@ if TYPE_CHECKING:
 
 
 def with_log_levels(handler: Handler, authorizer: Authorizer | None) -> Handler:
-    """Return an IncrementalAlterConfigs handler that changes log levels and passes other resources to `handler`."""
+    """Wrap a controller's IncrementalAlterConfigs handler so that log level changes are applied on this node.
+
+    All other config changes in the request are passed to `handler`.
+    """
 
     async def handle(node: ControllerNode, context: Context, request: IncrementalAlterConfigsRequest) -> Any:
         loggers = [

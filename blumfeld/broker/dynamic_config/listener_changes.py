@@ -102,7 +102,8 @@ def _check_sasl_unchanged(remaining: Iterable[Endpoint], changed: Iterable[str])
 async def _try_listener(broker: Broker, endpoint: Endpoint, config: Config, *, is_bound: bool) -> None:
     """Check that a new listener can be opened, and raise ConfigError if it cannot.
 
-    `is_bound` means that this broker is already bound to the port, so the trial bind is skipped.
+    The check loads the listener's security settings and briefly binds its port. Binding is skipped if `is_bound` is
+    true, which means that this broker already listens on that port.
     """
     await broker.computing.do(lambda: _check_security(broker, endpoint, config))
     if is_bound:

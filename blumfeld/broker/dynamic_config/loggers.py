@@ -70,7 +70,10 @@ def _logger(name: str) -> logging.Logger:
 
 
 def _name(level: int) -> str:
-    """Convert a Python log level to a Kafka level name, rounding up to the next more severe level."""
+    """Convert a Python log level to a Kafka level name.
+
+    A level that lies between two Kafka levels gets the name of the more severe one.
+    """
     return min((name for name, value in _LEVELS.items() if value >= level), key=_LEVELS.__getitem__, default="FATAL")
 
 

@@ -73,7 +73,10 @@ class ConfigChanges(Generic[_Resource]):
                 self._results[resource] = error
 
     async def validate_async(self, validate: Callable[[ConfigResource, _Resource], Awaitable[ApiError | None]]) -> None:
-        """Validate each resource in `to_forward` asynchronously, and remove the resources that fail."""
+        """Await `validate` for each config resource that is to be forwarded to the controller.
+
+        A resource that fails is removed from `to_forward`, and the error becomes its result.
+        """
         requested, self.to_forward = self.to_forward, []
         for part in requested:
             resource = ConfigResource(part.resource_type, part.resource_name)
@@ -147,7 +150,10 @@ def validate_resource(
 
 
 def _changes_existing_listener(static: Config, name: str, text: str) -> bool:
-    """Return whether setting the listener-prefixed config `name` to `text` would reconfigure an existing listener."""
+    """Return whether setting the config `name` to the value `text` would reconfigure an existing listener.
+
+    `name` has the form `listener.name.<listener>.<property>`. It is compared with the broker's static configuration.
+    """
     listener = name[len(LISTENER_PREFIX) :].partition(".")[0]
     present = next((layer.properties[name] for layer in reversed(static.layers) if name in layer.properties), None)
     names = {part.partition("://")[0].strip().lower() for part in static.list("listeners")}

@@ -113,9 +113,10 @@ class FetchEntry:
         self.partition = None
 
     def on_append(self, partition: Partition) -> None:
-        """Mark the partition as changed after an append, and wake the waiting fetch.
+        """Mark the partition as changed after an append, and wake the session's waiting fetch.
 
-        This applies only to a follower's session, because consumers must wait for the high watermark.
+        Do nothing for a consumer's session, because consumers can read the records only after the high watermark
+        advances.
         """
         session = self.session
         if session is not None and session.is_follower:
@@ -197,10 +198,10 @@ class FetchSession:
         """True if this follower's fetch returns as soon as the high watermark or log start offset changes."""
 
     def notify_changed(self) -> None:
-        """Mark the fetch session as changed.
+        """Mark the fetch session as changed, and schedule a wake-up of its waiting fetch unless it was already marked.
 
-        If the session was not marked already, its waiting fetch is woken after the scheduler has finished its current
-        pass over the connections. One response then covers all appends of that pass.
+        The wake-up happens in a later event loop iteration, so that one Fetch response covers all appends of the
+        current iteration.
         """
         if not self.has_changed:
             self.has_changed = True
@@ -247,9 +248,9 @@ class FetchSession:
         self.wake(self.signal)
 
     def release_entries(self, replicas: ReplicaManager, limit: int) -> int:
-        """Remove up to `limit` partitions from a closed session.
+        """Remove up to `limit` partitions from a closed fetch session, and unsubscribe from their changes.
 
-        Return `limit` minus the number of partitions removed.
+        Return the unused part of `limit`.
         """
         while self.entries and limit:
             self.entries.popitem()[1].unwatch(replicas)
@@ -361,10 +362,11 @@ class FetchSessionCache:
         replicas: ReplicaManager,
         current: FetchSession | None = None,
     ) -> None:
-        """Drop the follower's other sessions that share a partition with the request or have an older broker epoch.
+        """Drop the fetch sessions of a follower that its new Fetch request makes obsolete.
 
-        `follower` is the follower's (ID, broker epoch) pair. `current` is the request's own session, if any, and is
-        never dropped.
+        A session is obsolete if its broker epoch is older than the request's. It is also obsolete if it has the same
+        broker epoch and shares a partition with the request. `follower` is the follower's (ID, broker epoch) pair.
+        `current` is the request's own session, if any, and is never dropped.
         """
         replica_id, epoch = follower
         candidates = [s for s in self._sessions.values() if s.replica_id == replica_id and s.broker_epoch <= epoch]

@@ -30,7 +30,10 @@ _TLS = (SECURITY_PROTOCOLS["SSL"], SECURITY_PROTOCOLS["SASL_SSL"])
 
 
 def _is_bound_by_name(node: NodeContext, listener: str) -> bool:
-    """Return whether `listeners` gives the listener a host name, as opposed to an IP address or no host."""
+    """Return whether the listener's address in the `listeners` config has a host name.
+
+    The result is False for an IP address or an empty host.
+    """
     dynamic = node.image.configs.of_broker(node.node_id).get("listeners")
     for entry in node.config.list("listeners") if dynamic is None else dynamic.split(","):
         name, _, address = entry.partition("://")

@@ -69,7 +69,8 @@ def have_leaders(image: MetadataImage, names: Sequence[str]) -> bool:
 def _topic(broker: Broker, name: str) -> CreateTopicsRequest.Topic:
     """Build the CreateTopics entry of an automatically created topic.
 
-    The entry contains only the defaults that are set explicitly on this broker. The controller supplies the others.
+    The entry uses this broker's `num.partitions` and `default.replication.factor` only if they are set explicitly.
+    Otherwise the controller's defaults apply.
     """
     config = broker.config
     given = config.is_given("num.partitions"), not is_defaulted(config, "default.replication.factor")

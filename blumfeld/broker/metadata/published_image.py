@@ -65,8 +65,8 @@ async def wait_for_changes(
 ) -> None:
     """Wait up to one second for a set of changes to appear in this broker's metadata.
 
-    `parts` is a function that extracts a sequence of values from a metadata image. The wait ends when each value in the
-    current image differs from the corresponding value in the earlier image `before`.
+    `before` is the metadata image from before the changes. `parts` is a function that takes an image and returns the
+    values that are expected to change. The wait ends when every one of those values differs from its value in `before`.
     """
     known = parts(before)
 

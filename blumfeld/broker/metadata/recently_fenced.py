@@ -29,7 +29,10 @@ class RecentlyFenced:
         self._fenced_at: dict[int, float] = {}
 
     def apply(self, delta: ClusterDelta) -> None:
-        """Update the fencing times from changed broker registrations."""
+        """Record the current time for each broker that the metadata change `delta` fences.
+
+        Stop tracking a broker that is unfenced, unregistered or registered again.
+        """
         for broker_id, registration in delta.changed_brokers.items():
             before = delta.image.brokers.get(broker_id)
             if registration is None or not registration.fenced or before is None or before.epoch != registration.epoch:

@@ -101,7 +101,7 @@ class ResponseCache:
 
 
 class _PendingBuild:
-    """A queued or running response build and the number of its waiters."""
+    """A queued or running job that builds one response in a worker thread, and the number of its waiting requests."""
 
     __slots__ = ("_to_do", "_version", "_waiting", "basis", "future")
 
@@ -116,10 +116,10 @@ class _PendingBuild:
         return EncodedResponse(self._to_do.pop()(), self._version)
 
     def retarget(self, basis: Basis, build: Callable[[], Response]) -> bool:
-        """Try to make this queued or running build use the metadata in `basis`, and return whether it now does.
+        """Try to make this job build its response from the metadata in `basis`, and return whether it will.
 
-        A build that has not started yet is switched to that metadata. A running build is reused only if it already uses
-        that metadata.
+        A job that has not started yet is switched to that metadata. A running job cannot be switched, so the result is
+        True only if it already uses that metadata.
         """
         if self.future.cancelled():
             return False

@@ -89,9 +89,9 @@ class AdvertisedListenerCheck(Middleware):
         return self._track_coordinator(handler) if key is ApiKey.FIND_COORDINATOR else handler
 
     def _update_watching(self) -> None:
-        """Start or stop inspecting the requests of all APIs, in addition to Metadata and FindCoordinator.
+        """Switch between inspecting all requests and inspecting only Metadata and FindCoordinator requests.
 
-        All APIs are inspected only while some client is expected to connect to the advertised address.
+        All requests are inspected only while some client is expected to connect to the advertised address.
         """
         if self._is_watching != bool(self._tracked):
             self._is_watching = not self._is_watching
@@ -136,7 +136,10 @@ class AdvertisedListenerCheck(Middleware):
         return coordinator
 
     def _track(self, context: Context, api_key: ApiKey, topics: list[MetadataRequest.Topic] | None = None) -> None:
-        """Start or continue tracking a client that looked up its coordinator or the leaders of `topics`."""
+        """Start or continue checking whether a client connects to this broker's advertised address.
+
+        This is called when the client has looked up its coordinator or the leaders of `topics`.
+        """
         client = context.client_id.encode()
         if self._warning_task is not None or client in self._connected or client.startswith(OWN_CLIENT_ID_PREFIX):
             return

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class Layer(IntEnum):
-    """The positions in the middleware chain, from the client to the handler."""
+    """The positions in the middleware chain, in the order in which a request passes through them."""
 
     METRICS = auto()
     """The metrics layer. It comes first, so that metrics include injected faults and rejected requests."""
@@ -35,7 +35,7 @@ class Middleware:
     """The base class of request middleware, whose subclasses wrap the decoding or handling of requests."""
 
     def wrap_start(self, api: Api, start: Start) -> Start:
-        """Wrap the function that processes an API's requests before they are decoded.
+        """Wrap `start`, the function that takes an encoded request of one API, decodes it and calls the handler.
 
         The wrapper also sees requests with unsupported versions. By default, `start` is returned unchanged.
         """

@@ -164,7 +164,10 @@ class QuotaEnforcement(Middleware):
         return fetch
 
     def _share_fetch(self, handler: Handler) -> Handler:
-        """Wrap the ShareFetch handler. Acquired records are always sent, and the client is throttled afterwards."""
+        """Wrap the ShareFetch handler to enforce the client's quotas.
+
+        A client over its quota still receives the records that it acquired, and is throttled afterwards.
+        """
 
         def share_fetch(broker: Broker, context: Context, request: ShareFetchRequest) -> Any:
             consumed, time = self._allowance(CONSUMED, context), self._allowance(TIME, context)
@@ -247,7 +250,10 @@ class QuotaEnforcement(Middleware):
         return min(allowance.charge(spent_s * PERCENT, self._now_ms()), self._window.sample_ms)
 
     def _window_bytes(self, allowance: Allowance) -> int:
-        """Return the number of bytes that the quota allows in one whole window."""
+        """Return the number of bytes that a byte rate quota allows over the length of the quota window.
+
+        The length excludes the window's current sample.
+        """
         return int(min(allowance.rate * self._window.full_ms / MS, _MAX_INT))
 
     def _now_ms(self) -> int:

@@ -55,7 +55,7 @@ class RequestCounter:
     def time_next(self, now: float) -> None:
         """Choose the next request whose latency will be measured.
 
-        The sampling interval, counted in requests, is at most twice the previous interval.
+        The number of requests between two measurements follows the request rate, but at most doubles each time.
         """
         since, elapsed_s = self.number - self.timed, now - self.timed_at
         interval = int(since / elapsed_s / SAMPLES_PER_SECOND) if elapsed_s > 0 else 2 * since
@@ -82,7 +82,7 @@ class RequestStats:
         return self.counted[api.key]
 
     def add(self, names: list[str], timed: LatencySample) -> None:
-        """Record a latency sample under each of the given request names."""
+        """Record a latency sample under each name in `names`, such as Fetch and FetchConsumer."""
         for name in names:
             if name not in self.timed:
                 self.timed[name] = deque(maxlen=MAX_SAMPLES)

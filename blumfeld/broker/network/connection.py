@@ -175,10 +175,10 @@ class Connection(asyncio.BufferedProtocol):
         return True
 
     def _drop_metadata_behind_fetch(self) -> None:
-        """Drop a disconnected client's queued requests if they include a Metadata request behind a waiting fetch.
+        """Drop all queued requests of a disconnected client if a fetch is waiting and a Metadata request is queued.
 
-        Otherwise, deleting the fetched topic would complete the fetch, and the queued Metadata request would then run
-        and automatically create the topic again.
+        This prevents a deleted topic from being re-created. Deleting the fetched topic would complete the fetch. The
+        queued Metadata request would then run and automatically create the topic again.
         """
         is_fetching = self._pending_key == ApiKey.FETCH and any(not reply.is_done for reply in self._replies)
         if is_fetching and any(frame[1] == ApiKey.METADATA for frame in self._arrived):
@@ -188,10 +188,10 @@ class Connection(asyncio.BufferedProtocol):
         asyncio.get_running_loop().call_later(CLOSE_GRACE_S, call)
 
     def _stop_waiting(self) -> None:
-        """Abort a half-closed connection whose responses are not ready at the end of the grace period.
+        """Abort a connection that the client has half-closed, if its responses are not ready after the grace period.
 
-        The grace period is extended while the connection waits for the scheduler, for the client to read, or for an
-        acks=0 append.
+        The grace period is extended while the connection is queued in the scheduler or its send buffer is full. It is
+        also extended, for a limited time, while an acks=0 Produce request is being appended.
         """
         if self.closing:
             return  # already closed, or closing after its last response
@@ -276,9 +276,9 @@ class Connection(asyncio.BufferedProtocol):
 
     @property
     def is_waiting(self) -> bool:
-        """True if the client is waiting for the broker.
+        """True if the connection has a request that is queued, in progress or waiting for memory.
 
-        Always false for a closing or muted connection.
+        Always false for a closing, half-closed or muted connection.
         """
         if self._replies and isinstance(self._replies[0], Pause):
             return False
@@ -297,7 +297,7 @@ class Connection(asyncio.BufferedProtocol):
         return self.last_activity < instant and not (self.is_waiting and self._reading)
 
     def serve(self) -> None:
-        """Start the requests that were held while the listener was not ready."""
+        """Schedule this connection to process the requests that it queued while the listener was not ready."""
         self._enqueue(self._listener.monotonic())
 
     # Framing.
@@ -446,7 +446,11 @@ class Connection(asyncio.BufferedProtocol):
             self._fail()
 
     def _work(self, now: float) -> None:
-        """Buffer completed responses and start queued requests for at most one time slice."""
+        """Move completed responses to the send buffer, and start handling queued requests.
+
+        No further request is started after `BURST_S` seconds. If that leaves requests queued, the connection is
+        scheduled again.
+        """
         monotonic, since, deadline = self._listener.monotonic, now, now + BURST_S
         self._last_key = -1
         has_more = False

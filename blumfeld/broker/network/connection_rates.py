@@ -62,7 +62,10 @@ class ConnectionRates:
         self._quotas = found
 
     def exceeded_limit(self, listener: str, host: str, now: float) -> str | None:
-        """Return the name of the rate limit that rejects a new connection, or None."""
+        """Check whether a new connection must be rejected because of a connection rate limit.
+
+        Return the name of the exceeded limit, or None if the connection may be accepted.
+        """
         now_ms = int(now * MS)
         if self._quotas and self._exceeds_ip_quota(canonical_address(host) or host, now_ms):
             return IP_RATE

@@ -103,7 +103,10 @@ class FileSender:
             self._socket = None
 
     def write(self) -> None:
-        """Write as much queued data as this connection may send in one event loop iteration, and schedule the rest."""
+        """Write queued data, up to this connection's limit for one event loop iteration.
+
+        If data remains, schedule another write.
+        """
         try:
             is_loaded = self._write_share()
         except BlockingIOError:

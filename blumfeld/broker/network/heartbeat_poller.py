@@ -74,7 +74,7 @@ class HeartbeatPoller:
             connection.heartbeats_required = REQUIRED_HEARTBEATS
 
     def remove(self, connection: Connection) -> None:
-        """Remove a connection from the poller and close its duplicate descriptor."""
+        """Remove a connection from the poller, and close the poller's duplicate of the socket's file descriptor."""
         descriptor, connection.poller_descriptor = connection.poller_descriptor, -1
         del self._connections[descriptor]
         self._descriptors.remove(descriptor)

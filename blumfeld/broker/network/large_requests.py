@@ -38,13 +38,19 @@ def is_slow_to_decode(key: int, version: int, body: memoryview) -> bool:
 
 
 def produce_acks(body: memoryview, version: int) -> int:
-    """Read `acks` from an encoded Produce request for which `is_slow_to_decode` has returned true."""
+    """Read the `acks` field from an encoded Produce request without decoding the whole request.
+
+    Call this only after `is_slow_to_decode` has returned True for the request.
+    """
     position = _after_string(body, 0, version)
     return int.from_bytes(body[position : position + 2], "big", signed=True)
 
 
 def _partitions(body: memoryview, version: int) -> int:
-    """Estimate a Produce request's partition count, assuming that every topic has as many as the first."""
+    """Estimate the total number of partitions in an encoded Produce request.
+
+    The estimate is the number of topics times the number of partitions listed for the first topic.
+    """
     topics, position = _count(body, _after_string(body, 0, version) + _ACKS_AND_TIMEOUT_BYTES, version)
     position = position + _UUID_BYTES if version >= _BY_ID else _after_string(body, position, version)
     return topics * _count(body, position, version)[0]

@@ -140,7 +140,7 @@ class Listener:
         self.is_holding = True
 
     def serve(self) -> None:
-        """Start processing requests, including the held ones."""
+        """Start processing requests, including those that were queued since `hold` was called."""
         self.is_holding = False
         for connection in list(self._connections):
             connection.serve()

@@ -46,7 +46,10 @@ _TLS_HANDSHAKE = b"\x16\x03"
 
 
 class Session(NamedTuple):
-    """An authenticated SASL session: its principal, mechanism and monotonic expiry time, if any."""
+    """An authenticated SASL session, with its principal and mechanism.
+
+    `expires_at` is a time on the monotonic clock, or None if the session never expires.
+    """
 
     principal: Principal
     mechanism: str
@@ -96,7 +99,10 @@ class SaslAuthenticator:
         return self._state is State.FAILED
 
     def check_size(self, size: int, first: bytes) -> None:
-        """Raise ProtocolError if a frame is too large for the current state. `first` holds its first bytes."""
+        """Raise ProtocolError if a frame of `size` bytes is too large for the current stage of authentication.
+
+        `first` holds the frame's first bytes, which reveal whether the client is using TLS by mistake.
+        """
         limit = self._sasl.max_bytes if self._state is State.TOKENS else min(MAX_HANDSHAKE_BYTES, self._sasl.max_bytes)
         if 0 <= size <= limit:
             return

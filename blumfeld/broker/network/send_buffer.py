@@ -61,7 +61,10 @@ class SendBuffer:
         """True while the client is not consuming responses, so no further requests should start."""
 
     def call_when_sent(self, call: Callable[[], None]) -> None:
-        """Call `call` once the next response has been written and the transport accepts more data."""
+        """Register a callback that runs after the next response has been written to the transport.
+
+        If the transport's buffer is full at that point, the callback waits until the transport accepts more data.
+        """
         self._sent_callbacks += (call,)
 
     def put(self, parts: list[Buffer]) -> None:

@@ -144,7 +144,7 @@ class TlsTransport(asyncio.BufferedProtocol, asyncio.Transport):
             self._serve()
 
     def _serve(self) -> None:
-        """Determine the principal and create the `Connection` after the handshake completes."""
+        """Determine the client's principal and create the `Connection`. This runs after the TLS handshake completes."""
         assert self._tls is not None
         # Call the underlying C object directly to avoid a Python call for each record.
         self._read = partial(getattr(self._tls, "_sslobj", self._tls).read, RECORD_BYTES)
@@ -193,7 +193,7 @@ class TlsTransport(asyncio.BufferedProtocol, asyncio.Transport):
         self._decrypted = memoryview(b"".join(records))
 
     def _fill(self, buffer: memoryview) -> int:
-        """Copy plaintext into `buffer` and return the byte count. No view of the buffer is kept."""
+        """Move decrypted data into `buffer`, and return the number of bytes moved. No reference to `buffer` is kept."""
         decrypted, size = self._decrypted, len(buffer)
         if len(decrypted) > size:
             buffer[:] = decrypted[:size]

@@ -75,7 +75,10 @@ def _produce_all(
 
 
 def _parts(topics: Sequence[ProduceRequest.Topic]) -> Iterator[list[ProduceRequest.Topic]]:
-    """Split the request's partitions, in order, into parts that can each be appended without yielding."""
+    """Split a Produce request's partitions into parts, preserving their order.
+
+    Each part is small enough to be appended without yielding to the event loop.
+    """
     part_topics: list[ProduceRequest.Topic] = []
     cost = 0
     for topic in topics:

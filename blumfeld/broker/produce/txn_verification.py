@@ -58,7 +58,11 @@ Append = Callable[
 
 
 class VerificationResult:
-    """The verification outcome of a transactional request: verification guards and errors by partition."""
+    """The result of verifying that a Produce request's partitions were added to its transaction (KIP-890).
+
+    `guards` holds each partition's verification guard, a token that allows the transaction's first write to it.
+    `rejected` holds the errors of the partitions that failed verification.
+    """
 
     __slots__ = ("guards", "rejected", "request_error")
 

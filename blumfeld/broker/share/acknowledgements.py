@@ -39,9 +39,10 @@ def acknowledge(
     may_renew: bool,
     may_read: Callable[[bytes], bool] | None,
 ) -> Generator[None, None, AcknowledgeResults]:
-    """Apply a member's acknowledgements, yielding after each partition, and return the results by partition.
+    """Apply a share group member's acknowledgements, and return the results by partition.
 
-    `may_read` tells whether the member may read a topic ID. None allows all topics.
+    This generator yields between partitions, so that the caller can let other requests run. `may_read` takes a topic ID
+    and returns whether the member may read that topic. If `may_read` is None, all topics are allowed.
     """
     results: AcknowledgeResults = {}
     for (topic_id, index), batches in batches_by_partition:

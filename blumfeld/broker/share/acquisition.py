@@ -34,7 +34,7 @@ class AcquireRequest(NamedTuple):
 
 
 class LogBatches(NamedTuple):
-    """The offset ranges of the record batches that one log read returned, starting at `offset`."""
+    """The offset ranges of the record batches that were returned by reading the log from `offset`."""
 
     offset: int
     batches: Sequence[tuple[int, int]]

@@ -42,7 +42,7 @@ _STATE_BY_ACKNOWLEDGE_TYPE: Final = {
 
 
 class StateBatch(NamedTuple):
-    """A range of records with one state and delivery count, as it is persisted."""
+    """An offset range whose records share one delivery state and count, as stored by the share coordinator."""
 
     first: int
     last: int
@@ -245,7 +245,10 @@ class DeliveryState:
         return change
 
     def complete_write(self, limits: ShareGroupLimits, now_ms: int, *, succeeded: bool) -> None:
-        """Apply the pending acknowledgements after a successful state write, or undo them after a failed one."""
+        """Handle the result of a write to the share coordinator.
+
+        If the write succeeded, the acknowledgements in it take effect. If it failed, they are undone.
+        """
         assert self._writing is not None
         saved, self._writing = self._writing, None
         if succeeded:
@@ -278,7 +281,7 @@ class DeliveryState:
             self.advance()
 
     def archive_gap(self, first: int, last: int) -> None:
-        """Archive the available records in an offset range that no longer exists in the log."""
+        """Archive the AVAILABLE records from offset `first` to `last`, because they are no longer in the log."""
         if first >= self.end and not self.runs:
             self.start = self.end = max(last + 1, self.end)
             return

@@ -12,7 +12,10 @@ from typing import Final
 
 
 class RecordState(IntEnum):
-    """A record's delivery state, with the codes of `__share_group_state`. ACQUIRED is never persisted."""
+    """A record's delivery state in a share group.
+
+    The numeric values are those stored in the `__share_group_state` topic. ACQUIRED is never persisted.
+    """
 
     AVAILABLE = 0
     ACQUIRED = 1
@@ -151,7 +154,10 @@ class Runs:
             yield runs[index]
 
     def merge_adjacent(self, first: int, last: int) -> None:
-        """Merge adjacent record ranges that have the same state, within and next to the given offsets."""
+        """Merge adjacent record ranges that have the same state.
+
+        Only the ranges from offset `first` to `last`, plus one neighboring range on each side, are considered.
+        """
         runs = self._runs
         low = max(bisect_left(runs, first, key=_last) - 1, 0)
         high = min(bisect_left(runs, last, key=_last) + 2, len(runs))

@@ -173,7 +173,7 @@ class SharePartitionManager:
     # Leadership changes.
 
     def on_elected(self, partition: Partition) -> None:
-        """Update the leader epoch in the share-partitions of a partition after this broker has become its leader."""
+        """Pass a partition's new leader epoch to its share-partitions, after this broker has become the leader."""
         for share_partition in list(self._by_partition.get((partition.topic, partition.index), ())):
             share_partition.update_leader_epoch()
 

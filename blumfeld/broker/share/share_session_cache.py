@@ -60,7 +60,10 @@ class ShareSessionCache:
         return len(self._sessions)
 
     def open(self, key: MemberKey, connection: Connection) -> ShareSession | ErrorCode:
-        """Open a session for a member, replacing any existing one. Return an error if the limit is reached."""
+        """Open a share session for a member, replacing the member's existing session if it has one.
+
+        Return the new session, or SHARE_SESSION_LIMIT_REACHED if the broker already has `max_sessions` sessions.
+        """
         self.close(key)
         if len(self._sessions) >= self._max_sessions:
             return ErrorCode.SHARE_SESSION_LIMIT_REACHED

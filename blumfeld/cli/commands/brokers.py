@@ -153,9 +153,10 @@ async def alter(
 
 
 async def _resolve_resource(cluster: ClusterClient, broker: int | None, all_brokers: bool) -> tuple[str, int]:
-    """Return a pair: the config resource name for a broker ID or `--all`, and the ID of a broker to query.
+    """Return the name of the broker config resource that the user selected, and the ID of a broker to query for it.
 
-    The broker to query is `broker` itself, or any running broker for `--all`.
+    For a broker ID, both refer to that broker. For `--all`, the resource is the cluster-wide default, and any running
+    broker can be queried.
     """
     if all_brokers == (broker is not None):
         raise click.UsageError("Give either a broker ID or --all")

@@ -177,8 +177,8 @@ def _create_registry_client(registry: RegistryOptions | None, *, may_hold_creden
 def _check_password_required(host: str, password: str, *, has_credentials: bool, no_password: bool) -> None:
     """Raise StartError if the console needs a password and has none.
 
-    A password is needed on a non-loopback address. On a loopback address, it is needed only if the console connects
-    with credentials of its own and `no_password` is false.
+    A password is always needed if the console listens on a non-loopback address. On a loopback address, it is needed
+    only if the console has credentials that other local users could use through it, and `no_password` is false.
     """
     if password:
         return

@@ -408,7 +408,10 @@ async def _read_lines(lines: InputLines, *, quiet: bool) -> AsyncIterator[Sequen
 
 
 async def _read(descriptor: int) -> bytes:
-    """Read at least one byte, or return empty bytes at end of file. The wait can be cancelled."""
+    """Wait for input on a file descriptor and return the available bytes, or empty bytes at end of file.
+
+    The wait can be cancelled.
+    """
     if stat.S_ISREG(os.fstat(descriptor).st_mode):  # a file never blocks, and kqueue would not report its end
         return os.read(descriptor, READ_BYTES)
     loop = asyncio.get_running_loop()

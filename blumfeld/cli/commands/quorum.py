@@ -109,8 +109,8 @@ async def _change_voters(
 ) -> None:
     """Send a request that adds or removes a voter, and retry it after retriable errors.
 
-    The error `already_applied_code` counts as success. If an attempt succeeds but its response is lost, the retry fails
-    with that error.
+    The error `already_applied_code` counts as success, because a retry gets that error if an earlier attempt succeeded
+    but its response was lost.
     """
 
     async def attempt() -> None:

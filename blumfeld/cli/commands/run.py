@@ -261,7 +261,10 @@ def _show_saved_settings(output: str) -> None:
 
 
 def _environment(ready: Ready, ready_file: str) -> dict[str, str]:
-    """Return the command's environment, with the bootstrap servers, client configuration files and control port."""
+    """Return the environment variables for the user's command.
+
+    They include the bootstrap servers, the paths of the client configuration files and the control port's URL.
+    """
     variables = {name: value for name, value in os.environ.items() if name not in _OTHER_CLUSTER_VARIABLES}
     variables |= {"KAFKA_BOOTSTRAP_SERVERS": ready.bootstrap_servers, READY_FILE: ready_file}
     variables |= {f"BLUMFELD_CLIENT_{kind.upper()}": path for kind, path in ready.clients.items()}
@@ -277,7 +280,10 @@ def _environment(ready: Ready, ready_file: str) -> dict[str, str]:
 
 
 class _SignalForwarder:
-    """A signal handler that forwards signals to the command. Before the command starts, a signal exits this process."""
+    """A signal handler that forwards signals to the user's command.
+
+    If a signal arrives before that command is started, this process exits instead.
+    """
 
     def __init__(self) -> None:
         self._command: subprocess.Popen[bytes] | None = None
@@ -310,9 +316,9 @@ class _SignalForwarder:
 
 
 def _with_run_default(option: click.Parameter) -> click.Parameter:
-    """Return an option of `blumfeld up` for use in `blumfeld run`.
+    """Adapt an option of `blumfeld up` so that its help text shows the default that `blumfeld run` uses.
 
-    The help text is adjusted if `blumfeld run` has a different default.
+    An option that has the same default in both commands is returned unchanged.
     """
     if not isinstance(option, click.Option) or option.name not in _DEFAULTS:
         return option

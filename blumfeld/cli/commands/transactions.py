@@ -109,7 +109,10 @@ def _describe(found: Transaction, held: list[BlockedPartition], now_ms: int, *, 
 
 
 def _duration(ms: int | None) -> str:
-    """Format a duration in the largest unit that gives a value of at least 2, so 90000 ms is `90 s`."""
+    """Format a duration in the largest unit that gives a value of at least 2.
+
+    For example, 90000 ms becomes `90 s`, because it is less than 2 minutes.
+    """
     if ms is None:
         return EMPTY_CELL
     unit, size = next((unit for unit in UNITS if ms >= 2 * unit[1]), UNITS[-1])

@@ -368,9 +368,9 @@ def _password(name: str) -> str:
 
 
 def _save_security(security: ClusterSecurity, resolved: Resolved) -> None:
-    """Save the cluster's security files, and record a mapping from each broker's port to the security directory.
+    """Save the cluster's security files, and record their directory under each broker's port number.
 
-    `blumfeld token` uses the mapping to find the files of the cluster on a given port.
+    `blumfeld token` uses this record to find the files of the cluster on a given port.
     """
     from blumfeld.config.listeners import parse_listeners
     from blumfeld.node.cluster_security import PortRegistration

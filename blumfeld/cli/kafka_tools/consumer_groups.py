@@ -221,7 +221,7 @@ def _destination(options: Namespace, now_ms: int) -> ResetTarget:
 
 
 def _partitions(options: Namespace) -> dict[str, list[int] | None]:
-    """Return the partitions that the `--topic` options select, by topic. None means all partitions."""
+    """Return a mapping from each topic in the `--topic` options to its selected partitions, or to None for all."""
     merged: dict[str, list[int] | None] = {}
     for topic, partitions in options.topic:
         earlier = merged.get(topic, [])

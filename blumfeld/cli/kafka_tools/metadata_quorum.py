@@ -111,7 +111,10 @@ def _print_status(cluster_id: str, response: Any) -> None:
 
 
 def _print_replication(response: Any, now_ms: int | None) -> None:
-    """Print one row per replica. Timestamps are relative to `now_ms`, if that is given."""
+    """Print one row for each voter and observer of the metadata quorum.
+
+    If `now_ms` is given, timestamps are printed as ages, such as `20 ms ago`.
+    """
     quorum = response.topics[0].partitions[0]
     leader = _leader(quorum)
     replicas = [

@@ -129,7 +129,7 @@ async def _describe_topics(cluster: ClusterClient, options: Namespace) -> None:
 
 
 async def _configs(cluster: ClusterClient, topic: str) -> dict[str, str | None]:
-    """Return the topic's configs whose source is not the default."""
+    """Return the topic's configs, except those that DescribeConfigs reports as built-in defaults (DEFAULT_CONFIG)."""
     from blumfeld.protocol.messages.describe_configs import DescribeConfigsRequest
 
     resource = DescribeConfigsRequest.Resource(

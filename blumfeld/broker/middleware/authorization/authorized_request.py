@@ -47,7 +47,8 @@ class AuthorizedRequest:
     def may_on_topic(self, operation: Operation, name: str | None) -> bool:
         """Return whether the client may perform an operation on a topic.
 
-        An unknown topic (None) is allowed, so that the handler can report that it does not exist.
+        `name` is None for an unknown topic. The result is then True, so that the handler can report that the topic does
+        not exist.
         """
         return name is None or self.access.may(operation, ResourceType.TOPIC, name)
 

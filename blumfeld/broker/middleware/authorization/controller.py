@@ -253,8 +253,8 @@ def _create_delegation_token(call: AuthorizedRequest) -> Any:
 class ControllerAuthorization(Middleware):
     """The middleware that checks ACLs on a controller listener.
 
-    It checks Envelope requests and the reads that the controller serves locally. `GuardedController` checks the
-    requests that go on to the controller or to the Raft replica, including the request inside an Envelope.
+    It checks Envelope requests and the read-only requests that this node answers by itself. `GuardedController` checks
+    the requests that are passed to `QuorumController` or to the Raft layer, including the request inside an Envelope.
     """
 
     def __init__(self, authorizer: Authorizer) -> None:
