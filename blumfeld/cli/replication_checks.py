@@ -148,7 +148,10 @@ def _topic_options(topics: Iterable[str]) -> str:
 
 
 def _format_partitions(partitions: Sequence[TopicPartition]) -> str:
-    """Format a list of up to `MAX_NAMED` of the partitions, chosen to cover as many topics as possible."""
+    """Format up to `MAX_NAMED` partition names as a list, followed by the number of omitted partitions.
+
+    The named partitions are chosen to cover as many topics as possible.
+    """
     firsts = {TopicPartition(topic, indexes[0]) for topic, indexes in by_topic(partitions).items()}
     named = sorted(sorted(partitions, key=lambda item: item not in firsts)[:MAX_NAMED])
     more = len(partitions) - len(named)

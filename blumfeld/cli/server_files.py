@@ -18,7 +18,10 @@ def read_password(file: str) -> str:
 
 
 def read_ready_files(files: Sequence[str]) -> list[Ready]:
-    """Read the ready files and skip those of nodes that are not running. Raises ValueError."""
+    """Read the connection details that running nodes have written to their ready files.
+
+    A missing file is skipped, because its node is not running. Raises ValueError if a file is unreadable or invalid.
+    """
     found = []
     for file in files:
         try:

@@ -66,8 +66,11 @@ json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON i
 class _BootstrapOption(click.Option):
     """The `--bootstrap` option, which falls back to `bootstrap.servers` in the `--command-config` file.
 
-    From highest to lowest precedence, the address comes from `--bootstrap`, the file given with `--command-config`, an
-    environment variable that holds the address, or the client properties file that an environment variable names.
+    The address comes from the first of these sources that provides one:
+    1. The `--bootstrap` option.
+    2. The file given with `--command-config`.
+    3. An environment variable that holds the address.
+    4. The client properties file whose path is in an environment variable.
     """
 
     def consume_value(self, ctx: click.Context, opts: Mapping[str, Any]) -> tuple[Any, ParameterSource]:
@@ -127,7 +130,10 @@ def client_properties(path: str, context: click.Context | None = None) -> dict[s
 
 
 def read_bootstrap_servers(path: str | None, context: click.Context | None = None) -> str | None:
-    """Return `bootstrap.servers` of a `--command-config` file, if it is set. Raises ValueError."""
+    """Return the `bootstrap.servers` value in a `--command-config` file, or None if it is not set.
+
+    Raises ValueError if the file or the value is invalid.
+    """
     if path is None:
         return None
     return bootstrap_servers_in(client_properties(path, context), path)
@@ -186,8 +192,8 @@ async def _until_sigterm(session: Awaitable[None]) -> None:
     """Run `session` and cancel it on SIGTERM.
 
     As with Ctrl-C, the cancellation lets a consumer leave its group. A command that is blocked writing to a full pipe
-    cannot be cancelled, so SIGALRM ends it after `SHUTDOWN_TIMEOUT_S`. Further SIGTERMs are ignored, because `timeout`
-    sends the signal twice.
+    cannot be cancelled, so SIGALRM ends it after `SHUTDOWN_TIMEOUT_S`. Further SIGTERMs are ignored, because the
+    `timeout` command sends the signal twice.
     """
     alarm = getattr(signal, "alarm", None)
     if alarm is None or current_thread() is not main_thread():

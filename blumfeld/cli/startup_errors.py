@@ -10,7 +10,10 @@ import click
 
 @contextmanager
 def report_startup_errors() -> Iterator[None]:
-    """Re-raise configuration, plan, startup and OS errors as a ClickException with a readable message."""
+    """Re-raise errors that prevent startup as a ClickException with a readable message.
+
+    This covers an invalid configuration, an invalid cluster layout (PlanError), StartError and OSError.
+    """
     from blumfeld.config.values import ConfigError
     from blumfeld.node.errors import StartError, explain_os_error
     from blumfeld.node.plan import PlanError

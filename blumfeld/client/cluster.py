@@ -292,7 +292,8 @@ class ClusterClient:
     ) -> MetadataResponse.Topic:
         """Fetch a topic's metadata once, without retrying.
 
-        Raise RequestFailed if the topic, or a partition in `leading` (default: all), has an error.
+        Raise RequestFailed if the response has an error for the topic or for a checked partition. `leading` holds the
+        indexes of the partitions to check. By default, all partitions are checked.
         """
         topic = (await self.metadata([name], create=create)).topics[0]
         missing = topic.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION

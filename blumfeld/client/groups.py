@@ -86,7 +86,7 @@ class Groups:
         return [group for groups in (await self._list_by_coordinator()).values() for group in groups]
 
     async def _list_by_coordinator(self) -> dict[int, list[ListGroupsResponse.Group]]:
-        """Return all groups by the node ID of their coordinator."""
+        """Map the node ID of each broker to the groups that it coordinates."""
 
         async def attempt() -> dict[int, list[ListGroupsResponse.Group]]:
             listed: dict[int, list[ListGroupsResponse.Group]] = {}
@@ -239,7 +239,7 @@ class Groups:
     async def lags(self, group_id: str, extra_partitions: Iterable[tuple[str, int]] = ()) -> list[Lag]:
         """Return a group's lag per partition.
 
-        The result covers the partitions in which the group has committed an offset, and the extra partitions given.
+        The result covers the partitions in which the group has committed an offset, and those in `extra_partitions`.
         """
         committed = {**dict.fromkeys(extra_partitions, -1), **await self.committed(group_id)}
         consumer = Consumer(self._cluster)

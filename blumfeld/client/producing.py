@@ -57,10 +57,11 @@ def records_of(messages: Sequence[Message], now_ms: int) -> list[Record]:
 
 
 class Producer:
-    """A producer that sends one batch per partition for each call.
+    """A non-idempotent producer that sends the messages of each `send` call as one batch per partition.
 
-    Keyed records are partitioned by murmur2. Records without a key go to one partition per call, round-robin. A retry
-    can write duplicates; use `IdempotentProducer` to avoid that.
+    Keyed records are partitioned by murmur2. Within one call, all records without a key go to the same partition.
+    Successive calls choose that partition round-robin. A retry can write duplicates; use `IdempotentProducer` to avoid
+    that.
     """
 
     def __init__(self, cluster: ClusterClient, delivery: Sender | None = None) -> None:

@@ -40,7 +40,7 @@ async def list_offsets(
     *,
     is_stable: bool = False,
 ) -> AsyncGenerator[PartitionValue, None]:
-    """Yield the offset at `timestamp` for each of the given partitions, querying the broker `leader`.
+    """Query the broker whose ID is `leader`, and yield each given partition's offset at `timestamp`.
 
     `timestamp` is a time in ms, EARLIEST or LATEST. If `is_stable` is true, LATEST is the last stable offset instead of
     the high watermark.
@@ -70,9 +70,9 @@ async def sizes(
 
 
 def split_requests(topic_partitions: Sequence[TopicPartitions]) -> Iterator[list[TopicPartitions]]:
-    """Yield the topics in groups of at most PARTITIONS_PER_REQUEST partitions, one group for each request.
+    """Split the topics into chunks of at most PARTITIONS_PER_REQUEST partitions, and yield one chunk per request.
 
-    A topic is never split, so a topic that exceeds the limit forms a group of its own.
+    A topic is never split, so a topic that exceeds the limit forms a chunk of its own.
     """
     batch: list[TopicPartitions] = []
     count = 0

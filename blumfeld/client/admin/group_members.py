@@ -74,7 +74,10 @@ async def group(cluster: ClusterClient, group_id: str) -> Group:
 
 
 async def remove_member(cluster: ClusterClient, group_id: str, member: Member) -> None:
-    """Remove a member from a classic or consumer group. A member that is still running rejoins."""
+    """Remove a member from a group of type classic or consumer.
+
+    If the member's process is still running, it joins the group again.
+    """
     leaving_member = LeaveGroupRequest.Member(
         member_id="" if member.instance_id else member.id,
         group_instance_id=member.instance_id,

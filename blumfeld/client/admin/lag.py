@@ -61,7 +61,7 @@ async def partition_lags(
 ) -> list[PartitionLag]:
     """Return a group's lag per partition.
 
-    The result covers the partitions in which the group has an offset, and the extra partitions given. `kind` is the
+    The result covers the partitions in which the group has an offset, and those in `extra_partitions`. `kind` is the
     group type, as reported by ListGroups.
     """
     share_positions = {(p.topic, p.partition): p for p in (await positions(cluster, group_id) if kind == SHARE else ())}

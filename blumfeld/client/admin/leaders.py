@@ -56,7 +56,8 @@ class Leaders:
     async def move(self, topic: str, partition: int, to: int) -> None:
         """Move the leadership of a partition to the broker whose ID is `to`.
 
-        Raise RequestFailed if that broker is not in the ISR or the election fails.
+        If that broker is not the leader yet, this makes it the preferred replica and then runs a preferred election.
+        Raise RequestFailed if the broker is not in the ISR or the election fails.
         """
         current = await self.describe(topic, partition)
         if current.leader_id == to:

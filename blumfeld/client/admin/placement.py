@@ -163,9 +163,9 @@ class _Planner:
     def balance_replicas(self, *, move_existing: bool) -> None:
         """Move replicas until the brokers hold nearly equal numbers of them.
 
-        Replicas that must be copied to a new broker anyway are moved first, because changing their destination copies
-        no extra data. Other replicas move only if `move_existing` is true. Within each of these two sets, moves that
-        also even out the replica's topic across brokers come first.
+        Replicas that the plan already copies to a new broker are moved first, because changing their destination copies
+        no extra data. Other replicas move only if `move_existing` is true. In both cases, a move is preferred if it
+        also spreads the replicas of the same topic more evenly across the brokers.
         """
         passes = list(product((False, True) if move_existing else (False,), (True, False)))
         quotas = self._quotas()
@@ -208,8 +208,8 @@ class _Planner:
     def _quotas(self) -> dict[int, int]:
         """Return the target replica count of each destination broker.
 
-        If the replicas do not divide evenly, the brokers that now hold the most replicas get a target that is higher by
-        one, so that fewer replicas move.
+        If the replicas do not divide evenly, some brokers must hold one extra replica. The brokers that currently hold
+        the most replicas are chosen for that, so that fewer replicas move.
         """
         if not self._destinations:
             return {}
@@ -220,7 +220,7 @@ class _Planner:
         return {broker: share + (rank < remainder) for rank, broker in enumerate(fullest_first)}
 
     def _sweep(self, quotas: Mapping[int, int] | None, *, existing: bool, within_topic: bool) -> bool:
-        """Make one pass over the replicas, moving them from fuller to emptier brokers.
+        """Visit each replica once, and move it to a broker that holds fewer replicas if possible.
 
         Return whether any replica moved.
         """

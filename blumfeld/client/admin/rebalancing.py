@@ -162,9 +162,10 @@ async def wait_for_reassignments(
 
 
 async def _why_blocked(cluster: ClusterClient, pending: Mapping[TopicPartition, Move]) -> str | None:
-    """Return why one of the pending reassignments is blocked, or None if any of them can make progress.
+    """Check whether all pending reassignments are blocked, and if so return the reason for one of them.
 
-    A reassignment is blocked if its partition has no leader or if it needs a broker that is down.
+    Return None if at least one can make progress. A reassignment is blocked if its partition has no leader or if it
+    needs a broker that is down.
     """
     metadata = await cluster.retry(lambda: cluster.metadata(by_topic(pending)))
     running, states = {broker.node_id for broker in metadata.brokers}, partition_states(metadata)
@@ -186,8 +187,8 @@ async def wait_for_metadata(
 ) -> None:
     """Wait until each running broker reports one of the expected replica lists for each partition.
 
-    Without this wait, a following command could plan a reassignment from stale metadata. Raise ReassignmentIncomplete
-    if a broker still reports other replicas when the client's timeout expires.
+    Without this wait, the next command could plan a reassignment from stale metadata. Raise ReassignmentIncomplete if a
+    broker still reports other replicas when the client's timeout expires.
     """
     topics = [MetadataRequest.Topic(name=name) for name in by_topic(expected)]
     request = MetadataRequest(topics=topics, allow_auto_topic_creation=False)

@@ -70,7 +70,7 @@ def restore(nodes: Sequence[N], name: str) -> Steps[N]:
 
 
 def _with_requests_paused(nodes: Sequence[N], work: Generator[Step[N], Any, int]) -> Steps[N]:
-    """Pause client requests, run `work`, and then resume the requests.
+    """Yield the control requests that pause client traffic, then those of `work`, then those that resume traffic.
 
     `work` returns an offset in the metadata log, or -1 for none. Each broker applies the metadata log up to that offset
     before it resumes serving clients.

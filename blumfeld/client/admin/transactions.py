@@ -40,7 +40,8 @@ OPEN = frozenset({"Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence
 class Transaction:
     """The current or last transaction of a transactional ID.
 
-    A hanging transaction, which no coordinator knows, has a producer ID but no transactional ID.
+    A hanging transaction is open in a partition but unknown to every coordinator. It has a producer ID but no
+    transactional ID.
     """
 
     transactional_id: str | None
@@ -191,7 +192,7 @@ class Transactions:
     async def blocked_partitions(self, transaction: Transaction) -> list[BlockedPartition]:
         """Return the partitions in which the transaction is open.
 
-        Each partition is listed with the groups that the transaction blocks there.
+        Each result also lists the consumer groups that cannot advance in that partition until the transaction ends.
         """
         open_producers = [
             o for o in await self.open(transaction.partitions) if o.producer_id == transaction.producer_id
@@ -306,7 +307,7 @@ class Transactions:
     async def _blocked_groups(
         self, producer: ActiveProducer, committed: Mapping[str, Mapping[tuple[str, int], int]]
     ) -> tuple[str, ...]:
-        """Return the consumer groups that a producer's open transaction blocks in its partition.
+        """Return the consumer groups that are blocked by a producer's open transaction in one partition.
 
         A group counts as blocked if its committed offset equals the partition's last stable offset. For a partition of
         `__consumer_offsets`, a group counts as blocked if it has pending transactional offset commits.

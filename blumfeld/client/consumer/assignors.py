@@ -31,7 +31,10 @@ PartitionCounts = Mapping[str, int]
 
 
 class Assignor(NamedTuple):
-    """An assignment strategy. With a cooperative one, members keep their partitions during a rebalance (KIP-429)."""
+    """A partition assignment strategy.
+
+    With a cooperative strategy, a rebalance revokes only the partitions that move to another member (KIP-429).
+    """
 
     name: str
     assign: Callable[[Members, PartitionCounts], Assignment]

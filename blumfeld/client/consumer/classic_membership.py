@@ -117,7 +117,7 @@ class ClassicMembership:
                 await asyncio.sleep(RETRY_S)
 
     def on_commit_error(self, member: Member, code: ErrorCode) -> bool:
-        """Handle a failed commit and return whether the error indicates a rebalance.
+        """Handle a failed offset commit and return whether the error indicates a rebalance.
 
         The error triggers a rejoin only if the commit was sent with the current member ID and generation.
         """

@@ -1,7 +1,8 @@
 """Pure helpers for a classic group member: error handling, and subscription and assignment encoding.
 
 In an eager rebalance, a member revokes all partitions before it joins. In a cooperative rebalance (KIP-429), it revokes
-only the partitions that the new assignment removes. A member is cooperative if all its assignors are.
+only the partitions that the new assignment removes. A member rebalances cooperatively only if all its assignors support
+that.
 """
 
 from __future__ import annotations
@@ -137,9 +138,10 @@ def decode_assigned_partitions(data: bytes) -> frozenset[Partition]:
 
 
 def _clamp_version(data: bytes) -> bytes:
-    """Limit the version prefix of an encoded subscription or assignment to the highest supported version.
+    """Lower the version number at the start of an encoded subscription or assignment if it is too high.
 
-    This allows data from a newer client to be decoded.
+    The number is replaced with the highest version that this client supports, so that data from a newer client can be
+    decoded.
     """
     version = int.from_bytes(data[:2], "big", signed=True)
     return data if version <= VERSION else VERSION.to_bytes(2, "big") + bytes(data[2:])

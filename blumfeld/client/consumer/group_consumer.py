@@ -228,15 +228,15 @@ class GroupConsumer:
         return self._fetcher.partitions
 
     async def revoke(self, partitions: Collection[Partition]) -> None:
-        """Revoke partitions during the next `poll`."""
+        """Schedule the revocation of partitions for the next `poll`, and wait until it has completed."""
         await self._in_poll(self._revoke, partitions)
 
     async def lose(self, partitions: Collection[Partition]) -> None:
-        """Drop lost partitions during the next `poll`."""
+        """Wait for the next `poll` to drop partitions that another member may already own."""
         await self._in_poll(self._lose, partitions)
 
     async def assign(self, partitions: Collection[Partition]) -> None:
-        """Add assigned partitions during the next `poll`."""
+        """Wait for the next `poll` to add newly assigned partitions to this consumer."""
         await self._in_poll(self._assign, partitions)
 
     async def _in_poll(self, action: Listener, partitions: Collection[Partition]) -> None:

@@ -65,7 +65,7 @@ class Membership(Protocol):
         ...
 
     def on_commit_error(self, member: Member, code: ErrorCode) -> bool:
-        """Handle a failed commit by `member` and return whether the error indicates a rebalance."""
+        """Handle a failed offset commit that `member` sent, and return whether the error indicates a rebalance."""
         ...
 
     async def leave(self) -> None:

@@ -1,4 +1,6 @@
-"""Search a topic forwards or backwards in time-limited pages, merging its partitions by timestamp.
+"""Search a topic forwards or backwards, and return the matching records one page at a time.
+
+Each page has a time limit, and merges the records of all partitions by timestamp.
 
 The only state between pages is one offset per partition. The caller supplies the record predicate, an optional
 pre-filter on raw batch bytes, and a function that converts matching records.
@@ -379,10 +381,10 @@ class Scan(Generic[T]):
     def _collect(
         self, cursor: _PartitionScan[T], records: Sequence[tuple[Record, Outcome]], reached: list[int], limit: int
     ) -> None:
-        """Add matching records to a partition's results, up to `limit` results.
+        """Add matching records to a partition's scan results until it has `limit` results.
 
-        The records are added in the given order. `reached` is a list that holds the timestamp up to which the partition
-        was scanned. The list is empty if that timestamp is unknown.
+        The records are added in the given order. `reached` has at most one element: the record timestamp up to which
+        the partition has been scanned. It is empty if that timestamp is unknown.
         """
         sign, later = (-1, 1) if self._is_backward else (1, 0)
         for record, outcome in records:
@@ -397,9 +399,10 @@ class Scan(Generic[T]):
     async def _read(
         self, cursor: _PartitionScan[T], step: _Step, result: RawFetchResult, *, is_stable: bool, is_alone: bool
     ) -> bool:
-        """Process a partition's fetch result, and record the matches and the progress in `step`.
+        """Search the batches that were fetched from one partition for matching records.
 
-        Return False if the fetch must be repeated.
+        `step` is the offset range that is being read. The matches and the next offset to fetch are stored in it. Return
+        False if the fetch must be repeated.
         """
         fetch_offset = step.next_offset
         if result.code == ErrorCode.OFFSET_OUT_OF_RANGE:  # Retention or truncation has removed the offset.

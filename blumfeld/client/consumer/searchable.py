@@ -61,10 +61,11 @@ class Content:
         return self._parsed[part]
 
     def folded(self, part: str, is_compact: bool = False) -> tuple[str, ...]:
-        """Return the lowercase versions of the record's key or value that a text search examines.
+        """Return the record's key or value as lowercase strings, for a case-insensitive search.
 
-        One version is the stored text, and another has its JSON escape sequences decoded. If `is_compact` is true,
-        whitespace is normalized in both.
+        The first string is the stored text. If that text contains backslashes, a second string has its JSON escape
+        sequences decoded. If `is_compact` is true, whitespace is normalized in both. Text longer than MAX_JSON_BYTES
+        gets no second string, and gives an empty result if `is_compact` is true.
         """
         forms = self._folded.get((part, is_compact))
         if forms is None:
@@ -141,7 +142,10 @@ def to_text(data: bytes | None) -> str:
 
 
 def _displayed_bytes(text: str) -> bytes | None:
-    """Parse a search text that consists of hex bytes or contains hex escapes. Return None for other text."""
+    """Convert a search text in hexadecimal notation to the bytes that it represents.
+
+    The text must consist of hex bytes or contain hex escapes. Return None for any other text.
+    """
     if _HEX_BYTES.fullmatch(text):
         return bytes.fromhex(text)
     data, escapes = _HEX_ESCAPE.subn(lambda escape: bytes([int(escape[1], 16)]), text.encode(errors="replace"))

@@ -54,8 +54,8 @@ def stable_outcomes(batches: Sequence[RecordBatch], aborted: Collection[tuple[in
 def unstable_outcomes(batches: Sequence[RecordBatch]) -> list[Outcome]:
     """Return the transaction outcome of each record batch at or above the last stable offset.
 
-    A transactional batch is committed or aborted if a later marker of its producer in `batches` says so, and pending
-    otherwise. A non-transactional batch always counts as committed.
+    The next commit or abort marker of the same producer in `batches` determines the outcome of a transactional batch.
+    If there is no such marker, the batch is pending. A non-transactional batch always counts as committed.
     """
     markers: dict[int, Outcome] = {}
     outcomes = []

@@ -223,7 +223,10 @@ class PartitionQueue(Generic[B]):
         return statuses
 
     def begin(self, identity: ProducerIdAndEpoch | None) -> None:
-        """Restart at sequence 0 with a new producer ID or epoch. No request may be outstanding."""
+        """Switch to a new producer ID or epoch, and restart the partition's sequence numbers at 0.
+
+        Call this only when no Produce request for the partition is waiting for a response.
+        """
         self.waiting.extendleft(reversed(self.in_flight))
         self.in_flight.clear()
         self.identity = identity

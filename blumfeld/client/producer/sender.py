@@ -39,7 +39,10 @@ NO_TRANSACTION_TIMEOUT_MS: Final = 0x7FFFFFFF
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """The delivery result of a record, or of the first record of a batch."""
+    """The delivery result of a record or a whole batch.
+
+    For a batch, `offset` is the offset of its first record.
+    """
 
     status: DeliveryStatus
     topic: str
@@ -126,7 +129,7 @@ class Sender:
         self._producer_id_lock = asyncio.Lock()
 
     def begin(self, identity: ProducerIdAndEpoch, max_version: int | None) -> None:
-        """Set the producer ID and epoch for subsequent batches. No batch may be pending.
+        """Set the producer ID and epoch for subsequent batches. Call this only when no batch is pending.
 
         `max_version` is the highest version of the Produce request to use.
         """
@@ -172,7 +175,10 @@ class Sender:
             await asyncio.wait(pending)
 
     async def wait_for_oldest(self) -> None:
-        """Wait for the oldest batch of the first partition that has pending batches, if there is one."""
+        """Wait until one pending batch completes, or return immediately if no batch is pending.
+
+        The method takes the first partition that has pending batches, and waits for that partition's oldest batch.
+        """
         if pending := self._pending():
             await asyncio.wait(pending[:1])
 

@@ -33,7 +33,8 @@ def validate_manual_assignment(
 ) -> ApiError | None:
     """Validate a manual replica assignment.
 
-    Return an error if it is empty, has an unknown or duplicate broker, or has the wrong size.
+    Return an error if the replica list is empty, names an unregistered broker, or names a broker twice. If
+    `replication_factor` is given, the list must also have exactly that many replicas.
     """
     code = ErrorCode.INVALID_REPLICA_ASSIGNMENT
     if not replicas:

@@ -43,8 +43,8 @@ def is_defaulted(config: Config, name: str) -> bool:
 def factor_for(cluster: ClusterImage, minimum: int) -> int:
     """Return the default replication factor of a new topic.
 
-    It is the number of brokers that accept new replicas, including fenced brokers. That number is capped at three, and
-    then raised to `minimum` if it is lower.
+    It is the number of brokers that accept new replicas, including fenced brokers. The result is at least `minimum`,
+    and otherwise at most three.
     """
     return max(minimum, min(FULL_FACTOR, len(usable_brokers(cluster))))
 
@@ -75,10 +75,12 @@ class ReplicationDefaults(NamedTuple):
     def targets(self, factor: int, voters: int) -> dict[str, str]:
         """Return the hidden topic config that makes the controller add replicas to a new topic later.
 
-        `factor` is the topic's default replication factor. The result is empty unless the cluster is expected to grow
-        to more than `factor` brokers. If this controller is also a broker, the other quorum voters are probably brokers
-        too, even if they have not registered yet. The expected number of brokers is then the number of voters, up to
-        three.
+        `factor` is the replication factor that the topic starts with. The result is empty unless the cluster is
+        expected to grow to more than `factor` brokers.
+
+        Growth is expected only if this controller is also a broker. The other quorum voters are then probably brokers
+        too, even if they have not registered yet. The config therefore sets the target replication factor to the number
+        of voters, up to three.
         """
         expected = min(FULL_FACTOR, voters) if self.follows_brokers and self.is_broker else 0
         return {TARGET_FACTOR: str(expected)} if factor < expected else {}

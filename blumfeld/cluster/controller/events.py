@@ -220,7 +220,10 @@ def _is_reset(partition: PartitionRegistration) -> bool:
 
 
 def _absent(cluster: ClusterImage, partition: PartitionRegistration) -> tuple[int, ...]:
-    """Return the replicas whose broker is not active and whose log directory has not failed."""
+    """Return the IDs of the partition's replicas that are on fenced or stopping brokers.
+
+    Replicas in a failed log directory are excluded.
+    """
     brokers = (cluster.brokers.get(replica) for replica in sorted(partition.replicas))
     return tuple(
         broker.id

@@ -148,10 +148,11 @@ def _choose_brokers(cluster: ClusterImage, replicas: Sequence[int], target: int,
 def after_reassignment(
     state: ControllerState, name: str, index: int, replicas: Sequence[int] | None
 ) -> dict[str, Record]:
-    """Return the record that stops the controller from adding replicas to a topic that was reassigned manually.
+    """Return the config record that deletes a topic's target replication factor after a manual reassignment.
 
-    The result maps the topic name to that record. It is empty if the topic has no target replication factor, or if the
-    reassignment keeps the replication factor and does not replace an ongoing reassignment.
+    Without that target, the controller stops adding replicas to the topic automatically. The result maps the topic name
+    to the record, and is empty if the topic has no target. It is also empty if the reassignment only moves replicas:
+    their number stays the same, and the partition is not already being reassigned.
     """
     topic = state.image.topics.get(name)
     if topic is None or TARGET_FACTOR not in state.image.configs.of_topic(name):

@@ -153,7 +153,10 @@ class BrokerSessions:
             incarnations[:] = [*incarnations[1 - REMEMBERED_INCARNATIONS :], incarnation_id]
 
     def is_superseded(self, broker_id: int, incarnation_id: bytes) -> bool:
-        """Return whether a newer process has replaced this incarnation of the broker and has served clients."""
+        """Return whether the broker process with this incarnation ID has been replaced.
+
+        A process counts as replaced once a later process with the same broker ID has started to serve clients.
+        """
         return incarnation_id in self._incarnations.get(broker_id, ())[:-1]
 
     def is_new(self, broker_id: int) -> bool:
@@ -238,7 +241,7 @@ class BrokerSessions:
         return min(deadlines, default=None)
 
     def lowest_active_offset(self, cluster: ClusterImage) -> int | None:
-        """Return the last applied metadata offset of the active broker that is furthest behind.
+        """Return the highest metadata log offset that every active broker has applied.
 
         Return None if no broker is active.
         """

@@ -34,9 +34,9 @@ The delay lets both stop together if the other broker is stopping too.
 def last_partner(state: ControllerState, broker: BrokerRegistration) -> BrokerRegistration | None:
     """Return the other active broker if `broker` is one of exactly two active brokers, and None otherwise.
 
-    The last two active brokers normally shut down together. A broker that runs Apache Kafka is excluded, so the result
-    is None for it. Such a broker repeats its shutdown request only once per heartbeat interval, so making it wait for
-    the other broker would delay its shutdown.
+    The last two active brokers normally shut down together. However, the result is None if `broker` runs Apache Kafka.
+    Such a broker repeats its shutdown request only once per heartbeat interval, so making it wait for the other broker
+    would delay its shutdown.
     """
     if not broker.active or state.sessions.log_ends(broker.id, broker.epoch) is None:
         return None
@@ -59,9 +59,10 @@ def should_wait_for_partner(state: ControllerState, session: BrokerSession) -> b
 
 
 def joint_updates(state: ControllerState, broker_ids: Collection[int]) -> list[Record]:
-    """Return the metadata records that remove all the given brokers from each ISR in a single change.
+    """Return the metadata records that remove the given brokers from the ISRs, with one record per partition.
 
-    The number of records is limited; `reconcile_partitions` changes the remaining partitions.
+    The brokers therefore leave each ISR at the same time. The number of records is limited; `reconcile_partitions`
+    changes the remaining partitions.
     """
     changes = PartitionChangeBuilder(state)
     affected = partitions_where(

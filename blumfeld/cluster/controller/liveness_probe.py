@@ -54,14 +54,20 @@ class LivenessProbe:
         self._connections[connection_id] = broker_id
 
     def on_connection_lost(self, connection_id: int) -> None:
-        """Handle a closed connection: if it was a broker's last heartbeat connection, probe the broker."""
+        """Check whether a broker is still running after a connection that carried its heartbeats has closed.
+
+        Do nothing if the connection carried no heartbeats, or if the broker has another open heartbeat connection.
+        """
         broker_id = self._connections.pop(connection_id, None)
         if broker_id is not None and broker_id not in self._connections.values():
             self._disconnected(broker_id)
             self.probe(broker_id)
 
     def probe(self, broker_id: int) -> None:
-        """Start probing the broker's first registered listener, unless a probe is already running."""
+        """Start testing whether the broker's first registered listener accepts connections.
+
+        Do nothing if such a probe is already running for the broker.
+        """
         if broker_id not in self._probes:
             task = asyncio.get_running_loop().create_task(self._probe(broker_id))
             self._probes[broker_id] = task

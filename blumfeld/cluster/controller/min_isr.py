@@ -49,8 +49,9 @@ def records_to_enable_elr(state: ControllerState) -> Iterator[Record]:
 def records_for_second_broker(state: ControllerState) -> list[Record]:
     """Return the records that raise the cluster-wide min.insync.replicas when a second broker joins.
 
-    The list is empty unless ELR is enabled and the current value is below the one in the static configuration. The
-    lower value was set automatically at the first start, and had no effect while every partition had one replica.
+    The value is raised to the one in this controller's static configuration. The list is empty if eligible leader
+    replicas (ELR) are disabled, or if the current value is unset or already that high. A lower value was set
+    automatically at the cluster's first start, and had no effect while every partition had one replica.
     """
     current = state.image.configs.cluster_defaults.get(MIN_IN_SYNC)
     static_value = state.settings.configs.static_min_in_sync
@@ -62,7 +63,10 @@ def records_for_second_broker(state: ControllerState) -> list[Record]:
 def validate_min_isr_change(
     state: ControllerState, resource: ConfigResource, changes: Mapping[str, str | None]
 ) -> ApiError:
-    """Return an error if the change would override or remove the cluster-wide min.insync.replicas that ELR needs."""
+    """Return an error if a config change would override or remove the cluster-wide min.insync.replicas.
+
+    Eligible leader replicas (ELR) depend on that cluster-wide value.
+    """
     is_set = state.image.features.has_eligible_replicas and MIN_IN_SYNC in changes
     if not is_set or resource.type != ConfigResourceType.BROKER:
         return NO_ERROR
@@ -76,10 +80,11 @@ def validate_min_isr_change(
 
 
 def clear_elr_records(state: ControllerState, records: Sequence[Record]) -> list[Record]:
-    """Return the records that clear the ELRs affected by the min.insync.replicas changes in `records`.
+    """Return the records that clear the eligible leader replicas (ELR) after min.insync.replicas changes.
 
-    Leaderless partitions keep their ELR, so that they can still elect a leader cleanly. This differs from Apache Kafka,
-    whose ClearElrRecord also clears the ELR of leaderless partitions.
+    `records` holds the config changes, which determine the affected partitions. Leaderless partitions keep their ELR,
+    so that they can still elect a leader cleanly. This differs from Apache Kafka, whose ClearElrRecord also clears the
+    ELR of leaderless partitions.
     """
     changed = [record for record in records if isinstance(record, ConfigRecord) and record.name == MIN_IN_SYNC]
     if not changed:

@@ -187,7 +187,8 @@ def _last_known(
 ) -> tuple[int, ...]:
     """Return the partition's last known ELR after this change.
 
-    It lists the members of the previous ISR, ELR and last known ELR that are now in neither the ISR nor the ELR.
+    A replica is listed if it was in the ISR, the ELR or the last known ELR before the change, and is in neither the ISR
+    nor the ELR afterwards.
     """
     known = dict.fromkeys((*partition.last_known_elr, *partition.isr, *partition.elr))
     return tuple([r for r in known if r not in isr and r not in eligible and r in replicas])

@@ -294,11 +294,14 @@ class QuorumController:
             self._complete_pending()
 
     def on_load_snapshot(self, snapshot: Snapshot) -> None:
-        """Ignore the snapshot: the metadata loader handles it, and a leader never receives one."""
+        """Ignore a loaded metadata snapshot.
+
+        The metadata loader applies the snapshot, and the Raft leader never receives one.
+        """
         del snapshot
 
     def on_leader_change(self, leader: LeaderAndEpoch) -> None:
-        """Become active if this node is the new quorum leader, and resign otherwise."""
+        """Activate this controller if its node is the new quorum leader, and deactivate it otherwise."""
         if leader.is_leader(self._settings.node_id):
             self._activate(leader.epoch)
         else:

@@ -129,7 +129,8 @@ def choose_automatically(
 def _is_unconfirmed(best: Replica, surviving: Sequence[Replica]) -> bool:
     """Return whether `best`, the replica with the most complete log, may have lost records unnoticed.
 
-    That is the case if its log is empty, or if no other replica's log ends at the same offset and epoch.
+    That is the case if its log is empty, or if no other replica's log ends at the same offset and epoch. The result is
+    False if the replica's broker does not report log end offsets, because its log is then assumed to be intact.
     """
     if best.status is Status.UNKNOWN:
         return False
@@ -149,9 +150,9 @@ def choose_uncleanly(replicas: Sequence[Replica], candidates: Sequence[int]) -> 
 def _best(replicas: Sequence[Replica], candidates: Sequence[int]) -> Replica | None:
     """Return the replica with the most complete log among those on active brokers.
 
-    Return None if there is no such replica, or if one of the brokers to compare has not reported its log end offset
-    yet. In a tie, the replicas in `candidates` are preferred, because they once held every committed record. Remaining
-    ties follow the replica order, which keeps leaders balanced.
+    Return None if there is no such replica. If there are several, also return None while the controller is still
+    waiting for one of their log end offsets. In a tie, the replicas in `candidates` are preferred, because they once
+    held every committed record. Remaining ties follow the replica order, which keeps leaders balanced.
     """
     active = [replica for replica in replicas if replica.status not in (Status.OFFLINE, Status.LOST)]
     if len(active) == 1:

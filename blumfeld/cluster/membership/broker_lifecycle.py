@@ -190,8 +190,8 @@ class BrokerLifecycle:
     def check_superseded(self, cluster: ClusterImage) -> bool:
         """Return whether the new metadata shows that another process has taken over this broker's id.
 
-        If so, the broker starts to shut down. Call this before the metadata is applied, because a superseded broker
-        that applied it would lead the partitions of its successor.
+        If so, the broker starts to shut down. Call this before the broker applies the new metadata. Otherwise a
+        replaced process would act as leader of the partitions that the new process leads.
         """
         self._current_registration = cluster.brokers.get(self._identity.node_id)
         self._is_only_controller = cluster.controllers.keys() <= {self._identity.node_id}
@@ -200,8 +200,9 @@ class BrokerLifecycle:
     def may_accept_writes(self) -> bool:
         """Return whether this broker process may accept writes.
 
-        It may not if another process has taken over its broker id. It also may not if it was paused for longer than the
-        session timeout, because a takeover may then have gone unnoticed.
+        The result is False if another process has taken over the broker id. It is also False if this process was paused
+        for longer than the session timeout, because a takeover may then have gone unnoticed. The second rule does not
+        apply if this node is also the cluster's only controller.
         """
         return not self._is_superseded and (self._is_only_controller or self._clock.monotonic() < self._lease_end)
 
@@ -246,7 +247,7 @@ class BrokerLifecycle:
         self._wake.set()
 
     async def caught_up(self) -> None:
-        """Wait until the broker has applied the metadata up to its own registration.
+        """Wait until the broker has applied the metadata log up to its own registration record.
 
         Raises:
             RegistrationRejected: the controller rejected the registration permanently.
@@ -453,9 +454,9 @@ class BrokerLifecycle:
     def _may_register_again(self) -> bool:
         """Return whether the broker may register again after the controller rejected its heartbeat.
 
-        The result is False if another process has taken over the broker id. It is also False while this broker's copy
-        of the metadata still shows its registration as valid. That copy is out of date, so a takeover cannot be ruled
-        out yet.
+        The result is False if another process has taken over the broker id. After the broker's initial metadata
+        catch-up, it is also False while the local metadata still shows the broker's registration as valid. The rejected
+        heartbeat proves that this metadata is out of date, so a takeover cannot be ruled out yet.
         """
         is_still_registered = (
             self._current_registration is not None and self._current_registration.epoch == self.broker_epoch

@@ -1,8 +1,8 @@
 """The channel through which a broker sends requests to the active controller.
 
-The channel finds the active controller from the Raft leader that this node knows, keeps one connection to it, wraps
-forwarded admin requests in Envelope v0 (KIP-590), and retries while leadership moves. If the active controller runs in
-the same process, it is called directly. The channel inspects responses only for NOT_CONTROLLER.
+The channel treats the Raft leader known to this node as the active controller. It keeps one connection to that
+controller, wraps forwarded admin requests in Envelope v0 (KIP-590), and retries while leadership moves. If the active
+controller runs in the same process, it is called directly. The channel inspects responses only for NOT_CONTROLLER.
 
 Invariants:
 - A request is retried until its timeout while there is no leader, the leader is unreachable, or the response is

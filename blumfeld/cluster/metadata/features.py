@@ -1,8 +1,8 @@
 """Finalized feature levels and the table of known features (KIP-584, KIP-1022).
 
-Like Apache Kafka's `Feature`, the table gives the metadata.version from which each level is the default for new
-clusters. `metadata.version` is itself a feature. Level 0 means that a feature is disabled, and disabled features are
-not stored.
+Like Apache Kafka's `Feature`, the table lists a metadata.version for each feature level. A new cluster enables that
+level by default if it starts at that metadata.version or a later one. `metadata.version` is itself a feature. Level 0
+means that a feature is disabled, and disabled features are not stored.
 """
 
 from __future__ import annotations

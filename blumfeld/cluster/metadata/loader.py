@@ -91,7 +91,7 @@ class MetadataLoader:
             publisher(difference(EMPTY_IMAGE, self.image), self.image)
 
     def add_precomputed(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """Store the metadata delta and image that result from a batch that the local controller has appended.
+        """Cache the metadata delta and image that the local controller computed when it appended a batch.
 
         When the batch is committed, the loader publishes the stored delta and image instead of replaying the batch. It
         does so only if the delta is based on the loader's current image.
@@ -99,9 +99,10 @@ class MetadataLoader:
         self._precomputed.append((delta, image))
 
     def _publish_precomputed(self, batches: Sequence[CommittedBatch]) -> Sequence[CommittedBatch]:
-        """Publish the metadata images that the local controller precomputed for a prefix of the committed `batches`.
+        """Publish cached metadata images for the first committed `batches`, instead of replaying those batches.
 
-        Return the remaining batches, which must still be replayed.
+        The local controller computed these images when it appended the batches. Publishing stops at the first batch
+        without a usable cached image. Return the remaining batches, which must still be replayed.
         """
         precomputed, published = self._precomputed, 0
         while precomputed and published < len(batches) and self._transaction is None:
@@ -163,7 +164,11 @@ class MetadataLoader:
         """Ignore the leader change, which does not affect the metadata."""
 
     def _replayable(self, records: Iterable[Record]) -> Iterator[Record]:
-        """Yield the records to replay now, holding back those of a metadata transaction until it ends."""
+        """Yield the metadata records that can be replayed now.
+
+        Records inside a metadata transaction are buffered. They are yielded when the transaction ends, and discarded if
+        it is aborted.
+        """
         for record in records:
             if self._transaction is None and type(record) not in _LOADER_RECORD_TYPES:
                 yield record

@@ -175,7 +175,8 @@ class Admission:
     def _mark_superseded(self) -> HistoryConflictError:
         """Record on disk that `blumfeld recover quorum` has rebuilt the quorum without this voter.
 
-        This prevents the former voters from electing a leader while the rebuilt quorum is down.
+        The marker file keeps this voter from running. Otherwise the voters of the old quorum could elect their own
+        leader while the rebuilt quorum is down.
         """
         directory = self._storage.directory
         self._env.disk.write_file_atomically(paths.join(directory, marks.SUPERSEDED), b"")

@@ -1,7 +1,7 @@
 """The Raft driver, which runs a replica of the metadata log with a real event loop, disk and network.
 
 The driver passes events to the Raft state machine (the core), executes the I/O actions (effects) that the core returns,
-and delivers committed records to the registered listeners. It does not interpret the records. Typical use:
+and delivers committed records to the registered `RaftListener` objects. It does not interpret the records. Typical use:
 
     driver = RaftDriver(env, directory, node_id=…, directory_id=…, cluster_id=…, links=…, options=…)
     driver.register(listener)  # replays from the latest snapshot; allowed at any time
@@ -161,7 +161,10 @@ class RaftDriver:
     # --- Startup and shutdown ---
 
     def register(self, listener: RaftListener) -> None:
-        """Register a listener, which first receives the latest snapshot and all committed records after it."""
+        """Register a `RaftListener`, whose callbacks receive committed records and leader changes.
+
+        It first receives the latest snapshot and all committed records after that snapshot.
+        """
         self._delivery.register(listener)
         if self._core is not None:
             asyncio.get_running_loop().call_soon(self._deliver)
@@ -216,8 +219,8 @@ class RaftDriver:
     def _own_endpoints(self, voters: VoterSet) -> tuple[Endpoint, ...]:
         """Return the endpoints that this replica advertises to its peers.
 
-        A listener without a configured address uses its address in the voter set if peers can reach that address.
-        Otherwise it uses the inferred address that was passed to the constructor as `derived`.
+        If a controller listener has no configured address, the address recorded in the voter set is used, provided that
+        peers can reach it. The fallback is the inferred address that was passed to the constructor as `derived`.
         """
         known = voters.get(self._key.id)
         recorded = {} if known is None else {end.name: end for end in known.endpoints if _is_connectable(end)}
@@ -242,8 +245,9 @@ class RaftDriver:
     async def stop(self, *, timeout_ms: float = 2_000) -> None:
         """Stop the Raft replica gracefully and close its log.
 
-        A leader resigns first, and waits up to `timeout_ms` for the other voters to acknowledge that. If `start` was
-        cancelled, this waits for its disk operations, so that no thread uses the files afterwards.
+        A leader resigns first, and waits up to `timeout_ms` for the other voters to acknowledge that. If a call to
+        `start` was cancelled, this method waits for the disk operations that the call began, so that no thread uses the
+        files afterwards.
         """
         if self._stopping:
             return
@@ -305,7 +309,10 @@ class RaftDriver:
 
     @property
     def leader_and_epoch(self) -> LeaderAndEpoch:
-        """The leader and epoch that this replica knows. Listeners may be notified later; see `RaftListener`."""
+        """The current leader and epoch, as far as this replica knows.
+
+        The registered `RaftListener` callbacks may be notified of a change later than this property shows it.
+        """
         return LeaderAndEpoch(None, 0) if self._core is None else self._core.leader_and_epoch
 
     @property
@@ -453,10 +460,11 @@ class RaftDriver:
     async def write_snapshot(
         self, snapshot_id: OffsetAndEpoch, last_contained_log_timestamp: int, records: Iterable[bytes]
     ) -> bool:
-        """Write a snapshot of the state before `snapshot_id.offset`, then clean the log if retention requires it.
+        """Write a snapshot that covers the metadata log up to, but not including, `snapshot_id.offset`.
 
-        `records` is consumed in a thread, so it must come from an immutable image. Returns False without writing if the
-        same or a newer snapshot exists, if one is being written, or if the replica is not running.
+        Afterwards, older records and snapshots are deleted if the retention limits require it. `records` is iterated in
+        a worker thread, so it must come from an immutable image. Returns False without writing if the same or a newer
+        snapshot exists, if one is being written, or if the replica is not running.
 
         Raises:
             ValueError: `snapshot_id` is not in the committed log.

@@ -361,9 +361,9 @@ def fencing_records(state: ControllerState, broker: BrokerRegistration) -> list[
     it from the other ISRs. Only a limited number of those ISRs are changed here; `reconcile_partitions` changes the
     rest later.
 
-    The order matters because brokers may receive a long sequence of records in parts. If the ISR changes came before
-    the fencing, a partition leader could add the broker back to the ISR in between. With the fencing first, the broker
-    is merely a lagging ISR member for a short time.
+    The order matters because brokers may apply the first of these records before they receive the rest. If the ISR
+    changes came before the fencing, a partition leader could add the broker back to the ISR in between. With the
+    fencing first, the broker is merely a lagging ISR member for a short time.
     """
     led = partitions_where(state.image, _led_by(broker.id))
     others = partitions_where(state.image, lambda p: p.leader != broker.id and broker.id in p.isr)
@@ -382,8 +382,8 @@ def fence_expired_broker(state: ControllerState, scan: PartitionScan) -> Decisio
     """Fence the broker whose heartbeat session expired first, if there is one.
 
     The result's `response` field is True if this function should run again. Only one broker is fenced per call, so that
-    the next call sees the resulting metadata. If the broker leads many partitions, they get new leaders in batches, one
-    batch per call, before the broker is fenced. `scan` records the progress between calls.
+    the next call sees the resulting metadata. If the broker leads many partitions, each call elects new leaders for
+    some of them, and the last call fences the broker. `scan` records the progress between calls.
     """
     for broker_id in state.sessions.expired(state.now):
         session = state.sessions.get(broker_id)

@@ -90,7 +90,10 @@ def _error_result(name: str, error: ApiError) -> CreateTopicsResponse.Topic:
 
 
 class _TopicCreator:
-    """Builds the records of the new topics in one request, caching the objects that the topics can share."""
+    """Builds the metadata records for the topics in one CreateTopics request.
+
+    Partition states and config descriptions are cached, so that topics with equal values share the same objects.
+    """
 
     def __init__(self, state: ControllerState) -> None:
         self._controller_state = state
@@ -249,7 +252,10 @@ class _TopicCreator:
         return [partitions[index] for index in range(len(partitions))]
 
     def _registration(self, replicas: Iterable[int]) -> PartitionRegistration:
-        """Return the initial state of a partition with the given replicas. Equal assignments share one object."""
+        """Return the initial state of a new partition with the given replicas.
+
+        The result is cached, so partitions with the same replica list share one object.
+        """
         replicas = tuple(replicas)
         registration = self._registrations.get(replicas)
         if registration is None:

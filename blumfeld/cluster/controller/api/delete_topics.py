@@ -51,7 +51,10 @@ def _result(name: str | None, topic_id: bytes, error: ApiError) -> DeleteTopicsR
 
 
 class _Resolver:
-    """Resolves the names and IDs in a DeleteTopics request into topics to delete and error results."""
+    """Looks up the topic names and IDs in a DeleteTopics request.
+
+    Valid entries are collected in `to_delete`. Each rejected entry gets an error result in `errors`.
+    """
 
     def __init__(self, state: ControllerState, requested: list[DeleteTopicsRequest.Topic]) -> None:
         self._topics = state.image.topics

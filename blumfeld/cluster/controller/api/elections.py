@@ -63,9 +63,9 @@ def partitions_where(
 
 
 class PartitionScan:
-    """A resumable scan that returns the partitions that satisfy a condition, in batches.
+    """A resumable scan over all partitions, which returns a limited number of matching partitions per call.
 
-    A partition that starts to satisfy the condition after the scan has passed it is found by the next scan.
+    Each partition is checked once per scan. If it starts to match after that check, only the next scan finds it.
     """
 
     def __init__(self) -> None:
@@ -245,7 +245,7 @@ def leader_and_isr_updates(
     lost: bool = False,
     limit: int | None = None,
 ) -> list[Record]:
-    """Return the records that update leaders and ISRs when a broker must leave the ISRs or is unfenced.
+    """Return the metadata records that update partition leaders and ISRs after a change of a broker's state.
 
     `removed_broker` leaves the ISRs and loses its leaderships. If `lost` is true, that broker may have lost records, so
     it also leaves the eligible leader replicas (ELR). `unfenced_broker` can be elected for leaderless partitions. At
@@ -268,7 +268,7 @@ def updates_for_removed_broker(
 ) -> list[Record]:
     """Return the metadata records that remove a broker from all ISRs and move its leaderships.
 
-    If `lost` is true, the broker is also removed from the eligible leader replicas (ELR).
+    If `lost` is true, the broker may have lost log data, so it is also removed from the eligible leader replicas (ELR).
     """
     affected = partitions_where(
         state.image, lambda partition: broker_id in partition.isr or (lost and broker_id in partition.elr)
@@ -279,8 +279,8 @@ def updates_for_removed_broker(
 def updates_for_unfenced_broker(state: ControllerState, broker_id: int, failed: Collection[bytes]) -> list[Record]:
     """Return the records that elect leaders for leaderless partitions when a broker is unfenced.
 
-    A partition is skipped if the broker's replica of it is in one of the `failed` log directories. The number of
-    records is limited; `reconcile_partitions` makes the remaining changes.
+    `failed` holds the broker's failed log directories. Partitions that the broker stores there are skipped. The number
+    of records is limited; `reconcile_partitions` makes the remaining changes.
     """
     leaderless = partitions_where(
         state.image, lambda partition: not partition.has_leader and partition.directory(broker_id) not in failed

@@ -191,8 +191,9 @@ def on_vote_response(core: RaftCore, response: VoteResponse, in_flight: InFlight
 def on_vote_failed(core: RaftCore, failure: Failure, in_flight: InFlight) -> None:
     """Handle a Vote request that received no response.
 
-    If the voter does not support pre-votes (KIP-996), the election starts without them. If it refused the connection,
-    it is marked as unreachable.
+    If the peer does not support pre-votes (KIP-996), this replica skips the pre-vote and becomes a candidate. The
+    exception is a replica with an empty log that is still waiting for the other voters' log end offsets. If the peer
+    refused the connection, it is marked as unreachable.
     """
     role = core.role
     if failure is Failure.UNSUPPORTED and isinstance(role, Prospective) and not core.awaited_voters:
@@ -221,7 +222,7 @@ def on_begin_quorum_epoch_request(core: RaftCore, request: BeginQuorumEpochReque
 
 
 def send_begin_quorum_epoch(core: RaftCore, role: Leader) -> None:
-    """Send BeginQuorumEpoch to the voters that have not fetched recently, if the next round is due.
+    """Send BeginQuorumEpoch to the voters that have not fetched recently, at most once per resend interval.
 
     The request is also sent once to a previous leader that was removed from the voter set.
     """
@@ -291,7 +292,8 @@ def on_end_quorum_epoch_request(core: RaftCore, request: EndQuorumEpochRequest, 
 def _successor_backoff_ms(core: RaftCore, preferred: tuple[ReplicaKey, ...]) -> float:
     """Return this replica's election backoff after the leader resigned.
 
-    The first preferred successor does not wait. Later ones wait exponentially longer, up to the maximum backoff.
+    `preferred` lists the successors that the leader named in EndQuorumEpoch. The first replica in the list does not
+    wait. Later ones wait exponentially longer, up to the maximum backoff.
     """
     if not preferred:
         return core.random() * core.options.startup_election_timeout_ms

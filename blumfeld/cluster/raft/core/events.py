@@ -78,7 +78,10 @@ class SnapshotTaken(NamedTuple):
 
 
 class SnapshotInstalled(NamedTuple):
-    """A notification that a downloaded snapshot is validated and durable, with its voter set and kraft.version."""
+    """A notification that a downloaded snapshot has been validated and is durable.
+
+    The event carries the voter set and kraft.version that the snapshot contains.
+    """
 
     id: OffsetAndEpoch
     voters: VoterSet | None
@@ -184,7 +187,8 @@ class AppendVoters(NamedTuple):
 class AppendFetched(NamedTuple):
     """An instruction to append batches from a fetch response to the log unchanged.
 
-    `batches` lists the batches to append, which are the first ones in `records`.
+    `records` is the record data of the response. `batches` describes the leading batches of that data, and only these
+    are appended.
     """
 
     batches: tuple[BatchInfo, ...]

@@ -133,7 +133,7 @@ class LogOutline:
         return self._history[0].voters, self._history[0].kraft_version
 
     def end_offset_for_epoch(self, epoch: int) -> OffsetAndEpoch:
-        """Return the largest epoch that is not above `epoch`, together with its end offset."""
+        """Find the log's latest leader epoch that is at most `epoch`, and return its end offset and epoch number."""
         end = self.end_offset
         for entry_epoch, start in reversed(self.epochs):
             if entry_epoch <= epoch:
@@ -142,9 +142,10 @@ class LogOutline:
         return self.snapshots[0] if self.start_offset > 0 else BOOTSTRAP_SNAPSHOT
 
     def locate(self, offset: int, epoch: int) -> tuple[FetchPosition, OffsetAndEpoch]:
-        """Check whether a follower's log that ends at `offset` in `epoch` is a prefix of this log.
+        """Check whether a follower's log is a prefix of this log.
 
-        If it is not, the result includes the diverging epoch or the snapshot that the follower must fetch.
+        `offset` is the follower's log end offset, and `epoch` is the epoch of its last record. If the follower cannot
+        continue from there, the result includes either the diverging epoch or the id of a snapshot to fetch.
         """
         if offset == 0:
             latest = self.latest_snapshot

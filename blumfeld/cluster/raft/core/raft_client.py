@@ -194,7 +194,7 @@ class RaftCore:
         replica that has the removal record, in which case no other replica can win an election. The removed voter then
         leads again until the removal is committed.
 
-        A replica that discarded a damaged log must also have caught up to that log's former end.
+        If the replica has discarded a damaged log, its new log must also reach the end of the discarded one.
         """
         log = self.log
         if self.eligibility.floor is not START and not self.eligibility.reaches_floor(log.end):
@@ -203,7 +203,7 @@ class RaftCore:
 
     @property
     def awaited_voters(self) -> frozenset[int]:
-        """The voters that have yet to report their log ends before this replica may vote.
+        """The ids of the voters whose log end offsets this replica still needs before it may vote.
 
         The set is empty unless this replica's log is empty. Such a replica may have lost its log, so it must first
         learn how far the other voters' logs reach.
@@ -224,7 +224,8 @@ class RaftCore:
     def may_vote(self) -> bool:
         """Whether this replica is a voter or could become one.
 
-        Such a replica must flush its log before fetching.
+        Any replica with controller endpoints could become a voter. Such a replica must flush its log before it sends a
+        fetch, because the fetch acknowledges the whole log.
         """
         return self.is_voter or bool(self.endpoints)
 

@@ -56,7 +56,7 @@ def on_append(core: RaftCore, event: Append) -> None:
 
 
 def after_append(core: RaftCore, role: Leader) -> None:
-    """Request a flush of the leader's log and complete the delayed fetches after an append."""
+    """Handle an append to the leader's log: request a flush, and respond to the fetches that wait for data."""
     request_flush(core)
     complete_delayed_fetches(core, role)
 
@@ -226,7 +226,10 @@ def _can_track(core: RaftCore, role: Leader, replica: ReplicaKey) -> bool:
 
 
 def record_voter_fetch(core: RaftCore, role: Leader, replica: ReplicaKey) -> None:
-    """Record a voter's fetch, and reset the check-quorum timer once a majority has fetched."""
+    """Record a voter's fetch, and reset the check-quorum timer once a majority of the voters has fetched.
+
+    The leader resigns if that timer expires.
+    """
     voters = core.log.voters
     if replica not in voters:
         return
@@ -238,7 +241,10 @@ def record_voter_fetch(core: RaftCore, role: Leader, replica: ReplicaKey) -> Non
 
 
 def _complete_earlier_fetch(core: RaftCore, role: Leader, replica: ReplicaKey) -> None:
-    """Respond to a replica's earlier delayed fetch, so that it does not block the replica's new fetch."""
+    """Respond to any fetch from `replica` that is still waiting for data.
+
+    This is called when the replica sends a new fetch, which the waiting one would otherwise block.
+    """
     if replica.id >= 0:
         for token, delayed in list(role.delayed_fetches.items()):
             if delayed.request.replica == replica:

@@ -52,7 +52,10 @@ class VoteTally:
 
     @property
     def is_lost(self) -> bool:
-        """Whether the election is lost, because too few voters can still grant their vote to form a majority."""
+        """Whether this replica can no longer win a majority of the votes.
+
+        Unreachable voters count against it only once at least one voter has rejected the request.
+        """
         lost_votes = len(self.rejected) + (len(self.unreachable) if self.rejected else 0)
         return len(self.voters) - lost_votes < self.voters.majority
 

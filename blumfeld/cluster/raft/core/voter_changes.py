@@ -223,8 +223,8 @@ def _validate_voter(core: RaftCore, key: ReplicaKey, voter: Voter | None = None)
 def _check_change_allowed(core: RaftCore) -> _Rejection | None:
     """Return an error if the voter set cannot change now, and otherwise None.
 
-    The error is REQUEST_TIMED_OUT if another change is or may be uncommitted, and UNSUPPORTED_VERSION for a static
-    quorum.
+    The error is REQUEST_TIMED_OUT if another change is in progress or uncommitted. A new leader returns the same error
+    until it knows the high watermark. A static quorum returns UNSUPPORTED_VERSION.
     """
     role, log = core.role, core.log
     assert isinstance(role, Leader)
@@ -269,7 +269,7 @@ def append_voters(core: RaftCore, role: Leader, voters: VoterSet, *, kraft_versi
 
 
 def poll_leader(core: RaftCore, role: Leader) -> bool:
-    """Check the progress of the pending voter change.
+    """Check the progress of the pending addition or removal of a voter.
 
     The change completes if it is committed, and fails if it has timed out. Return False if this leader must resign,
     because its own removal from the voter set is committed.
@@ -290,7 +290,7 @@ def poll_leader(core: RaftCore, role: Leader) -> bool:
 
 
 def complete_change(core: RaftCore, role: Leader, error: ErrorCode, message: str | None = None) -> None:
-    """End the pending voter change, if there is one.
+    """End the pending addition or removal of a voter, if there is one.
 
     The request that started the change gets its response now, unless it has already received one.
     """
@@ -315,9 +315,9 @@ def next_voter_request(
 ) -> UpdateVoterRequest | AddVoterRequest | RemoveVoterRequest | None:
     """Return the request that a follower must send to correct its entry in the voter set, or None.
 
-    A voter with outdated endpoints sends UpdateRaftVoter, and an observer that joins automatically sends AddRaftVoter.
-    If the voter set lists this node id with the id of a directory that was lost, the observer first sends
-    RemoveRaftVoter for that entry. The check runs once per fetch timeout.
+    A voter with outdated endpoints sends UpdateRaftVoter, and an observer that should join the voter set automatically
+    sends AddRaftVoter. If the voter set already has this node id with a different directory id, the node has lost that
+    directory. The observer then first sends RemoveRaftVoter for the old entry. The check runs once per fetch timeout.
     """
     log = core.log
     if core.is_voter and log.end_offset > 0:  # after a later removal, rejoin only if auto-join is enabled
