@@ -14,8 +14,8 @@ class StorageError(Exception):
 class CorruptLog(StorageError):
     """Flushed data is damaged or missing, so the log cannot be served.
 
-    If the caller accepts the data loss, the log is reopened with `intact_offset` as its recovery point. `intact_offset`
-    is the base offset of the first segment that recovery must scan.
+    `intact_offset` is the base offset of the first segment that recovery must scan. If the caller accepts the data
+    loss, the log is reopened with that offset as its recovery point.
     """
 
     def __init__(self, message: str, *, intact_offset: int = 0) -> None:
@@ -32,4 +32,7 @@ class WouldBlock(Exception):
 
 
 class SliceLost(Exception):
-    """The records of a file slice were truncated, removed or became unreadable before they were sent."""
+    """Records that were waiting to be sent from a segment file (a `FileSlice`) can no longer be read.
+
+    The log was truncated, the segment was removed, or the file became unreadable.
+    """

@@ -28,8 +28,8 @@ BROKER_WIDE = (
 class LogConfigs:
     """A cache of log configurations for one broker configuration.
 
-    A new instance is created when the broker's configuration changes. It reuses each unchanged `LogConfig` object of
-    the previous instance, `before`, so that the logs with that configuration need no update.
+    A new instance is created when the broker's configuration changes. `before` is the previous instance. If the change
+    does not affect one of its `LogConfig` objects, that object is reused, so that the logs that use it need no update.
     """
 
     def __init__(self, config: Config, before: LogConfigs | None = None) -> None:

@@ -312,8 +312,8 @@ class LogManager:
     ) -> None:
         """Check a log found at startup for missing segments and damaged batches.
 
-        A damaged log is closed. `leader_epoch` is the partition's current leader epoch. `was_lost` is true if, at an
-        earlier startup, the broker reported a loss of records for this replica. Raises OSError.
+        A damaged log is closed. `leader_epoch` is the partition's current leader epoch. `was_lost` is true if the
+        broker already reported at an earlier startup that this replica had lost records. Raises OSError.
         """
         key, log = (topic, partition), self.get(topic, partition)
         if log is None or log not in self._unconfigured:
@@ -338,7 +338,10 @@ class LogManager:
             raise
 
     def mark_lost(self, stored: StoredLog, message: str) -> None:
-        """Mark a partition as damaged after its log was renamed to a stray log, whose records are no longer served."""
+        """Mark a partition as damaged because its log was renamed to a stray log.
+
+        `create` then raises `CorruptLog` instead of replacing the missing records with an empty log.
+        """
         self._log_dir_of(stored).damaged[stored.topic, stored.partition] = IncompleteLog(message)
 
     def accept_loss(self, topic: str, partition: int) -> None:
@@ -433,8 +436,8 @@ class LogManager:
     def _reserve_name(self, key: TopicPartition) -> None:
         """Reserve a new partition's directory name on a case-insensitive file system.
 
-        Raise StorageError if the new name differs only in case from the name of an existing log. Such topics can exist
-        because a controller on a case-sensitive file system does not reject them.
+        Raise StorageError if the new name differs only in case from the name of an existing log. Two topics can have
+        such names because a controller that runs on a case-sensitive file system accepts both.
         """
         lowercase = (key[0].lower(), key[1])
         other = self._by_lowercase_name.get(lowercase)
@@ -796,7 +799,7 @@ class LogManager:
                 self._executor.submit(_write_checkpoint, directory, name, offsets, as_of)
 
     def _clean(self, now_ms: int) -> None:
-        """Advance the log cleaner, and write its checkpoints if they have changed."""
+        """Start or continue log compaction, and write the cleaner's checkpoints if they have changed."""
         cleaner = self._cleaner
         if not cleaner.needs_poll(now_ms):
             return
@@ -835,7 +838,10 @@ class LogManager:
             self.wake(lambda: None if self.wake is None else self._run_retention())
 
     def _apply_retention(self, now_ms: int, deadline: float) -> bool:
-        """Apply retention to queued logs until the deadline. Return whether more logs are queued."""
+        """Apply retention to the logs in the retention queue, stopping when `deadline` has passed.
+
+        Return whether the queue still contains logs.
+        """
         if not self._retention_queue:
             return False
         while self._retention_queue and self._clock.monotonic() <= deadline:
@@ -852,7 +858,7 @@ class LogManager:
         return bool(self._retention_queue)
 
     def _remove_segments(self, deadline: float) -> bool:
-        """Delete segments that lie below their log's checkpointed start offset, until the deadline.
+        """Delete the segments below each log's checkpointed log start offset, stopping when `deadline` has passed.
 
         Return True if some segments were deleted and more are waiting.
         """

@@ -29,7 +29,8 @@ class Schedule:
     def run(self, now_ms: int) -> None:
         """Run the tasks that are due.
 
-        A task also runs if it is due more than one interval from now, which means that the clock was set back.
+        If a task's due time is more than one interval in the future, the clock must have been set back. Such a task
+        also runs now.
         """
         for index, (interval_ms, task) in enumerate(self._tasks):
             if now_ms >= self._next_ms[index] or now_ms < self._next_ms[index] - interval_ms:

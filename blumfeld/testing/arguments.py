@@ -153,7 +153,7 @@ SASL_MECHANISMS = ("SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN", BEARER)
 
 
 def bearer(argument: object) -> str:
-    """Validate the `user` argument of an OAUTHBEARER cluster and return the user name. The default is "alice"."""
+    """Validate the `user` argument of a cluster that uses OAUTHBEARER, and return the user name (default "alice")."""
     if argument is None:
         return "alice"
     if not isinstance(argument, str) or not argument or ":" in argument:
@@ -172,7 +172,10 @@ def users(argument: object, sasl: object) -> list[str]:
 
 
 def tls_fault(argument: object) -> Fault | None:
-    """Return the certificate defect that the `tls` argument requests, or None for a valid certificate."""
+    """Return how the broker's certificate should be invalid according to the `tls` argument of `Cluster`.
+
+    The argument can request an expired certificate or one for the wrong host. Return None if it is True or False.
+    """
     if isinstance(argument, bool):
         return None
     if isinstance(argument, str) and argument in FAULTS:

@@ -49,9 +49,10 @@ class _Search:
         return len(self.found)
 
     def check_blocked(self) -> None:
-        """Raise AssertionError if matching committed records are blocked behind an earlier open transaction.
+        """Raise AssertionError if unwanted records are committed but not yet visible to read_committed consumers.
 
-        The check applies only to assertions with `read_committed`.
+        An earlier open transaction hides such records until it ends. The check applies only to assertions with
+        `read_committed`.
         """
         __tracebackhide__ = True
         if not self._read_committed or self.missing_topic is not None:

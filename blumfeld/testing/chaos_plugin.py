@@ -1,4 +1,4 @@
-"""The pytest hooks for `--kafka-chaos`, which `plugin.py` registers.
+"""The pytest hooks that implement `--kafka-chaos` (seeded random fault injection); `plugin.py` registers them.
 
 Chaos mode is on during the body of each test, but not while fixtures are set up or torn down. A test's faults depend on
 the seed and the test's ID. A test therefore gets the same faults whether it runs alone, with other tests or in any
@@ -47,7 +47,7 @@ def separate_paths(args: list[str]) -> bool:
 
 
 def configure(config: pytest.Config, *, is_external: bool) -> None:
-    """Register the pytest marks that opt out of chaos mode, and enable chaos mode if the user requested it.
+    """Enable chaos mode if the user requested it, and register the pytest marks that disable it for a test.
 
     The user requests chaos mode with `--kafka-chaos` or `blumfeld run --chaos`. Raises `pytest.UsageError` if the seed
     is invalid or chaos mode is combined with an external cluster.

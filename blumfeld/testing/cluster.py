@@ -414,10 +414,10 @@ class Cluster:
         )
 
     def _own_registry(self) -> SchemaRegistry | None:
-        """Return the schema registry for the `kafka` client, or None if the constructor did not enable a registry.
+        """Return the schema registry that the `kafka` client should use, or None if it should use none.
 
-        A registry that was only started by a later `start_registry` call is not returned, because the `kafka` client
-        must not use it implicitly.
+        The client uses a registry only if the `Cluster` constructor enabled one. Calling `start_registry` later does
+        not make the client use that registry.
         """
         return self._registry if self._uses_registry else None
 
@@ -463,9 +463,9 @@ class Cluster:
         return self._registry
 
     def _refresh_registry(self) -> None:
-        """Make the schema registry catch up with its topic now.
+        """Make the schema registry read the latest records of its topic now.
 
-        Otherwise it could serve deleted schemas by ID for up to a second.
+        Otherwise it could still return deleted schemas by ID for up to a second.
         """
         if self._registry is not None:
             self._registry.subjects()
@@ -473,7 +473,7 @@ class Cluster:
     def _security(self) -> dict[str, str]:
         """Return the security settings for the cluster's `kafka` client.
 
-        If the cluster was seeded with ACLs, the client authenticates as a superuser.
+        If the cluster's `seed` argument contains ACLs, the client authenticates as a superuser.
         """
         if self._security_setup is not None and "blumfeld.create.acls" in self._security_setup.nodes:
             from blumfeld.launch.seed.seed_file import superuser_properties

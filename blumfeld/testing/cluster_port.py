@@ -1,8 +1,8 @@
 """The cluster's control port: one HTTP address for all brokers. The address does not change when they restart.
 
-The process that started the brokers serves the port from a thread. That process is the supervisor of `up --brokers N`,
-the `blumfeld run` command, or a test with a `Cluster`. The port applies the same access checks as a node's control
-port. `cluster_endpoints.py` has the endpoints.
+The process that started the brokers serves the port from a thread. That process can be `blumfeld up --brokers N`,
+`blumfeld run`, or a test that uses a `Cluster`. The port applies the same access checks as a node's control port.
+`cluster_endpoints.py` has the endpoints.
 """
 
 from __future__ import annotations

@@ -49,7 +49,10 @@ def environment_of(plan: Plan) -> dict[str, str]:
 
 
 def _first_config_error(plan: Plan, environment: Mapping[str, str]) -> ConfigError | None:
-    """Return the first configuration error that the cluster's brokers would have with `environment`, or None."""
+    """Check whether the environment variables in `environment` give the cluster's brokers a valid configuration.
+
+    Return the first error, or None if there is none.
+    """
     brokers = len(plan.nodes)
     try:
         config = load(

@@ -40,7 +40,8 @@ class Fault(UndoHandle):
     def times(self) -> int:
         """The number of requests that this fault affected. It can still be read after the fault is removed.
 
-        For a broker that has stopped, the total includes only the count that was last read from that broker.
+        The number is the sum over all brokers. A stopped broker cannot be queried, so the last count that was read from
+        it is used.
         """
         self._read_counts()
         return sum(self._counts.values())
@@ -99,9 +100,9 @@ def add(cluster: Cluster, api: str | Sequence[str], broker: int | None, options:
 
 
 def take_unfired() -> list[Fault]:
-    """Return the injected faults that never affected a request.
+    """Return the injected faults that never affected a request, omitting those that an earlier call has checked.
 
-    Each fault is checked only once. A fault whose `with` block is still open is left for a later call.
+    A fault whose `with` block is still running is not checked until a later call.
     """
     finished = [fault for fault in _unchecked if not is_in_block(fault)]
     for fault in finished:

@@ -1,6 +1,6 @@
 """Isolate pytest tests that share a cluster, or report the state that leaked between them.
 
-With `kafka_isolation = reset`, the cluster is restored before each test to a snapshot from just after its start.
+With `kafka_isolation = reset`, a snapshot is taken just after the cluster starts, and is restored before each test.
 With any other setting, the state that earlier tests left in the cluster is recorded before each test and shown if the
 test fails.
 
@@ -130,7 +130,10 @@ class Isolation:
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_fixture_setup(self, fixturedef: Any, request: pytest.FixtureRequest) -> Generator[None, Any, None]:
-        """Register the `kafka_broker` fixture's cluster as shared, even if a conftest overrides the fixture."""
+        """Register the cluster of the `kafka_broker` fixture as shared between tests.
+
+        This hook also sees a conftest's override of that fixture. A function-scoped override is not registered.
+        """
         outcome = yield
         is_alias = getattr(fixturedef.func, "__module__", None) == kafka_names.__name__
         if outcome.excinfo is None and fixturedef.argname in ("kafka_broker", "blumfeld_broker") and not is_alias:
@@ -147,7 +150,7 @@ class Isolation:
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_makereport(self, item: pytest.Item, call: pytest.CallInfo[None]) -> Generator[None, Any, None]:
-        """Add the cluster state that earlier tests left behind to the report of a failed test."""
+        """If a test has failed, show in its report the state that earlier tests left in the cluster."""
         outcome = yield
         if call.when == "teardown":
             for shared in self._clusters.values():

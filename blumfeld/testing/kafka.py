@@ -848,9 +848,10 @@ class Kafka:
 
 
 def _blocked_loop_hint() -> str:
-    """Return advice for the timeout message of a wait that blocked an event loop.
+    """Return a hint to use `kafka.aio`, for the timeout message of a synchronous wait that was called in a coroutine.
 
-    The result is an empty string if no asyncio event loop is running on the calling thread.
+    Such a wait blocks the caller's event loop. The result is an empty string if no asyncio event loop is running on the
+    calling thread.
     """
     try:
         asyncio.get_running_loop()

@@ -1,7 +1,7 @@
-"""Register the fixtures under their short names, `kafka` and `kafka_*`, unless another plugin uses those names.
+"""Register `kafka` and `kafka_*` as short names for the pytest fixtures, unless another plugin uses those names.
 
-The `blumfeld` and `blumfeld_*` names are always available. If a conftest overrides a fixture under its short name, the
-fixtures that depend on it use the override too, whether a test requests them by their short or long names.
+The `blumfeld` and `blumfeld_*` names are always available. A conftest can override a fixture under its short name. The
+fixtures that depend on it then use the override, whether a test requests them as `kafka_*` or as `blumfeld_*`.
 """
 
 from __future__ import annotations

@@ -19,7 +19,7 @@ _PREFIX: Final = "listener.name.clients."
 
 
 def set_up_mutual_tls(security: ClusterSecurity, plan: Plan) -> None:
-    """Issue a client certificate and add its CA to the listener's trust store, if the listener requires mutual TLS.
+    """If the brokers require mutual TLS, issue a client certificate and add its CA to their listener's trust store.
 
     If the broker properties name a PEM trust store file, the listener trusts both the CA and that file's certificates.
     If they configure any other kind of trust store, that trust store is used unchanged and the CA is not added.

@@ -91,7 +91,10 @@ def _import_as_compiled(pluginmanager: pytest.PytestPluginManager) -> None:
 
 
 def _add_options(parser: pytest.Parser, prefix: str) -> None:
-    """Add the plugin's options under a prefix, skipping any name that another plugin has taken."""
+    """Add the plugin's command-line options to pytest, with names that start with `--<prefix>`.
+
+    An option is skipped if another plugin already has an option with that name.
+    """
     groups = [*parser._groups, parser._anonymous]
     taken = {name for group in groups for option in group.options for name in option.names()}
     for suffix, attributes in OPTIONS.items():
@@ -132,8 +135,8 @@ def pytest_load_initial_conftests(
 ) -> Iterator[None]:
     """Add the `--kafka` options after all other pytest plugins have added their options.
 
-    With `--seeds`, also restart pytest with a fixed PYTHONHASHSEED, because a simulation's seed determines everything
-    in a run except the iteration order of sets of strings.
+    If `--seeds` is given, also restart pytest with a fixed PYTHONHASHSEED. A simulation's seed does not determine the
+    iteration order of sets of strings, so the seed alone would not reproduce a run.
     """
     _add_options(parser, kafka_names.SHORT)
     if chaos_plugin.separate_paths(args) or "--kafka" in args:  # parse again, to tell values from test paths
@@ -246,9 +249,9 @@ def blumfeld_bootstrap_servers(request: pytest.FixtureRequest) -> str:
 
 @pytest.fixture(scope="session")
 def _kafka_made_so(request: pytest.FixtureRequest) -> Iterator[Callable[[dict[str, Any]], Cluster]]:
-    """Yield a function that returns the shared cluster for the arguments of a `kafka` mark.
+    """Yield a function that takes the arguments of a `@pytest.mark.kafka` mark and returns a cluster built from them.
 
-    The cluster is started when the first test with those arguments needs it.
+    Tests whose marks have the same arguments share one cluster. It is started when the first of those tests needs it.
     """
     clusters: dict[str, Cluster] = {}
 

@@ -16,8 +16,8 @@ POLL_S: Final = 0.02
 def poll(condition: Callable[[], T], timeout_s: float) -> T:
     """Call `condition` until its result is true or the timeout expires, and return the last result.
 
-    Before the function gives up, it makes one call that starts after the deadline. A condition that becomes true just
-    before the deadline is therefore noticed even if the calls are slow.
+    Once the deadline has passed, `condition` is called one last time. A condition that becomes true just before the
+    deadline is therefore noticed even if the calls are slow.
     """
     deadline = real_time.monotonic() + timeout_s
     while True:

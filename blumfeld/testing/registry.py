@@ -248,7 +248,7 @@ class SchemaRegistry:
             return None
 
     def _as_stored(self, record: Consumed, part: str, expected: object) -> Decoded | None:
-        """Encode and decode an expected value with a record's schema, so that it can be compared with the record.
+        """Serialize and deserialize a test's expected value with a record's schema, for comparison with the record.
 
         Serialization fills in defaults, rounds floats and timestamps, and omits Protobuf zero values. The round trip
         applies those changes to the expected value too. Return None if the record has no known schema or the expected
@@ -267,7 +267,7 @@ class SchemaRegistry:
 
 
 def _parsed(encoder: Encoder, value: object) -> object:
-    """Parse `value` as JSON if it is text that the encoder's schema does not accept as a string.
+    """Parse `value` as JSON if it is a string and the encoder's schema does not accept that string.
 
     Any other value is returned unchanged.
     """

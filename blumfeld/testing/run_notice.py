@@ -1,4 +1,4 @@
-"""Print a notice when pytest runs under `blumfeld run` but the fixtures start their own brokers.
+"""Print a notice if pytest runs under `blumfeld run` but the fixtures start new brokers instead of using its cluster.
 
 The fixtures never use $KAFKA_BOOTSTRAP_SERVERS, because it may point at production. The notice is not a warning, so
 that suites with `-W error` keep passing.
@@ -16,7 +16,10 @@ _READY_FILE_VARIABLE: Final = "BLUMFELD_READY_FILE"
 
 
 def configure(config: pytest.Config, *, is_external: bool) -> None:
-    """Register the hooks if pytest runs under `blumfeld run` and the fixtures start their own brokers."""
+    """Enable the notice that the fixtures start their own brokers and do not use the cluster of `blumfeld run`.
+
+    Do nothing if pytest does not run under `blumfeld run`, or if the fixtures use an external cluster.
+    """
     servers = os.environ.get("KAFKA_BOOTSTRAP_SERVERS")
     if servers and os.environ.get(_READY_FILE_VARIABLE) and not is_external:
         config.pluginmanager.register(_RunNotice(servers), "blumfeld-run-notice")

@@ -1,4 +1,4 @@
-"""Handles that undo a test's changes to brokers at the end of a `with` block or of the test.
+"""Undo a test's changes to brokers when a `with` block ends or when the test ends.
 
 The pytest plugin calls `undo_all` after each test. Without pytest, a change that is never undone lasts until
 `Cluster.stop`.

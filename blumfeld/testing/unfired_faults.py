@@ -1,8 +1,8 @@
 """Report injected faults that affected no request, because a test with such a fault may pass without testing anything.
 
-The plugin warns if such a fault was injected into the `kafka_broker` fixture's cluster while the test's `kafka` mark
-selects another cluster. Other such faults are only listed in the terminal summary, so that they do not fail a suite
-that runs with `-W error`.
+The plugin issues a warning if the fault was injected into the wrong cluster: the test's `kafka` mark selects its own
+cluster, but the fault was injected into the `kafka_broker` fixture. All other unused faults are only listed in the
+terminal summary, so that they do not fail a suite that runs with `-W error`.
 """
 
 from __future__ import annotations
@@ -66,14 +66,17 @@ class UnfiredFaults:
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_makereport(self) -> Generator[None, Any, None]:
-        """Add to the test's report any newly found faults that affected no request."""
+        """Attach descriptions of the injected faults that affected no request to the test's report.
+
+        Each fault is attached to only one report.
+        """
         outcome = yield
         if self._unreported and outcome.excinfo is None:
             setattr(outcome.get_result(), _REPORT_ATTRIBUTE, self._unreported)
             self._unreported = []
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        """Read a test report's list of faults that affected no request, and keep it for the terminal summary."""
+        """Collect the injected faults that affected no request from a test report, for the terminal summary."""
         self._summary += getattr(report, _REPORT_ATTRIBUTE, ())
 
     def pytest_terminal_summary(self, terminalreporter: Any) -> None:

@@ -95,9 +95,9 @@ class BatchFilter:
         self.small_records_dropped = 0
 
     def retained_offsets(self) -> set[int]:
-        """Return the last offsets of the data batches that compaction must keep even when they are empty.
+        """Return the last offset of each data batch that compaction must keep even if the batch becomes empty.
 
-        A data batch must be kept if its last offset is in the returned set.
+        These batches are the last batch of the segment and the last batch of each active producer.
         """
         return {self.upper - 1, *(last_offset for last_offset, _ in self.last_batches.values())}
 
@@ -221,8 +221,8 @@ class BatchFilter:
     def _is_last_marker(self, batch: RecordBatch) -> bool:
         """Return whether compaction must keep a transaction marker to preserve a producer's epoch.
 
-        That is the case if the marker is in the current epoch of an active producer that has written no data batch in
-        that epoch.
+        That is the case if the producer is active, the marker has the producer's current epoch, and the producer has
+        written no data batch in that epoch.
         """
         last = self.last_batches.get(batch.producer_id)
         return last is not None and last[0] < 0 and batch.producer_epoch == last[1]

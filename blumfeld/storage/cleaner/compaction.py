@@ -60,7 +60,7 @@ class LogToClean(NamedTuple):
 
     @property
     def ratio(self) -> float:
-        """The ratio of dirty bytes to all cleanable bytes."""
+        """The dirty ratio: the bytes that are not compacted yet, as a fraction of all cleanable bytes."""
         return self.dirty_bytes / self.total_bytes if self.total_bytes else 0.0
 
 
@@ -221,7 +221,10 @@ class CompactionRound:
         self._group_segments()
 
     def _aborted(self) -> list[bytes]:
-        """Return copies of the transaction indexes of the segments that existed when the round began."""
+        """Return the aborted transactions of the log, as one encoded copy of each segment's transaction index.
+
+        Only the segments that existed when this compaction round began are included.
+        """
         copies = []
         for segment in self._sealed:
             try:
@@ -234,8 +237,8 @@ class CompactionRound:
     def _build_offset_map(self, transactions: CleanedTransactions) -> None:
         """Add the keys of the dirty section to the offset map, stopping early if the map is full.
 
-        The log is flushed first, so that a crash cannot lose the newer record or abort marker that caused compaction to
-        remove an older record.
+        The log is flushed first. Compaction removes a record because of a newer record or an abort marker, and a crash
+        must not lose that newer record or marker afterwards.
         """
         self.log.flush()
         first_dirty = self._to_clean.first_dirty
@@ -334,7 +337,10 @@ class CompactionRound:
             batch_infos.clear()
 
     def _discard(self, written: list[Segment]) -> None:
-        """Delete the files of unused cleaned segments. If the disk fails, the next startup deletes them."""
+        """Delete the files of the `.cleaned` segments that compaction wrote but did not swap into the log.
+
+        If the disk fails, the files remain until the next startup deletes them.
+        """
         log = self.log
         disk = log.log_dir.disk
         for segment in written:

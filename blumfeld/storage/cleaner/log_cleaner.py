@@ -108,7 +108,10 @@ class LogCleaner:
 
     @property
     def busy(self) -> bool:
-        """Whether a log is being compacted. If so, call `poll` as soon as the work in the thread finishes."""
+        """Whether a log is being compacted.
+
+        While this is true, call `poll` each time the cleaner thread finishes a piece of work.
+        """
         return self._steps is not None
 
     def is_cleaning(self, log: Log) -> bool:

@@ -138,9 +138,9 @@ class DataDirectory(LogDirectory):
 
     # Checkpoints
     def next_version(self) -> int:
-        """Return a new version number for the checkpoint offsets that the caller is collecting.
+        """Return a new version number for the offsets that the caller is about to write to a checkpoint file.
 
-        Worker threads write checkpoints later, and use this number to avoid overwriting newer contents.
+        A worker thread writes the file later. It uses the number to avoid overwriting newer offsets with older ones.
         """
         self._version += 1
         return self._version
@@ -218,7 +218,7 @@ class DataDirectory(LogDirectory):
         return max(flushed, self.written[checkpoint.HIGH_WATERMARKS].get(key, 0))
 
     def expected_logs(self) -> list[TopicPartition]:
-        """Return the partitions that had records in this directory according to the checkpoints."""
+        """Return the partitions that should have a log here, because the checkpoints show that they had records."""
         flushed, committed = self.written[checkpoint.RECOVERY_POINTS], self.written[checkpoint.HIGH_WATERMARKS]
         if self.clean_epoch is not None:
             return [key for key in {**flushed, **committed} if self.checkpointed_end(key)]
@@ -232,8 +232,8 @@ class DataDirectory(LogDirectory):
     def remove_from_checkpoints(self, key: TopicPartition, existing: Callable[[], Iterable[TopicPartition]]) -> None:
         """Remove a partition's old checkpoint entries before a new log is created for that partition.
 
-        `existing` returns the partitions that have a log. The entries of any other partition that has no log are
-        removed as well, so that recreating many partitions needs only one write.
+        `existing` returns the partitions that have a log. When a checkpoint file is rewritten, the entries of all
+        partitions without a log are removed too. Recreating many partitions therefore needs only one write.
         """
         with self._write_lock:
             self._invalidate_queued_writes()
@@ -244,7 +244,7 @@ class DataDirectory(LogDirectory):
                     self._replace(name, {other: o for other, o in self.written[name].items() if other in known})
 
     def _invalidate_queued_writes(self) -> None:
-        """Invalidate the checkpoint writes that are already queued for worker threads."""
+        """Make worker threads skip the checkpoint writes that are already queued, because those are outdated."""
         self._written_versions = dict.fromkeys(_CHECKPOINTS, self.next_version())
         self.high_watermarks_moved = True
 

@@ -113,7 +113,10 @@ def _update_paths(log: Log, directory: str) -> None:
 
 
 def _transfer_state(future: Log, current: Log) -> None:
-    """Transfer the in-memory state of `current` to `future`, since not all of it can be rebuilt from the records."""
+    """Transfer the producer state, leader epochs, offsets and config of the current log to its future log.
+
+    This is necessary because the future log cannot rebuild all of that state from the records that it has copied.
+    """
     assert future.log_end_offset == current.log_end_offset, "the future log must have caught up before the swap"
     snapshot_offset = future.producers.snapshot_offset
     future.producers, current.producers = current.producers, future.producers
@@ -138,14 +141,17 @@ def _set_topic_id(log: Log, topic_id: bytes) -> None:
 def _newest_epoch(log: Log) -> int:
     """Return the last leader epoch of a log.
 
-    For an empty log, return the last epoch that its leader epoch checkpoint had when the log was opened. An unclean
-    election adds an entry to that file even if the log has no records.
+    If the log is empty, return the last epoch that was in its leader epoch checkpoint file when the log was opened. An
+    unclean election adds an entry to that file even if the log has no records.
     """
     return log.latest_epoch if log.size else log.found_epoch
 
 
 def _contains(log: Log, other: Log) -> bool:
-    """Return whether the leader epochs and segment boundaries prove that `log` has every record of `other`."""
+    """Return whether `log` is known to have every record of `other`, which is another copy of the same partition.
+
+    The check compares leader epochs and end offsets, and requires that `log` has no missing segments.
+    """
     if not other.size:
         return True
     epoch, end = log.end_offset_for_epoch(other.latest_epoch)
@@ -211,9 +217,10 @@ class FutureLogs:
         return [*logs, *self._duplicates.get(key, ())]
 
     def detach(self, log: Log) -> None:
-        """Remove a log from the future, former and duplicate logs of its partition.
+        """Unregister a future, former or duplicate log, without closing or deleting it.
 
-        If the partition has no current log, a remaining duplicate becomes the current log.
+        If the partition has no current log but still has a duplicate (a second `topic-N` directory found at startup),
+        that duplicate becomes the current log.
         """
         key = (log.topic, log.partition)
         for table in (self._futures, self._former):
@@ -327,7 +334,7 @@ class FutureLogs:
         return future
 
     def finish(self) -> None:
-        """Finish replacing logs with their future logs: flush each new log and delete the old one.
+        """Complete the log directory moves that have been swapped: flush each new log and delete the log it replaced.
 
         Call this before a clean shutdown. It blocks and may raise OSError.
         """

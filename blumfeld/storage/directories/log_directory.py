@@ -120,7 +120,11 @@ class LogDirectory:
             self.on_failure(self)
 
     def durable_start(self, log: Log) -> int:
-        """Return the log start offset of `log`. Subclasses return the checkpointed value, which survives a crash."""
+        """Return the log start offset that `log` would have after a crash.
+
+        This base class has no checkpoint files, so it returns the value in memory. Subclasses return the checkpointed
+        value.
+        """
         return log.log_start_offset
 
     def schedule_deletion(self, path: str, due_ms: int) -> None:

@@ -226,9 +226,9 @@ def _recover(directory: DataDirectory, names: list[str], config: LogConfig, thre
 def _recover_batches(
     directory: DataDirectory, names: list[str], config: LogConfig, threads: Threads, count: int
 ) -> Iterator[tuple[int, list[Log]]]:
-    """Recover the logs in groups, first sequentially and then in threads.
+    """Open and recover the named logs, one at a time at first and in a thread pool if that turns out to be slow.
 
-    For each group, yield a pair: the size of the group, and the list of its logs that could be opened.
+    Progress is yielded as pairs: the number of logs just processed, and a list of those that could be opened.
     """
     clock = directory.clock
     done, started_at, waits = 0, clock.monotonic(), threads.voluntary_switches()

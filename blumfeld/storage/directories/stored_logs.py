@@ -1,4 +1,4 @@
-"""Describes a log on disk, so that the broker can decide whether to serve it, keep it unserved or delete it."""
+"""Describes a log on disk, so that the broker can decide whether to serve it, keep it as a stray log or delete it."""
 
 from __future__ import annotations
 

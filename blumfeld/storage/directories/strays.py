@@ -1,8 +1,8 @@
 """Stray logs: partition directories that are kept on disk but not served.
 
-A log becomes a stray when the broker cannot use it and nothing proves that its records may be deleted. Its directory is
-renamed to `topic-N.<unique>-stray`, as in Apache Kafka. Records that are cut off the end of a log, but may have been
-acknowledged, are also saved in a `-stray` directory.
+A log becomes a stray when the broker cannot use it but cannot be sure that its records are safe to delete. Its
+directory is renamed to `topic-N.<unique>-stray`, as in Apache Kafka. Records that are cut off the end of a log, but may
+have been acknowledged, are also saved in a `-stray` directory.
 
 Invariant: the broker never changes or deletes a stray log, except to remove the `.deleted` files that were already
 scheduled for deletion before the rename.

@@ -344,11 +344,13 @@ def append_as_follower(log: Log, records: Buffer, now_ms: int) -> AppendResult:
 
 
 def _append_plain_fetched(log: Log, records: memoryview, now_ms: int) -> AppendResult | None:
-    """Append non-transactional fetched batches that start at the log end offset and have the log's latest epoch.
+    """Append batches fetched from the leader, using the follower's fast path.
 
-    This is the follower's fast path. It updates the producer state directly after the write, without validating the
-    batches on a copy of that state, because the update cannot fail for such batches. Return None, without changing the
-    log, if any batch needs the general path.
+    The batches must be non-transactional, start at the log end offset and have the log's latest leader epoch. Return
+    None, without changing the log, if any batch needs the general path.
+
+    The general path first applies the batches to a copy of the producer state. The fast path instead updates the state
+    directly after the write, because the update cannot fail for such batches.
     """
     batch_infos: list[tuple[int, int, int]] = []
     by_producer: dict[int, list[HeaderFields]] = {}
@@ -425,7 +427,10 @@ def _split_fetched(log: Log, records: Buffer) -> tuple[list[RecordBatch], int]:
 
 
 def _stage_fetched(log: Log, batches: list[RecordBatch]) -> _Staged:
-    """Return the state changes to apply for fetched batches, without repeating the leader's validation."""
+    """Return the index entries and producer state changes that appending the fetched batches will cause.
+
+    The batches are not validated again, because the leader has already accepted them.
+    """
     staged = _Staged()
     for batch in batches:
         staged.batch_infos.append((batch.length, batch.last_offset, max_timestamps.of_batch(batch, log.config)))
@@ -489,9 +494,9 @@ def roll_back(log: Log, segment: Segment, size: int, error: OSError) -> AppendRe
 
 
 def memory_limit_error(log: Log, bound: MemoryBound) -> AppendResult:
-    """Return the error result for an append that exceeds the memory limit.
+    """Return the error result for an append that exceeds the memory limit of an in-memory broker.
 
-    The error code is the one that a full disk causes.
+    The error code is KAFKA_STORAGE_ERROR, as for a full disk.
     """
     return AppendResult(
         ErrorCode.KAFKA_STORAGE_ERROR,

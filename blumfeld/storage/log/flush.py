@@ -59,9 +59,10 @@ def flush(log: Log, up_to: int | None = None) -> int:
 
 
 def _has_unsynced_indexes(log: Log, end: int) -> bool:
-    """Return whether a segment below `end` has indexes that need syncing.
+    """Return whether a segment that starts below the offset `end` has index files that are not durable yet.
 
-    That is the case if the segment was sealed (closed for writing) after its last sync.
+    A segment's indexes are synced only once it is no longer the active segment. So this is true if the log has rolled
+    such a segment and has not synced it since.
     """
     return log.segments[-1].base_offset > log.sealed_to < end
 

@@ -61,7 +61,7 @@ def plain_header(view: memoryview, config: LogConfig, now_ms: int) -> HeaderFiel
     """Validate the header and CRC of a produced batch for the fast append path.
 
     Return the header fields if `view` holds exactly one valid batch, or None if full validation is needed. Use this
-    only for logs that keep the producer's compression and timestamps.
+    only for logs that neither recompress batches nor use LogAppendTime.
     """
     size = len(view)
     if size < HEADER_SIZE:
@@ -143,8 +143,8 @@ def check(
 ) -> list[ValidatedRecords | None]:
     """Validate the batches, running the checks in Kafka's order, and raise `AppendRejected` for the first error.
 
-    `validated` is the result of validating the first batch's records, if the caller has already done that. The return
-    value has such a result for each batch, or None for a batch whose records were not read.
+    `validated` is the result of validating the first batch's records, if the caller has already done that. Return a
+    list with the record validation result of each batch. An entry is None if the batch's records were not read.
     """
     for batch in batches:
         _check_bytes(batch, config, origin, leader_epoch)

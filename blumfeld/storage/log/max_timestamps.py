@@ -49,8 +49,8 @@ def is_unset(attributes: int, base_timestamp: int, max_timestamp: int) -> bool:
     """Return whether a producer left the max timestamp in a batch header unset.
 
     In a batch with LogAppendTime, the max timestamp always counts as set. In other batches, a negative value counts as
-    unset. So does a value below the base timestamp, unless compaction has stored a delete horizon in the base timestamp
-    field (KIP-534).
+    unset. A value below the base timestamp also counts as unset, unless compaction has stored a delete horizon in the
+    base timestamp field (KIP-534).
     """
     if attributes & APPEND_TIME_FLAG:
         return False
@@ -83,9 +83,10 @@ def of_batch(batch: RecordBatch, config: LogConfig) -> int:
 
 
 def of_scanned(header: HeaderFields, data: Buffer, config: LogConfig) -> int:
-    """Return the max timestamp of a batch, given the header and bytes that a segment scan yielded for it.
+    """Return the max timestamp of a batch that was read by a segment scan.
 
-    If the header lacks the timestamp, it is computed from the records.
+    `header` holds the batch's header fields, and `data` holds its bytes. If the max timestamp in the header is unset,
+    it is computed from the records.
     """
     return of_batch(RecordBatch(data), config) if is_unset_in(header) else header[MAX_TIMESTAMP]
 

@@ -142,8 +142,8 @@ def _add_hint(hints: dict[int, tuple[Segment, int]], offset: int, segment: Segme
 def _defer_to_thread(log: Log, request: _SegmentRead) -> ReadResult:
     """Return a result whose `blocking_read` performs the read in a worker thread.
 
-    If the log is truncated or the segment is removed in the meantime, the file name may belong to another segment. The
-    read then returns no records, and the caller retries.
+    If the log is truncated or the segment is removed before the read finishes, another segment may have taken over the
+    file name. The read then returns no records, and the caller retries.
     """
     segment = request.segment
     request.index_copy = segment.offset_index.copy()
@@ -276,9 +276,10 @@ class _SegmentRead:
         return self._result(start, data, position, end, next_offset)
 
     def _result(self, start: int, data: Buffer, position: int, end: int, next_offset: int) -> ReadResult:
-        """Build the read result that covers the segment file from byte `position` to byte `end`.
+        """Build a `ReadResult` with the batches between the file positions `position` and `end` of the segment.
 
-        `data` holds bytes that were already read from byte `start` on. They are reused if possible.
+        `data` holds bytes that were already read, beginning at the file position `start`. If they include the whole
+        range, the file is not read again.
         """
         if end == self.file_end and self.following is not None:
             _add_hint(self.hints, next_offset, self.following, 0)
@@ -337,7 +338,10 @@ class _SegmentRead:
             at += length + PREFIX_SIZE
 
     def _start(self) -> tuple[int, int]:
-        """Look up the range of file positions in which the requested batch starts."""
+        """Return the lowest and highest file position at which the batch with the requested offset can start.
+
+        The positions come from the offset index. The highest position is -1 if it is unknown.
+        """
         if self.file_end <= _SLACK_BYTES:
             return 0, -1  # Reading a small file is cheaper than loading its index.
         if self.index_copy is None:
@@ -353,7 +357,8 @@ class _SegmentRead:
     def _find_end(self, start: int, data: Buffer, position: int) -> tuple[int, int]:
         """Find the end of the last batch that fits within the read's size and offset limits.
 
-        Return that file position and the offset that follows the batch. The first batch must fit.
+        Return that file position and the offset that follows the batch. The caller must have checked that at least the
+        first batch fits.
         """
         limit = min(self.file_end, position + self.max_bytes)
         all_of_file = limit == self.file_end
@@ -411,10 +416,11 @@ def aborted_transactions(log: Log, start: int, end: int) -> list[AbortedTransact
 
 
 def preload_aborted(log: Log, start: int, result: ReadResult) -> Callable[[], ReadResult] | None:
-    """Return a function that finishes the read `result` and loads the transaction indexes for the offsets read.
+    """Return a function that does the disk I/O that a read_committed fetch still needs after `Log.read`.
 
-    Call the function in a worker thread, so that `aborted_transactions` does not block afterwards. Return None if
-    neither the read nor the indexes need disk access.
+    The function runs `result.blocking_read`, if it is set. It then loads the transaction indexes for the offsets that
+    were read, so that `aborted_transactions` does not block afterwards. Call the function in a worker thread. Return
+    None if neither the read nor the indexes need disk access.
     """
     read = result.blocking_read
     if read is None and (not len(result.records) or not _has_unloaded_index(log, start, result.next_offset)):

@@ -65,10 +65,10 @@ class Budget:
             raise WouldBlock
 
     def pause(self) -> None:
-        """Subtract `kernel.STEPS_PER_PAUSE` steps from the budget, and raise WouldBlock if the budget is exhausted.
+        """Charge the validation budget for `kernel.STEPS_PER_PAUSE` records or record headers.
 
-        A step is one record or one record header. The validation loop calls this method each time it has processed that
-        many steps.
+        The validation loop calls this method each time it has processed that many. Raise WouldBlock if the budget is
+        exhausted.
         """
         self.spend(kernel.STEPS_PER_PAUSE, 0)
 
@@ -177,9 +177,10 @@ def _payload_within(batch: RecordBatch, config: LogConfig, budget: Budget) -> by
 def _reject_records(
     batch: RecordBatch, data: bytes, earliest: int, latest: int, pause: Callable[[], None], *, needs_key: bool
 ) -> ValidatedRecords | None:
-    """Return an error result that lists the batch's records that lack a required key or have an invalid timestamp.
+    """Find the records of a batch that lack a required key or have an invalid timestamp.
 
-    Return None if there are no such records. A timestamp of -1 (no timestamp) is allowed.
+    Return an error result that lists those records, or None if there are none. A timestamp of -1 (no timestamp) is
+    allowed.
     """
     found, has_invalid_timestamp = kernel.find_invalid_records(
         data, batch.record_count, batch.base_timestamp, earliest, latest, needs_key, _MAX_RECORD_ERRORS, pause

@@ -133,9 +133,10 @@ def _open(log: Log, clean: bool, recovery_point: int, log_start_offset: int, hig
 
 # 1. Interrupted operations
 def _finish_interrupted(log: Log, names: list[str]) -> list[str]:
-    """Finish or undo the deletions and swaps that a crash interrupted.
+    """Finish or undo the segment deletions and segment replacements that a crash interrupted.
 
-    Return the remaining file names. `removal.py` describes the protocol.
+    Return the names of the files that remain in the log's directory. `removal.py` describes the steps of both
+    operations.
     """
     temporary = [
         name for name in names if name.endswith(_TEMPORARY_SUFFIXES) and not name.endswith(_RAFT_SNAPSHOT_DELETED)
@@ -255,7 +256,7 @@ def _detach_below(log: Log, start_offset: int) -> list[Segment]:
 
 
 def _remove_below_start(log: Log, segments: list[Segment], start_offset: int) -> None:
-    """Delete the files of the segments that `_detach_below` has removed from the log.
+    """Delete the files of `segments`, which lie below the log start offset and are no longer part of the log.
 
     If the log ends below its start offset, also empty the log. This happens if the log lost its tail in a power
     failure, or if its checkpointed start offset is corrupt (the file has no checksum). The two causes cannot be
@@ -374,9 +375,10 @@ class _Progress:
         self._last_report = log.log_dir.clock.monotonic()
 
     def reached(self, index: int, offset: int) -> None:
-        """Log the recovery progress if a report is due.
+        """Log how far recovery has progressed, at most once every `REPORT_SECONDS`.
 
-        The segments before `index` have been recovered, up to `offset`.
+        `index` is the index of the first segment that is not recovered yet, and `offset` is the offset that recovery
+        has reached.
         """
         now = self._log.log_dir.clock.monotonic()
         if now - self._last_report >= REPORT_SECONDS:
@@ -408,9 +410,9 @@ def _recover_segment(
 ) -> tuple[BadBatch | None, int]:
     """Validate a segment's batches, and rebuild the indexes, epochs and producer state from them.
 
-    Return a pair: the first error (None if there is none), and the end offset of the valid batches. `stored_starts` has
-    the epoch start offsets from the leader epoch file. They are used for epochs whose first batches were removed by
-    compaction.
+    Return a pair: the first error (None if there is none), and the end offset of the valid batches. `stored_starts`
+    maps each leader epoch to its start offset according to the leader epoch file. That offset is used if compaction has
+    removed the epoch's first batches.
     """
     segment.reset_indexes()
     base_offset = segment.base_offset
@@ -525,10 +527,10 @@ def _truncate_at_damage(
 
 
 def _save_tail(log: Log, index: int, position: int, end_offset: int, *, is_committed: bool) -> SavedTail | None:
-    """Create a stray log that preserves the data that recovery is about to truncate.
+    """Save the data that recovery is about to truncate in a new stray log, and return that stray log.
 
-    The data starts at byte `position` of the segment with the given index. It is not saved if it is only a torn last
-    write.
+    The data starts at byte `position` of `log.segments[index]`. Return None without saving anything if the data is only
+    an incomplete last write, or if the log directory keeps no stray logs.
     """
     if not log.log_dir.keeps_strays:
         return None

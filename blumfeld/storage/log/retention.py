@@ -21,10 +21,11 @@ if TYPE_CHECKING:
 
 
 def apply(log: Log, now_ms: int) -> int:
-    """Advance the log start offset as retention requires, then call `remove` and return its count of deleted segments.
+    """Apply retention.ms and retention.bytes to a log, and return the number of deleted segments.
 
-    `remove` deletes only the segments below the checkpointed start offset. If `has_pending_deletions` is true
-    afterwards, call `remove` again once the new offset is checkpointed. May raise OSError.
+    This advances the log start offset and then calls `remove`, which deletes only the segments below the checkpointed
+    start offset. If `has_pending_deletions` is true afterwards, call `remove` again once the new offset is
+    checkpointed. May raise OSError.
     """
     if log.config.delete:
         start = max(_start_offset_by_size(log), _start_offset_by_time(log, now_ms))

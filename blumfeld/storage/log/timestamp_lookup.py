@@ -123,7 +123,7 @@ def _search(
     earliest: int,
     check_batch: Callable[[HeaderFields], None],
 ) -> TimestampOffset | None:
-    """Return the first record at or after `timestamp` in a file range.
+    """Find the first record at or after `timestamp` between the positions `start` and `end` of a segment file.
 
     Records below the offset `earliest` are skipped. `check_batch` is called before a batch is decoded, and can raise an
     exception to prevent the decoding.
@@ -185,7 +185,11 @@ class _InlineView:
         return _search(self._log, self, start, segment.size, timestamp, earliest, _reject_expensive_batch)
 
     def read_at(self, position: int, size: int) -> Buffer:
-        """Read from the page cache within the lookup's byte budget, or raise `WouldBlock`."""
+        """Read bytes of a segment file without blocking.
+
+        Raise `WouldBlock` if they are not in the page cache, or if the timestamp lookup would exceed the number of
+        bytes that it may read on the event loop.
+        """
         data = self._file.read_cached(position, size) if size <= self._remaining_bytes else None
         if data is None:
             raise WouldBlock

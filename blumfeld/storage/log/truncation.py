@@ -129,7 +129,8 @@ def _end_before(log: Log, offset: int) -> int:
 def _begin_truncation(log: Log, offset: int) -> None:
     """Prepare a log for truncation by lowering its recovery point and checkpoints to `offset`.
 
-    This also invalidates the results of operations that are running in worker threads.
+    This also increments `log.generation`. Operations that are running in worker threads use that counter to detect the
+    truncation and discard their results.
     """
     with log.log_dir.lock:
         log.generation += 1

@@ -228,8 +228,8 @@ class Log:
     def last_stable_offset(self) -> int:
         """The last stable offset (LSO), up to which read_committed consumers can read.
 
-        It is the first offset of the oldest transaction that is open or whose marker is not yet below the high
-        watermark. It never exceeds the high watermark.
+        It is the first offset of the oldest unstable transaction. A transaction is unstable while it is open, and
+        afterwards until its marker is below the high watermark. The LSO never exceeds the high watermark.
         """
         unstable = self.producers.first_unstable_offset
         if unstable < 0:
@@ -461,10 +461,11 @@ class Log:
         return reading.aborted_transactions(self, start, end)
 
     def preload_aborted(self, start: int, result: ReadResult) -> Callable[[], ReadResult] | None:
-        """Return a function that finishes a read in a worker thread.
+        """Return a function that does the disk I/O that a read_committed fetch still needs after `read`.
 
-        The function also loads the transaction indexes for the range of the read, so that `aborted_transactions` will
-        not block. Call the function instead of `result.blocking_read`. Return None if no blocking work is needed.
+        Call the function in a worker thread, instead of `result.blocking_read`. It finishes the read and loads the
+        transaction indexes for the offsets that were read, so that `aborted_transactions` will not block. Return None
+        if no disk I/O is needed.
         """
         return reading.preload_aborted(self, start, result)
 
@@ -546,10 +547,11 @@ class Log:
         return removal.delete_old_segments(self, deletable, reason)
 
     def replace_segments(self, new: list[Segment], old: list[Segment]) -> None:
-        """Replace the `old` segments with sealed `.cleaned` segments, atomically with respect to crashes.
+        """Replace the `old` segments with their compacted versions, so that a crash leaves either the old or the new.
 
-        This method blocks, because it runs all three replacement steps of `removal.py`. The log cleaner instead calls
-        those steps separately, to keep syncs off the event loop.
+        `new` must hold sealed (no longer written) `.cleaned` segments. This method blocks, because it runs all three
+        replacement steps of `removal.py`. The log cleaner instead calls those steps separately, to keep syncs off the
+        event loop.
         """
         removal.prepare_replacement(self, new)
         removal.adopt_replacement(self, new, old)

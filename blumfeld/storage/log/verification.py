@@ -1,4 +1,4 @@
-"""Detects lost records in a log that opened without errors.
+"""Checks whether a log has lost records even though it was opened without errors.
 
 Opening a log reads only the part that was not flushed. Before a replica can be elected leader, these checks look for
 missing segment files and damaged batches in the flushed part. They read a bounded amount, newest segments first, and
@@ -52,7 +52,7 @@ def check_start(log: Log) -> None:
 
 
 def check_continuity(log: Log, from_offset: int, max_bytes: int) -> None:
-    """Raise `CorruptLog` if offsets are missing between two consecutive segments.
+    """Raise `CorruptLog` if two consecutive segments overlap or have a gap in offsets between them.
 
     Gaps below `from_offset` are allowed, because compaction creates them.
     """

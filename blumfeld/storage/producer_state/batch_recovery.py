@@ -2,8 +2,8 @@
 
 A producer snapshot stores only each producer's last batch. Without this module, a retry of one of the four earlier
 batches would get OUT_OF_ORDER_SEQUENCE_NUMBER. That error is fatal for an idempotent producer, although its records
-were written. Apache Kafka does return the error in this case, but the case is rare there because another replica
-usually leads during a restart.
+were written. Apache Kafka does return the error for such a retry. That rarely happens there, because another replica
+usually becomes the leader while a broker restarts.
 
 The log is searched at most once per producer, and only when that producer sends an unexpected sequence. The search
 covers only about `MAX_SEARCH_BYTES` of the log before the producer's oldest known batch.

@@ -96,7 +96,7 @@ class Snapshots:
     def write(self, states: ProducerStates, *, sync: bool = False) -> bool:
         """Write a snapshot of the producer state, and return whether a file was written.
 
-        The write is skipped if an equally recent snapshot exists.
+        The write is skipped if the state's end offset has not advanced since the last snapshot.
         """
         offset = states.end_offset
         if offset <= states.snapshot_offset:
@@ -110,7 +110,7 @@ class Snapshots:
     def load(self, states: ProducerStates, limit: int, lowest: int) -> None:
         """Load the producer state from the newest valid snapshot at or below the offset `limit`.
 
-        If there is no such snapshot, the state is reset to that of an empty log that ends at the offset `lowest`.
+        If there is no such snapshot, all producers are removed from the state, and its end offset is set to `lowest`.
         """
         for offset in [offset for offset in reversed(self.offsets) if offset <= limit]:
             try:

@@ -139,7 +139,7 @@ class Producer:
         return None
 
     def add(self, epoch: int, last_sequence: int, last_offset: int, offset_delta: int, timestamp: int) -> None:
-        """Record a written batch."""
+        """Add a batch that was written to the log to this producer's list of recent batches."""
         if epoch != self.epoch:
             self.batches.clear()
             self.epoch = epoch
@@ -230,7 +230,10 @@ class ProducerStates:
         return first
 
     def high_watermark_moved(self, high_watermark: int) -> None:
-        """Drop the completed transactions whose markers are now below the high watermark."""
+        """Stop tracking the completed transactions whose markers are now below the high watermark.
+
+        Those transactions no longer hold back the last stable offset.
+        """
         self.unreplicated = [entry for entry in self.unreplicated if entry[1] >= high_watermark]
 
     def expire(self, now_ms: int, after_ms: int) -> int:
@@ -274,7 +277,7 @@ class ProducerStates:
         return producer is not None and producer.txn_first_offset >= 0 and producer.epoch == epoch
 
     def is_fenced(self, producer_id: int, epoch: int) -> bool:
-        """Return whether the producer has already written with a higher epoch."""
+        """Return whether the producer has already written to this log with an epoch higher than `epoch`."""
         producer = self.by_id.get(producer_id)
         return producer is not None and epoch < producer.epoch
 
@@ -322,9 +325,10 @@ class ProducerStates:
         del self.verifications[producer.producer_id]
 
     def end_verification(self, batch: RecordBatch) -> None:
-        """Clear a producer's verification guard after a transactional batch or marker was written.
+        """Remove a producer's verification guard (KIP-890) after its transactional batch or marker is written.
 
-        A marker that bumps the epoch does not clear the guard of a transaction that has started in the new epoch.
+        There is one exception. With transaction version 2, the marker that ends a transaction already has the epoch of
+        the next transaction. If the guard has that same epoch, it belongs to the next transaction and is kept.
         """
         verification = self.verifications.get(batch.producer_id)
         if verification is None:
@@ -449,11 +453,13 @@ def _check_sequence(producer: Producer, batch: RecordBatch, verification: Verifi
 def stage_marker(
     producer: Producer, batch: RecordBatch, offset: int, *, fenced: bool = True, bumped: bool = False
 ) -> CompletedTransaction | Rejection | None:
-    """Apply a transaction marker to a working copy of a producer's state. Return the ended transaction or an error.
+    """Validate a transaction marker and apply it to a working copy of its producer's state.
 
-    Return None if the transaction has no data in this log or compaction has emptied the batch. `bumped` is true if
-    every marker increases the epoch (transaction version 2), so that a marker with the current epoch is a late
-    duplicate.
+    Return the transaction that the marker ends, or an error code and message if the marker is rejected. Return None if
+    the transaction has no data in this log, or if compaction has removed the marker's record.
+
+    `bumped` is true if every marker increases the producer epoch (transaction version 2). In that case, a marker that
+    has the same epoch as the open transaction is a late duplicate, and is rejected.
     """
     marker = read_marker(batch)
     if marker is None:
@@ -526,9 +532,9 @@ def replay(states: ProducerStates, batch: RecordBatch) -> tuple[CompletedTransac
 
 
 def replay_plain(states: ProducerStates, recent: dict[int, list[HeaderFields]]) -> None:
-    """Update the producer state from the headers of recovered or replicated non-transactional batches.
+    """Apply non-transactional batches to the producer state during recovery or replication, without validation.
 
-    `recent` holds the latest batch headers of each producer ID. This function clears `recent` when it is done.
+    `recent` maps each producer ID to the headers of its latest batches. This function clears `recent` when it is done.
     """
     for producer_id, headers in recent.items():
         producer = states.get_or_create(producer_id)

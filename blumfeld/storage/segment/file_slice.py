@@ -32,8 +32,8 @@ class FileSlice:
     def __init__(self, log: Log, segment: Segment, generation: int, position: int, size: int) -> None:
         """Create the file slice.
 
-        `generation` is the value that the log's truncation counter had before the read. If the counter differs later,
-        the log has been truncated.
+        `generation` is the value of `log.generation` from before the batches were located. Every truncation increments
+        that counter, so a different value later means that the log has been truncated.
         """
         self._log = log
         self._segment = segment

@@ -28,7 +28,8 @@ TOO_MANY_OPEN_FILES = (errno.EMFILE, errno.ENFILE)
 class DataFile:
     """A segment's `.log` file, which is opened on demand.
 
-    Hot paths access `file` directly and set `recent`, which protects the file from the next eviction.
+    Hot paths access `file` directly. They must also set `recent`, so that the cache of open files skips this file once
+    when it looks for a file to close.
     """
 
     __slots__ = ("_open_files", "closing", "create_directory", "file", "path", "pins", "recent")
@@ -144,7 +145,10 @@ class OpenFiles:
                 file.close()
 
     def pin(self, data_file: DataFile) -> File:
-        """Open a file and keep it open until `unpin` is called. This never evicts other files, so it is thread-safe."""
+        """Open a segment file if necessary, and keep it open until `unpin` is called.
+
+        This method is thread-safe, because it never closes other files to stay within the limit on open files.
+        """
         with self._lock:
             file = data_file.file if data_file.file is not None else self._open(data_file, create=False)
             data_file.pins += 1

@@ -147,7 +147,10 @@ class Index:
         return self._body is not None
 
     def copy(self) -> Self:
-        """Return a read-only copy for a worker thread. The copy loads the file itself, outside the cache."""
+        """Return a read-only copy of the index for use in a worker thread.
+
+        The copy reads the index file on its own, and does not use the shared cache of loaded indexes.
+        """
         copy = type(self)(self._loaded, self.path, self.base_offset, self.max_bytes, new=False)
         copy._original = self
         copy._size, copy._tail = self._size, bytearray(self._tail)
@@ -230,7 +233,7 @@ class Index:
         return body
 
     def _check(self, body: bytearray) -> None:
-        """Raise `CorruptIndex` if the first and last entries are invalid or out of order."""
+        """Check the first and last index entries, and raise `CorruptIndex` if they are invalid or out of order."""
         raise AssertionError("subclasses must implement _check")
 
     def write(self) -> None:
@@ -363,7 +366,7 @@ class OffsetIndex(Index):
         return (_unpack_int32(body, (entry << 3) + 4)[0] if entry >= 0 else 0), end
 
     def boundary_before(self, position: int, nonblocking_bytes: int | None = None) -> int:
-        """Return the last indexed batch position at or before `position`, or 0 if there is none."""
+        """Return the file position of the last indexed batch that starts at or before `position`, or 0 if none does."""
         tail = self._tail
         if tail and _unpack_int32(tail, 4)[0] <= position:
             entry = _floor_int32(tail, len(tail) >> 3, 4, position)
@@ -373,7 +376,7 @@ class OffsetIndex(Index):
         return int(_unpack_int32(body, (entry << 3) + 4)[0]) if entry >= 0 else 0
 
     def last_position(self) -> int:
-        """Return the file position in the last entry, or 0 if the index is empty."""
+        """Return the segment file position of the last indexed batch, or 0 if the index is empty."""
         data = self._tail or self._content()
         return int(_unpack_int32(data, len(data) - 4)[0]) if data else 0
 
@@ -403,7 +406,7 @@ class TimeIndex(Index):
 
     Each entry holds the largest timestamp so far and the last offset of the batch that contains that timestamp.
 
-    Room for one entry is reserved for the final entry that is added when the segment is rolled or closed.
+    The last slot of the index is reserved, because a final entry is added when the segment is rolled or closed.
     """
 
     __slots__ = ()

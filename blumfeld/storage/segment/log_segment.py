@@ -194,7 +194,10 @@ class Segment:
         return first
 
     def index_batch(self, position: int, size: int, last_offset: int, max_timestamp: int) -> None:
-        """Update the max timestamp for a written batch, and add index entries if they are due."""
+        """Update the segment's max timestamp and indexes for a batch that has been written.
+
+        Index entries are added only if more than index.interval.bytes were written since the previous entry.
+        """
         if position == 0:
             self._first_timestamp = max_timestamp
         largest = self._max_timestamp

@@ -105,9 +105,10 @@ class TransactionIndex:
         return False
 
     def reaches(self, end: int) -> bool:
-        """Return whether a search for aborted transactions below the offset `end` can stop at this index.
+        """Return whether later segments can be skipped in a search for aborted transactions that start below `end`.
 
-        Only the entries that are already in memory are considered.
+        That is the case if the last stable offset in this index's last entry is at least `end`. The file is not read,
+        so the result is False if the entries are not in memory.
         """
         content = self._content or self._preloaded or b""
         last = len(content) // ENTRY.size - 1

@@ -77,6 +77,6 @@ class _EventLogHandler(logging.Handler):
 
 
 def _assignment(text: str) -> str:
-    """Shorten aiokafka's assignment message to a sorted list of partitions."""
+    """Shorten aiokafka's log message about a consumer's partition assignment to a sorted list of the partitions."""
     partitions = sorted(f"{topic}-{number}" for topic, number in _PARTITION.findall(text))
     return f"is assigned {', '.join(partitions) or 'nothing'}"

@@ -174,7 +174,7 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
             self._schedule_iteration()
 
     def when_resumed(self, callback: Callable[..., object], *arguments: Any) -> None:
-        """Defer an event until the process is resumed."""
+        """Schedule a callback to run when this paused process is resumed."""
         self._deferred.append((callback, arguments))
 
     # --- Callbacks and timers ---

@@ -62,7 +62,10 @@ class Link:
 
 
 class PortLink:
-    """A link as seen by the connections to one server port. A port can be blocked without cutting the whole link."""
+    """A view of a network link that applies only to the connections to one server port.
+
+    It allows a test to block one port without cutting the whole link.
+    """
 
     __slots__ = ("_link", "_port", "latency_s", "when_open")
 

@@ -4,8 +4,8 @@
 `_received` holds bytes that arrived and are unread. The kernel accepts only what fits the window, so a slow reader
 causes backpressure and `pause_writing`.
 
-While a link is cut, segments wait in order. After `RETRANSMIT_TIMEOUT_S` the sender's kernel drops the connection. A
-peer that only reads never notices the cut.
+While a link is cut, segments wait in order. After `RETRANSMIT_TIMEOUT_S` the sender's kernel drops the connection. An
+end of the connection that sends nothing never notices the cut.
 """
 
 from __future__ import annotations
@@ -151,7 +151,7 @@ class SimulatedTransport(asyncio.Transport):
             self.loop.call_on_io(self._lose, TimeoutError(errno.ETIMEDOUT, os.strerror(errno.ETIMEDOUT)))
 
     def _acknowledge(self, size: int) -> None:
-        """Reopen the TCP window by the `size` bytes that the peer process has read."""
+        """Free `size` bytes of the TCP send window, because the process at the other end has read that many bytes."""
         blocked = bool(self._buffer) or self._is_writing_paused
         self._unread -= size
         if blocked:

@@ -107,7 +107,10 @@ class Universe:
         heappush(self._queue, (when, self.random.random(), self._scheduled_count, happens, arguments))
 
     def next_number(self) -> int:
-        """Return the next sequence number. Objects use it as an identity that is the same in every run."""
+        """Return a new unique number, which simulated objects use as an ID.
+
+        Unlike a memory address, the number is the same in every run with the same seed.
+        """
         self._numbers += 1
         return self._numbers
 
@@ -210,7 +213,10 @@ class Universe:
         self._queue.clear()
 
     def abandon(self, loop: SimulatedLoop) -> None:
-        """Keep references to an ended process's tasks, so that garbage collection does not run their cleanup code."""
+        """Keep references to the unfinished tasks of a simulated process that has ended.
+
+        Otherwise garbage collection would close their coroutines and run their cleanup code.
+        """
         tasks = {task for task in asyncio.all_tasks(loop) if not task.done()}
         for task in tasks:
             task._log_destroy_pending = False  # type: ignore[attr-defined]
