@@ -212,7 +212,7 @@ async def _start_registry(registry: RegistryProcess, address: str, stopping: asy
 
 
 def _with_current_listener(ready: Ready, node: Node, paths: list[str]) -> Ready:
-    """Update the broker's address in the ready files at `paths`, so that health checks use the current address.
+    """Write the current address of the broker's first listener to the ready files at `paths`, for health checks.
 
     A ready file is the JSON file in which a running node publishes its address. `ready` is the previous content, and
     the updated content is returned.

@@ -70,8 +70,9 @@ def _find_logs(
 ) -> tuple[dict[int, tuple[int, int]], tuple[bytes, ...]]:
     """Find the logs of one partition's replicas on the nodes being repaired.
 
-    Return a pair. The first item maps the broker ID of each replica found to its log's (last leader epoch, end offset).
-    The second item has the log directory ID of every replica of the partition.
+    Return a pair. The first item maps the broker ID of each readable replica to its (last leader epoch, end offset).
+    A readable replica that has no log yet maps to (-1, 0). The second item has the log directory ID of every replica of
+    the partition.
     """
     ends, directories = {}, []
     for replica in partition.replicas:

@@ -136,7 +136,7 @@ def compensate_for_lost_metadata(repair: Repair, draft: Draft, nodes: Sequence[S
     """Edit the `draft` metadata so that brokers keep their records even though some metadata records were lost.
 
     Topics that have logs but no metadata are recreated. Every topic that does not set `retention.ms` gets
-    `retention.ms=-1`, in case that config was lost.
+    `retention.ms=-1`, in case that config was lost. `__consumer_offsets` and `__transaction_state` are exempt.
     """
     holders: dict[tuple[str, int], list[StoppedNode]] = {}
     for node in nodes:

@@ -97,7 +97,7 @@ class BatchFilter:
     def retained_offsets(self) -> set[int]:
         """Return the last offset of each data batch that compaction must keep even if the batch becomes empty.
 
-        These batches are the last batch of the segment and the last batch of each active producer.
+        These are the last batch of the group of segments being compacted, and the last batch of each active producer.
         """
         return {self.upper - 1, *(last_offset for last_offset, _ in self.last_batches.values())}
 

@@ -1,9 +1,10 @@
 """Compute and persist the target assignments of groups.
 
-The assignment of a small group is computed while the heartbeat is handled. The assignment of a large group is computed
-in the background, in time slices. Each slice computes for less than a millisecond or writes a limited number of
-records. The members' target assignments are written first, and the assignment epoch is written last. Until the epoch is
-written, the members keep their current assignments, and a crash restarts the computation.
+The assignment of a small group is computed while the request (a heartbeat or a classic JoinGroup) is handled. The
+assignment of a large group is computed in the background, in time slices. Each slice computes for less than a
+millisecond or writes a limited number of records. The members' target assignments are written first, and the assignment
+epoch is written last. Until the epoch is written, the members keep their current assignments, and a crash restarts the
+computation.
 """
 
 from __future__ import annotations

@@ -97,9 +97,9 @@ class StreamsGroup(ModernGroup[StreamsMember]):
         return ErrorCode.ILLEGAL_GENERATION if in_transaction else ErrorCode.STALE_MEMBER_EPOCH
 
     def _owned_all_since(self, member: StreamsMember, request: OffsetCommitRequest, epoch: int) -> bool:
-        """Return whether the member owns the active task for each partition in an OffsetCommit request (KIP-1251).
+        """Return whether the member owns the active task for each partition in an offset commit (KIP-1251).
 
-        Each task must have been assigned to the member in `epoch` or earlier.
+        The commit may be transactional. Each task must have been assigned to the member in `epoch` or earlier.
         """
         readers = {} if self.topology is None else self.topology.readers
         for topic in request.topics:
