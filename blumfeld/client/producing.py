@@ -57,11 +57,11 @@ def records_of(messages: Sequence[Message], now_ms: int) -> list[Record]:
 
 
 class Producer:
-    """A non-idempotent producer that sends the messages of each `send` call as one batch per partition.
+    """A producer that sends the messages of each `send` call as one batch per partition.
 
     Keyed records are partitioned by murmur2. Within one call, all records without a key go to the same partition.
-    Successive calls choose that partition round-robin. A retry can write duplicates; use `IdempotentProducer` to avoid
-    that.
+    Successive calls choose that partition round-robin. The default sender is not idempotent, so a retry can write
+    duplicates; use `IdempotentProducer` to avoid that.
     """
 
     def __init__(self, cluster: ClusterClient, delivery: Sender | None = None) -> None:

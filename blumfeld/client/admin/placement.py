@@ -220,7 +220,7 @@ class _Planner:
         return {broker: share + (rank < remainder) for rank, broker in enumerate(fullest_first)}
 
     def _sweep(self, quotas: Mapping[int, int] | None, *, existing: bool, within_topic: bool) -> bool:
-        """Visit each replica once, and move it to a broker that holds fewer replicas if possible.
+        """Visit each replica once, and move it to a broker that holds at least two fewer replicas if possible.
 
         Return whether any replica moved.
         """

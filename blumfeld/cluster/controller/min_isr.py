@@ -65,7 +65,7 @@ def validate_min_isr_change(
 ) -> ApiError:
     """Return an error if a config change would override or remove the cluster-wide min.insync.replicas.
 
-    Eligible leader replicas (ELR) depend on that cluster-wide value.
+    The check applies only while eligible leader replicas (ELR) are enabled, because they depend on that value.
     """
     is_set = state.image.features.has_eligible_replicas and MIN_IN_SYNC in changes
     if not is_set or resource.type != ConfigResourceType.BROKER:

@@ -188,7 +188,7 @@ def _last_known(
     """Return the partition's last known ELR after this change.
 
     A replica is listed if it was in the ISR, the ELR or the last known ELR before the change, and is in neither the ISR
-    nor the ELR afterwards.
+    nor the ELR afterwards. Brokers that are no longer in `replicas` are left out.
     """
     known = dict.fromkeys((*partition.last_known_elr, *partition.isr, *partition.elr))
     return tuple([r for r in known if r not in isr and r not in eligible and r in replicas])

@@ -59,7 +59,7 @@ class Eligibility:
             self.floor, self.is_blank = START, False
 
     def note_voter(self, node_id: int, end: OffsetAndEpoch) -> None:
-        """Record the log end that another voter reported, and raise this replica's vote floor if it is lower.
+        """Record the log end that another voter reported, and raise this replica's vote floor to at least that end.
 
         The vote floor is the position that a candidate's log must reach to get this replica's vote.
         """

@@ -97,8 +97,8 @@ class Isr:
     def on_brokers_changed(self, brokers: Iterable[int]) -> None:
         """Allow the given brokers to be proposed for the ISR again, because their registrations have changed.
 
-        If the controller rejects a broker as ineligible, the leader stops proposing that broker until its registration
-        changes.
+        If the controller rejects a broker as ineligible, `LeaderState.maybe_expand_isr` skips that broker until its
+        registration changes or an ISR is committed. A new fetch from the broker can still trigger a proposal.
         """
         if self.ineligible:
             self.ineligible = self.ineligible.difference(brokers)

@@ -48,8 +48,8 @@ def salvage(disk: Disk, directory: str) -> Salvaged:
     """Read as much as possible from a damaged metadata directory, without changing it.
 
     Each snapshot is tried as the starting point, newest first, and then the start of the log. The first attempt that
-    loses no metadata is returned. If every attempt loses some, the attempt from the newest snapshot is returned. Raises
-    OSError.
+    loses no metadata and ends no earlier than the attempt from the newest snapshot is returned. If there is none, the
+    attempt from the newest snapshot is returned. Raises OSError.
     """
     if not disk.exists(directory):
         return Salvaged()
