@@ -381,9 +381,9 @@ def _led_by(broker_id: int) -> Callable[[PartitionRegistration], bool]:
 def fence_expired_broker(state: ControllerState, scan: PartitionScan) -> Decision[bool]:
     """Fence the broker whose heartbeat session expired first, if there is one.
 
-    The result's `response` field is True if this function should run again. Only one broker is fenced per call, so that
-    the next call sees the resulting metadata. If the broker leads many partitions, each call elects new leaders for
-    some of them, and the last call fences the broker. `scan` records the progress between calls.
+    The result's `response` field is True if this function should run again. A call fences at most one broker, so that
+    the next call sees the resulting metadata. If the broker leads many partitions, their new leaders are elected over
+    several calls, and the last call fences the broker. `scan` records the progress between calls.
     """
     for broker_id in state.sessions.expired(state.now):
         session = state.sessions.get(broker_id)

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 
 class GroupShardState(NamedTuple):
-    """The state and services of one `__consumer_offsets` partition that all group types share."""
+    """The objects that all group types share. Each `__consumer_offsets` partition has its own instance."""
 
     # A group ID is in either `classic` or `modern`, never in both.
 
