@@ -7,7 +7,7 @@ WORKDIR /src
 # interpreted. Pass --build-arg BLUMFELD_KERNEL=compiled to fail the build instead.
 ARG BLUMFELD_KERNEL=auto
 RUN apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev \
-    || echo "Cannot install a C compiler: the kernel will run interpreted."
+    || echo "Cannot install a C compiler: Blumfeld will process records in pure Python."
 COPY pyproject.toml hatch_build.py README.md LICENSE ./
 COPY blumfeld ./blumfeld
 RUN pip install --no-cache-dir --prefix=/install '.[oauth,patterns,schemas,tls]'

@@ -47,7 +47,7 @@ class KernelBuildHook(BuildHookInterface):
         except build["CompilationFailed"] as error:
             if os.environ.get("BLUMFELD_KERNEL") == "compiled":
                 raise
-            self.app.display_warning(f"The kernel will run interpreted, which is slower. {error}")
+            self.app.display_warning(f"Blumfeld will process records in pure Python, which is slower. {error}")
             return
         if version == "editable":
             build["install_in_place"](files)

@@ -84,9 +84,9 @@ _START = (
         default=None,
         help=(
             "Named set of defaults for the broker properties. The profile is saved in the data directory for later "
-            "starts. The default is `durable` in the container image. It is also `durable` if the broker properties "
-            "set the node's ID, roles, listeners or voters, unless --brokers, --port or --data is given.  "
-            "[default: dev]"
+            "starts.  [default: `durable` in the container image, or when the properties set node.id, process.roles, "
+            "listeners or controller.quorum.voters and you give none of --brokers, --port and --data; otherwise "
+            "`dev`]"
         ),
     ),
     click.option(

@@ -123,7 +123,10 @@ class Variables:
             )
         for name in _UNENFORCEABLE:
             if self.text(name) not in ("", "*", "**"):
-                raise ValueError(f"The registry cannot enforce {PREFIX}{name}. Remove the variable.")
+                raise ValueError(
+                    f"The registry does not support the security setting {PREFIX}{name}. Remove the variable to start "
+                    "without that setting."
+                )
 
     def unused(self) -> list[str]:
         """Return the names of the `SCHEMA_REGISTRY_*` variables that are set but were never read.

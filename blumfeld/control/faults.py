@@ -80,8 +80,8 @@ def add(
     without_group = sorted(key.name for key in apis if group is not None and not can_name_group(key))
     if without_group:
         raise BadRequest(
-            f"the `group` argument cannot match {' or '.join(without_group)} requests, which name no group: "
-            "use `client_id` instead"
+            f"the `group` argument cannot match {' or '.join(without_group)} requests, because they contain no group "
+            "ID: use `client_id` instead"
         )
     code = None if error is None else parse_error(error)
     entropy = node.member.env.entropy

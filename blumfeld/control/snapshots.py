@@ -103,7 +103,7 @@ async def save(node: Node, *, name: str, offset: int = -1) -> int:
     """Save or overwrite the snapshot `name` of this node's logs and metadata, and return the metadata log offset."""
     snapshots = node.component(_Snapshots)
     if name not in snapshots and len(snapshots) >= MAX_SNAPSHOTS:
-        raise BadRequest(f"the limit of {MAX_SNAPSHOTS} snapshots is reached: delete one with snapshots/forget")
+        raise BadRequest(f"the limit of {MAX_SNAPSHOTS} snapshots is reached: delete one with POST /snapshots/forget")
     await wait_for_offset(node, offset)
     image, now_ms = node.member.image, node.member.env.clock.time_ms()
     views = [_LogView(log) for log in node.logs.logs() if log.topic_id in image.topics.by_id]

@@ -49,7 +49,10 @@ def _run_python(directory: Path, *arguments: str) -> None:
     command = [sys.executable, "-c", *arguments]
     result = subprocess.run(command, cwd=directory, capture_output=True, text=True, errors="replace", check=False)  # noqa: S603
     if result.returncode:
-        raise CompilationFailed(f"Compiling the kernel failed:\n{(result.stdout + result.stderr)[-2000:]}")
+        raise CompilationFailed(
+            "Failed to compile Blumfeld's optional C extension (blumfeld.kernel). Check that mypyc, a C compiler and "
+            f"the Python headers are installed. Build output:\n{(result.stdout + result.stderr)[-2000:]}"
+        )
 
 
 def install_in_place(files: list[Path]) -> None:

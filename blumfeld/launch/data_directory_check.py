@@ -49,8 +49,8 @@ def check_new_plan(plan: Plan, data: str) -> None:
             is_alone = not is_log_directory(os.path.join(data, str(node.id + 1)))
             hint = f", or use --data {node.directory}" if is_alone else ""
             raise PlanError(
-                f"{data} has the logs of broker {node.id} of the cluster {found}, but no {PLAN_FILE}. "
-                f"Restore that file from a backup{hint}"
+                f"{data} has the logs of broker {node.id} of the cluster {found}, but its {PLAN_FILE} file is "
+                f"missing. Restore that file from a backup{hint}"
             )
 
 

@@ -259,8 +259,8 @@ def _read(path: str) -> Settings:
         return NO_SETTINGS
     except (ValueError, KeyError, TypeError) as error:
         raise PlanError(
-            f"cannot read the kept settings in {path} ({type(error).__name__}: {error}). Restore the file from a"
-            " backup, or delete it and give --profile, --config and --set again"
+            f"cannot read the settings that an earlier start saved in {path} ({type(error).__name__}: {error}). "
+            "Restore the file from a backup, or delete it and give --profile, --config and --set again"
         ) from error
     return settings
 

@@ -21,7 +21,10 @@ def check_node(data: str, node_id: int, cluster_id: str | None) -> None:
         raise PlanError(f"{data} has no {PLAN_FILE}. Specify the directory that was given to `blumfeld up --data`")
     plan = Plan.load(os.path.join(data, PLAN_FILE))
     if plan.cluster_id != cluster_id:
-        raise PlanError(f"{data} holds cluster {plan.cluster_id}, but --bootstrap reaches cluster {cluster_id}")
+        raise PlanError(
+            f"{data} belongs to cluster {plan.cluster_id}, but the bootstrap server belongs to cluster {cluster_id}. "
+            "Set --data and --bootstrap to the same cluster"
+        )
     nodes = [node.id for node in plan.nodes]
     if node_id not in nodes:
         raise PlanError(f"{data} has no node {node_id}: its nodes are {', '.join(map(str, nodes))}")

@@ -192,7 +192,10 @@ class _Declarations:
             except OSError as error:
                 raise LookupError(f"cannot read {error.filename or path}: {error.strerror}") from error
             except ValueError as error:
-                raise LookupError("the path is invalid, or the file has a malformed \\u escape") from error
+                raise LookupError(
+                    f"cannot read {path!r}: the file has a malformed \\u escape, or its path has an invalid "
+                    "character. Write each literal backslash in the file as \\\\, or correct the path"
+                ) from error
 
         return lookup
 

@@ -572,7 +572,8 @@ def _check_multi_broker(request: StartOptions, given: Config, count: int) -> Non
                 name,
                 given.text(name),
                 "--set",
-                reason="The option --data gives each broker its own directory. Remove the property, or omit --data",
+                reason="This property cannot be combined with --data, which already sets each broker's log directory. "
+                "Remove the property, or omit --data",
             )
 
 

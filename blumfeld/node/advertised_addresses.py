@@ -61,8 +61,9 @@ async def own_host(config: Config, listeners: Listeners, names: Resolver) -> str
         return LOOPBACK
     host = socket.gethostname()
     _log.warning(
-        "Advertising this node to other nodes as %s, although no non-loopback address was found for that host "
-        "name. Set advertised.listeners to addresses that the other nodes can reach",
+        "Advertising this node to other nodes as %s, but they may be unable to connect: that host name does not "
+        "resolve to a non-loopback address of this host. Set advertised.listeners to addresses that the other nodes "
+        "can reach",
         host,
     )
     return host

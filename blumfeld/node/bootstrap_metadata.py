@@ -137,7 +137,10 @@ def parse_user(text: str, entropy: Entropy) -> UserScramCredentialRecord:
         raise StartError(f"--add-scram: iterations must be from {MIN_ITERATIONS} to {MAX_ITERATIONS}")
     user, password = fields.get("name"), fields.get("password")
     if not user or (password is None and not (salt and salted)):
-        raise StartError("--add-scram requires name and either password, or salt and saltedpassword")
+        raise StartError(
+            "--add-scram requires the fields `name` and `password`. Instead of `password`, you can give both `salt` "
+            "and `saltedpassword`"
+        )
     if password is None:
         return credential(kind, user, salted, salt, iterations)
     if salt:

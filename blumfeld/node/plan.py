@@ -160,8 +160,8 @@ class Plan:
                 return cls._read(json.load(file), os.path.dirname(os.path.abspath(path)))
         except (ValueError, KeyError, TypeError) as error:
             raise PlanError(
-                f"{path} is not a valid cluster plan ({type(error).__name__}: {error}). Restore it from a "
-                "backup, or choose another --data directory"
+                f"{path}, the file that lists the cluster's nodes, is invalid ({type(error).__name__}: {error}). "
+                "Restore it from a backup, or choose another --data directory"
             ) from error
 
     @classmethod

@@ -68,7 +68,9 @@ def read_indexes(body: bytes) -> tuple[list[int], bytes]:
             return indexes or [0], body[position:]
     except (IndexError, ProtocolError):
         pass
-    raise ValueError("the schema registry prefix has invalid message indexes")
+    raise ValueError(
+        "the Protobuf message indexes after the schema ID are invalid, so the message type cannot be determined"
+    )
 
 
 def write_indexes(indexes: Sequence[int]) -> bytes:

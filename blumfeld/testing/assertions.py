@@ -60,8 +60,8 @@ class _Search:
         blocked = list(filter(self._matcher, self._kafka._run(blocked_records(self._kafka._cluster, self._topic))))
         if blocked:
             raise AssertionError(
-                f"{self._topic} has unexpected committed records with {self._matcher}, which read_committed consumers "
-                f"will receive when an earlier open transaction ends {_listing(blocked, self._matcher)}"
+                f"{self._topic} has unexpected committed records with {self._matcher}. An earlier open transaction "
+                f"hides them from read_committed consumers until it ends {_listing(blocked, self._matcher)}"
             )
 
     def failure(self, times: int | None) -> AssertionError:

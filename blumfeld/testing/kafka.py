@@ -139,8 +139,8 @@ class Kafka:
         """
         if self._controlled is None:
             raise RuntimeError(
-                f"the cluster at {self.bootstrap_servers} is external: only brokers started by a Cluster can be "
-                "controlled"
+                f"cannot control the brokers at {self.bootstrap_servers}, because they are external to this test: "
+                "start the brokers with blumfeld.testing.Cluster instead"
             )
         return self._controlled
 
@@ -607,7 +607,8 @@ class Kafka:
         quiet_s = arguments.seconds("quiet", quiet)
         if quiet_s and times is None:
             raise ValueError(
-                "quiet= waits for duplicate records, so it requires an exact record count; for example, add times=1"
+                "`quiet` requires `times`: it waits to check that no more than `times` matching records arrive; for "
+                "example, add times=1"
             )
         if times == 0 and timeout is not None:
             quiet_s = max(quiet_s, timeout_s)

@@ -172,7 +172,7 @@ async def test_quotas_are_set_and_removed(guarded: Cluster, tmp_path: Path) -> N
         assert [row["request percentage"] for row in (await surfer.get("/access/quotas")).rows()] == ["12.5"]
         await surfer.send(one, "Save", producer_byte_rate="")
         for fields, complaint in (
-            ({"user": "alice", "ip": "127.0.0.1"}, "A quota applies to a user"),
+            ({"user": "alice", "ip": "127.0.0.1"}, "For an IP quota, enter only the IP address"),
             ({"user": "alice", "producer_byte_rate": "much"}, "invalid quota 'much'"),
             ({"user": "alice", "producer_byte_rate": "0"}, "must be greater than 0"),
         ):

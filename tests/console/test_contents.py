@@ -104,5 +104,5 @@ def test_malformed_records_cannot_crash_the_avro_decoder() -> None:
         *({"type": "array", "items": items} for items in ("null", empty, {"type": "fixed", "name": "f", "size": 0})),
         {"type": "record", "name": "Two", "fields": twice},
     ):
-        with pytest.raises(ValueError, match="cannot be decoded safely"):
+        with pytest.raises(ValueError, match="decoding it could exhaust memory"):
             avro(json.dumps(schema))

@@ -54,7 +54,10 @@ def test_missing_plan_file_is_not_recreated_over_existing_logs(tmp_path: Path) -
     (tmp_path / "data" / PLAN_FILE).unlink()
     before = contents(tmp_path / "data")
     output = failed_start_output("--data", str(tmp_path / "data"))
-    assert f"but no {PLAN_FILE}. Restore that file from a backup, or use --data {tmp_path / 'data' / '1'}" in output
+    assert (
+        f"{PLAN_FILE} file is missing. Restore that file from a backup, or use --data {tmp_path / 'data' / '1'}"
+        in output
+    )
     assert contents(tmp_path / "data") == before
     with running(tmp_path, "--data", str(tmp_path / "data" / "1")) as broker:
         assert [record.value for record in broker.kafka.consume("t")] == [b"kept"]

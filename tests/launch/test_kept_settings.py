@@ -116,7 +116,7 @@ def test_single_broker_log_directory_shares_its_clusters_settings(tmp_path: Path
 
 def test_a_damaged_settings_file_stops_the_start(tmp_path: Path) -> None:
     (tmp_path / LOG_DIRECTORY_FILE).write_text('{"profile": 1')
-    with pytest.raises(PlanError, match=f"cannot read the kept settings in .*{LOG_DIRECTORY_FILE}"):
+    with pytest.raises(PlanError, match=f"settings that an earlier start saved in .*{LOG_DIRECTORY_FILE}"):
         resolve(StartOptions(settings=(f"log.dirs={tmp_path}",)), {})
 
 

@@ -95,11 +95,11 @@ def test_invalid_acl_line_is_rejected(line: str) -> None:
     [
         ("alice:secret", "must be in the form"),
         ("SCRAM-SHA-1=[name=a,password=topsecret]", "one of SCRAM-SHA-256, SCRAM-SHA-512"),
-        ("SCRAM-SHA-256=[name=a]", "requires name and either password"),
-        ("SCRAM-SHA-256=[password=topsecret]", "requires name and either password"),
+        ("SCRAM-SHA-256=[name=a]", "requires the fields `name` and `password`"),
+        ("SCRAM-SHA-256=[password=topsecret]", "requires the fields `name` and `password`"),
         ("SCRAM-SHA-256=[name=a,password=top,secret]", "a password that contains a comma"),
         ("SCRAM-SHA-256=[name=a,password=topsecret,iterations=1]", "4096 to 16384"),
-        ("SCRAM-SHA-256=[name=a,saltedpassword=eA==]", "salt and saltedpassword"),
+        ("SCRAM-SHA-256=[name=a,saltedpassword=eA==]", "both `salt` and `saltedpassword`"),
     ],
 )
 def test_invalid_user_is_rejected_without_revealing_the_password(text: str, says: str) -> None:

@@ -101,9 +101,7 @@ def test_different_broker_count_is_rejected(tmp_path: Path) -> None:
 )
 def test_unparsable_plan_is_rejected_and_left_unchanged(tmp_path: Path, damaged: bytes) -> None:
     (tmp_path / PLAN_FILE).write_bytes(damaged)
-    with pytest.raises(
-        PlanError, match=f"{tmp_path}/{PLAN_FILE} is not a valid cluster plan .*Restore it from a backup"
-    ):
+    with pytest.raises(PlanError, match=f"{tmp_path}/{PLAN_FILE}, the file .* is invalid .*Restore it from a backup"):
         Plan.create(data=str(tmp_path))
     assert (tmp_path / PLAN_FILE).read_bytes() == damaged
 
@@ -114,7 +112,7 @@ def test_plan_with_invalid_field_is_rejected(tmp_path: Path, name: str, value: s
     Plan.create(data=str(tmp_path), port=9092).save(str(file))
     text = re.sub(rf'"{name}": [^,\n]+', f'"{name}": {value}', file.read_text())
     file.write_text(text)
-    with pytest.raises(PlanError, match="is not a valid cluster plan"):
+    with pytest.raises(PlanError, match="nodes, is invalid"):
         Plan.load(str(file))
 
 

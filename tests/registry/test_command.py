@@ -32,8 +32,8 @@ def prefixed(variables: dict[str, str]) -> dict[str, str]:
     [
         (SASL, "needs a password"),
         ({"AUTHENTICATION_METHOD": "BASIC"}, "BLUMFELD_REGISTRY_PASSWORD"),
-        ({"AUTHENTICATION_ROLES": "admin"}, "cannot enforce"),
-        ({"RESOURCE_EXTENSION_CLASS": "example.Security"}, "cannot enforce"),
+        ({"AUTHENTICATION_ROLES": "admin"}, "does not support the security setting"),
+        ({"RESOURCE_EXTENSION_CLASS": "example.Security"}, "does not support the security setting"),
         ({"LISTENERS": "https://127.0.0.1:0"}, "ssl.keystore.location"),
         ({"LISTENERS": "http://127.0.0.1:0,https://127.0.0.1:0"}, "Use one"),
         ({"SSL_CLIENT_AUTHENTICATION": "REQUIRED"}, "has no TLS"),

@@ -34,7 +34,7 @@ def test_message_indexes():
     assert (write_indexes([0]), write_indexes([1, 0])) == (b"\0", b"\4\2\0")
     assert read_indexes(b"\4\2\0rest") == ([1, 0], b"rest")
     for body in (b"", b"\1", b"\4\2", b"\2\1", b"\xfe\xff\xff\x7f" + bytes(200)):
-        with pytest.raises(ValueError, match="invalid message indexes"):
+        with pytest.raises(ValueError, match="message indexes after the schema ID are invalid"):
             read_indexes(body)
 
 
@@ -84,7 +84,7 @@ def test_an_avro_schema_cannot_expand_no_bytes_into_a_huge_value():
     for level in range(1, 40):
         fields = [{"name": "a", "type": schema}, {"name": "b", "type": f"R{level - 1}"}]
         schema = {"type": "record", "name": f"R{level}", "fields": fields}
-    with pytest.raises(ValueError, match="cannot be decoded safely"):
+    with pytest.raises(ValueError, match="decoding it could exhaust memory"):
         create_codec("AVRO", json.dumps(schema))
 
 

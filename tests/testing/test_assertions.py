@@ -215,7 +215,7 @@ def test_an_open_transaction_does_not_hide_a_duplicate(kafka: Kafka, kafka_topic
         kafka.produce(kafka_topic, "cake")
         with pytest.raises(AssertionError, match=r"unexpected committed records with value b'tea'.*\(all 1\)"):
             kafka.assert_produced(kafka_topic, "tea", times=1, read_committed=True)
-        with pytest.raises(AssertionError, match="an earlier open transaction"):
+        with pytest.raises(AssertionError, match="An earlier open transaction"):
             kafka.assert_not_produced(kafka_topic, "cake", read_committed=True, timeout=0)
         with pytest.raises(AssertionError, match="no record with value b'cake'"):
             kafka.assert_produced(kafka_topic, "cake", read_committed=True, timeout=0)

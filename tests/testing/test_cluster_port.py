@@ -101,7 +101,7 @@ def test_kill_and_restart(cluster: Cluster, port: Control) -> None:
         ("brokers/kill", {"broker": "1"}, "must be of type integer"),
         ("broker/kill", {}, "try brokers/kill"),
         ("disk/fail", {}, "requires the `broker` argument"),
-        ("faults/add", {"api": "produce", "group": "g", "delay": 1}, "name no group"),
+        ("faults/add", {"api": "produce", "group": "g", "delay": 1}, "contain no group ID"),
     ],
 )
 def test_invalid_requests_change_nothing(

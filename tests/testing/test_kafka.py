@@ -95,7 +95,7 @@ def test_unreachable_cluster_and_closed_client_raise_clear_errors() -> None:
     with Kafka(servers, timeout_s=0.2) as kafka:
         with pytest.raises(NoBroker, match=servers.partition(":")[2]):
             kafka.topics()
-        with pytest.raises(RuntimeError, match="is external"):
+        with pytest.raises(RuntimeError, match="are external"):
             kafka.cluster  # noqa: B018
     with pytest.raises(RuntimeError, match="client is closed"):
         kafka.topics()

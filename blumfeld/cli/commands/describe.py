@@ -20,7 +20,9 @@ DYNAMIC_TOPIC_CONFIG = 1
 @click.command("describe")
 @click.argument("topic", shell_complete=complete_topics)
 @json_option
-@click.option("--all-configs", is_flag=True, help="Include configs that are not overridden for the topic.")
+@click.option(
+    "--all-configs", is_flag=True, help="Also show the configs that the topic inherits from the broker or the defaults."
+)
 @client_command
 async def command(cluster: ClusterClient, topic: str, as_json: bool, all_configs: bool) -> None:
     """Show the ID and configs of TOPIC, and the leader, replicas and ISR of each partition.

@@ -155,8 +155,8 @@ def quorum(node: int | None, metadata: str | None, execute: bool, **where: Any) 
     "--cluster-id",
     callback=check_cluster_id,
     help=(
-        "Make the node join a copy of its cluster. Pass the cluster ID that `blumfeld recover copy` assigned to "
-        "the copy."
+        "ID that `blumfeld recover copy` assigned to a copied cluster. The node joins that cluster instead of the "
+        "original one."
     ),
 )
 def rejoin(node: int | None, cluster_id: str | None, execute: bool, **where: Any) -> None:
@@ -172,7 +172,8 @@ def rejoin(node: int | None, cluster_id: str | None, execute: bool, **where: Any
         nodes = [stopped_node for stopped_node in target.nodes if node in (None, stopped_node.id)]
         if len(nodes) != 1:
             raise click.UsageError(
-                f"Choose one of the nodes {[stopped_node.id for stopped_node in target.nodes]} with --node"
+                "Use --node to select the node that should rejoin the quorum. The node IDs are "
+                f"{[stopped_node.id for stopped_node in target.nodes]}."
             )
         if cluster_id is not None and target.home is not None:
             raise click.UsageError(

@@ -246,7 +246,10 @@ def _tls(
         properties["ssl.keystore.key"] = read_text_file(key or certificate)
     elif listener is None or not listener.has_tls:
         if properties:
-            raise StartError(f"{PREFIX}SSL_* is set, but the listener has no TLS. Use https in {PREFIX}LISTENERS.")
+            raise StartError(
+                f"{PREFIX}SSL_* variables are set, but the registry's listener has no TLS. Set {PREFIX}LISTENERS to "
+                "an https:// URL, or remove those variables."
+            )
         return None, False
     context = listener_context(properties, "--tls-cert" if certificate else f"${PREFIX}SSL_*")
     return context, properties.get("ssl.client.auth") == "required"

@@ -159,7 +159,10 @@ async def alter(
     """
     if replication_factor is not None:
         command = f"blumfeld reassign --topic {name} --replication-factor {replication_factor} --execute"
-        raise click.UsageError(f"Changing the replication factor copies data. Use `{command}`")
+        raise click.UsageError(
+            "This command cannot change the replication factor, because that requires a partition reassignment. Use "
+            f"`{command}`"
+        )
     changes = parse_changes(configs, deleted)
     if not changes and partitions is None:
         raise click.UsageError("Nothing to change: give --config, --delete-config or --partitions")

@@ -119,7 +119,7 @@ class _UpCommand(click.Command):
 @click.option(
     "--grow",
     is_flag=True,
-    help="Add brokers to the stopped cluster in the --data directory, up to the total that --brokers specifies.",
+    help="Add brokers to the stopped cluster in the --data directory. Set --brokers to the new total.",
 )
 @click.option("--default-profile", type=broker_options.profile_type, hidden=True)
 @click.option("--plan", "plan_file", type=click.Path(exists=True, dir_okay=False), hidden=True)
@@ -198,8 +198,8 @@ def command(
     settings = broker_options.with_options(settings, metrics_port, as_version)
     if grow and (brokers is None or data is None or node is not None or not is_cluster_directory(data)):
         raise click.UsageError(
-            "--grow requires --brokers, and --data with the directory of an existing cluster. "
-            "It cannot be combined with --node."
+            "--grow requires both --brokers (the new total) and --data (the directory of an existing cluster). It "
+            "cannot be combined with --node."
         )
     config_file = broker_options.check_removals(config_file, settings, unset, no_config=no_config)
     request = StartOptions(

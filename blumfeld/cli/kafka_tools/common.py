@@ -60,7 +60,7 @@ class ToolParser(ArgumentParser):
         self.add_argument("--zookeeper", type=self._reject_zookeeper, help=SUPPRESS)
 
     def _reject_zookeeper(self, _: str) -> NoReturn:
-        self.error("--zookeeper is not supported, as in Apache Kafka 4; use --bootstrap-server")
+        self.error("--zookeeper is not supported (Apache Kafka 4 has no such option either); use --bootstrap-server")
 
     def add_actions(self, *names: str) -> None:
         """Add a required group of mutually exclusive flags, and store the chosen name as `action`."""

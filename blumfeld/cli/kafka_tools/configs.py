@@ -167,7 +167,8 @@ def _rate(key: str, value: str) -> float:
         return float(value)
     except ValueError:
         raise ValueError(
-            f"cannot set {key}: it is not a SCRAM mechanism, and its value is not a number, which a quota requires"
+            f"cannot set {key}: a quota value must be a number, such as producer_byte_rate=1048576. To set a user's "
+            f"password instead, use the config name {' or '.join(users.MECHANISMS)}"
         ) from None
 
 

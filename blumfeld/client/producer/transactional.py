@@ -211,7 +211,9 @@ class TransactionalProducer:
 
     def _raise_if_failed(self) -> None:
         if self._failed:
-            raise ClientError(f"{self._name} can only be aborted, because one of its operations failed")
+            raise ClientError(
+                f"{self._name} cannot continue because an earlier operation failed: abort the transaction"
+            )
 
     async def _ensure_initialized(self) -> MaxVersions:
         self._raise_if_failed()

@@ -253,7 +253,9 @@ class QuorumController:
     def broker_unreachable(self, broker_id: int) -> None:
         """Fence a broker that refuses connections, unless it sends a heartbeat within 100 ms."""
         if self._term is not None and self._term.sessions.mark_unreachable(broker_id, self._now()):
-            _log.warning("Broker %d refuses connections and will be fenced unless it sends a heartbeat", broker_id)
+            _log.warning(
+                "Connection to broker %d was refused; the broker will be fenced unless it sends a heartbeat", broker_id
+            )
             self._schedule_timer()
 
     def _broker_disconnected(self, broker_id: int) -> None:

@@ -77,9 +77,9 @@ def check_supported(record: FeatureLevelRecord, supported: Mapping[str, Containe
         cause = "does not support that level" if name in supported else "does not support that feature"
         downgrade_option = f"--feature {name}=0"
     raise UnsupportedFeature(
-        f"The cluster has feature {name} at level {level}, but this Blumfeld version {cause}. "
-        f"Start the release that set this level, then run `kafka-features.sh downgrade {downgrade_option}`, "
-        "or upgrade Blumfeld"
+        f"The cluster has feature {name} at level {level}, but this Blumfeld version {cause}. Either upgrade "
+        "Blumfeld, or start the cluster with the release that set this level and run `kafka-features.sh downgrade "
+        f"{downgrade_option}`"
     )
 
 

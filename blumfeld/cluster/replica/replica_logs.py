@@ -127,7 +127,12 @@ class ReplicaLogs:
                 if stored.log is None:
                     logs.set_aside(stored, "the log has lost records")
         elif not is_replicated and isinstance(damage, IncompleteLog):
-            _log.error("%s-%d has no other replica and continues without the lost records: %s", topic, index, damage)
+            _log.error(
+                "%s-%d has lost records and has no other replica to restore them from; continuing without them: %s",
+                topic,
+                index,
+                damage,
+            )
             logs.accept_loss(topic, index)
 
     def _holds_data(self, registration: PartitionRegistration) -> bool:
@@ -203,5 +208,9 @@ class ReplicaLogs:
             self._logs.set_aside(stored, reason_to_keep)
             return
         if self._is_starting:
-            _log.info("Deleting the log of %s-%d: the metadata log records its removal", stored.topic, stored.partition)
+            _log.info(
+                "Deleting the log of %s-%d because the cluster metadata shows that this replica was removed",
+                stored.topic,
+                stored.partition,
+            )
         self._logs.discard(stored)

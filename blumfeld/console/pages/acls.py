@@ -122,8 +122,8 @@ async def preview(visit: Visit) -> Response:
     parts = _ROLES.get(form["what"])
     if parts is not None and permission is Permission.DENY:
         raise ValueError(
-            "A deny ACL needs a single operation, but the selected option combines several. For example, deny only "
-            "the read operation on a topic to block its consumers."
+            "A deny ACL needs a single operation, but the selected option combines several. Select one operation. "
+            "For example, to block the consumers of a topic, deny the read operation on that topic."
         )
     if parts is None:
         kind, _, single = form["what"].partition(".")

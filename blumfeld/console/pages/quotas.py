@@ -50,7 +50,7 @@ def _entity(visit: Visit) -> Entity:
     submitted = {kind: visit.query.get(kind) or visit.form[kind].strip() for kind in (USER, CLIENT_ID, IP)}
     entity = {kind: None if name == DEFAULT_ENTITY else name for kind, name in submitted.items() if name}
     if not entity or (IP in entity and len(entity) > 1):
-        raise ValueError("A quota applies to a user, a client ID, a user and client ID together, or an IP address.")
+        raise ValueError("Enter a user, a client ID, or both. For an IP quota, enter only the IP address.")
     return entity
 
 

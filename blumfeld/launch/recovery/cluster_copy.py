@@ -133,8 +133,8 @@ def _with_new_ports(plan: Plan, config: Config, port: int) -> Plan:
     nodes = [replace(n, port=p, controller_port=take(), addresses={}) for n, p in zip(plan.nodes, ports, strict=True)]
     if ports[-1] > _MAX_PORT:
         raise StartError(
-            f"--port {port} leaves no room for {len(nodes)} brokers on consecutive ports up to 65535. Choose a lower "
-            "port"
+            f"--port {port} is too high: {len(nodes)} brokers need consecutive ports, and the highest port is 65535. "
+            "Choose a lower port"
         )
     listeners = parse_listeners(config)
     shift = first - (listeners.broker[0].port if listeners.broker else 0)

@@ -166,7 +166,7 @@ def stopped_nodes(env: Env, configs: Mapping[int, Config], *, is_dry_run: bool =
         cluster_ids = {node.cluster_id for node in nodes if node.log_dirs}
         if len(cluster_ids) > 1:
             raise StartError(
-                f"the nodes belong to different clusters ({', '.join(sorted(cluster_ids))}). Keep the node directories"
-                " of one cluster, and move the other node directories elsewhere"
+                f"the nodes belong to different clusters ({', '.join(sorted(cluster_ids))}), but only one cluster can "
+                "be recovered at a time. Move the node directories of the other clusters out of the data directory"
             )
         yield nodes

@@ -33,7 +33,7 @@ def to_json(value: Any) -> str:
         items += 1
         chars += len(item) if isinstance(item, str) else 0
         if items > MAX_ITEMS or chars > MAX_CHARS:
-            raise ValueError("it is too large")
+            raise ValueError(f"the value is too large (the limit is {MAX_ITEMS:,} items or {MAX_CHARS:,} characters)")
         if isinstance(item, Mapping):
             chars += sum(len(str(name)) for name in item)
             return {name: convert(member) for name, member in item.items()}

@@ -103,7 +103,8 @@ def _check_expansion(named: Mapping[str, Any], sizes: Mapping[str, int | None]) 
     for name in named:
         if count_values(name) > MAX_VALUES_PER_BYTE * (1 + (sizes.get(name) or 0)):
             raise ValueError(
-                f"the Avro record {name} cannot be decoded safely, because too many of its fields occupy no bytes"
+                f"the Avro record {name} has too many fields that are encoded as zero bytes (such as null), so "
+                "decoding it could exhaust memory"
             )
 
 
@@ -132,7 +133,10 @@ def _min_encoded_bytes(schema: Any, sizes: dict[str, int | None]) -> int:
             return size
         case "array":
             if not _min_encoded_bytes(schema["items"], sizes):
-                raise ValueError("an Avro array cannot be decoded safely if its items occupy no bytes")
+                raise ValueError(
+                    "an Avro array whose items are encoded as zero bytes (such as null) is not supported, because "
+                    "decoding it could exhaust memory"
+                )
             return 1
         case "map":
             _min_encoded_bytes(schema["values"], sizes)

@@ -99,7 +99,8 @@ def login_module(config: Config, module_name: str, property_name: str) -> LoginM
             property_name,
             HIDDEN,
             origin,
-            reason=f"This SASL mechanism needs an entry for {module_name}, but the value configures {named}",
+            reason=f"This SASL mechanism requires the login module {module_name}, but the JAAS configuration has only "
+            f"{named}",
         )
     return found
 

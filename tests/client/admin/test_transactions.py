@@ -83,7 +83,7 @@ async def test_failed_transaction_can_only_be_aborted(world: Harness) -> None:
     await world.send(producer, "before")
     with pytest.raises(ValueError, match="has no partition 7"):
         await world.send(producer, "nowhere", partition=7)
-    with pytest.raises(ClientError, match="can only be aborted"):
+    with pytest.raises(ClientError, match="abort the transaction"):
         await world.send(producer, "after")
     await producer.end(committed=False)
     await world.send(producer, "next")

@@ -62,6 +62,6 @@ def test_formatted_entry_round_trips() -> None:
 def test_wrong_login_module_is_named_in_the_error() -> None:
     config = Config([Layer("a file", {"sasl.jaas.config": f'{PLAIN} required password="topsecret";'})])
     assert login_module(config, "PlainLoginModule", "p") is not None
-    with pytest.raises(ConfigError, match="an entry for ScramLoginModule, but the value configures org") as error:
+    with pytest.raises(ConfigError, match=r"login module ScramLoginModule, but .* has only org") as error:
         login_module(config, "ScramLoginModule", "listener.name.x.scram-sha-256.sasl.jaas.config")
     assert "topsecret" not in str(error.value)
