@@ -58,7 +58,7 @@ def ineffective_settings(config: Config) -> Iterator[str]:
 
 
 def _is_provided(config: Config, option: Option, text: str) -> bool:
-    """Return whether the broker already behaves as a setting requests, even though it ignores the setting.
+    """Return whether the value of an ignored setting already matches the broker's behavior.
 
     For example, this is true if the setting has its default value.
     """

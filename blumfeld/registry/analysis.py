@@ -63,7 +63,7 @@ class Parser:
         for its format is not installed.
         """
         if self._is_abandoned():
-            raise RegistryError(Code.TIMEOUT, "The request ended before its schemas were parsed.")
+            raise RegistryError(Code.TIMEOUT, "The request timed out or was canceled while parsing schemas.")
         try:
             return parse(source.schema_type, source.text, dict(source.references), normalize=normalize)
         except MissingDependencyError as error:

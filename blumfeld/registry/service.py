@@ -77,10 +77,10 @@ class Registry:
     async def read(self, query: Callable[[State, Results], T], *, cached: bool = False) -> T:
         """Catch up with the schemas topic, then run a read-only query and return its result.
 
-        If the topic cannot be read in time, the query may run on the state in memory, which can be stale. A successful
-        result is then returned. If the query fails instead, for example with "not found", this method catches up and
-        runs the query again. With `cached`, catching up is skipped if the state in memory is at most `CACHED_MAX_AGE_S`
-        seconds old.
+        If catching up fails or exceeds a short timeout, the query runs on the state in memory, which can be stale. If
+        the query then fails, for example with "not found", this method tries to catch up without that timeout and
+        repeats the query. With `cached`, the first attempt to catch up is skipped if the state in memory is at most
+        `CACHED_MAX_AGE_S` seconds old.
         """
         async with self._request():
             return await self._read(query, Results(), cached=cached)

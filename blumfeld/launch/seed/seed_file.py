@@ -89,9 +89,9 @@ class Seed:
     schemas: list[SeedSchema] = field(default_factory=list)
 
     def users_with(self, security: ClusterSecurity, users: dict[str, str], *, is_new: bool) -> dict[str, str]:
-        """Return the given users together with the seed's users.
+        """Return the given users together with the users defined in the seed file.
 
-        For a new cluster, the result also includes the superuser that loads the seed.
+        For a new cluster, the result also includes the superuser that imports the seed file's data.
         """
         from blumfeld.node.cluster_security import NODES, NODES_SECRET
 

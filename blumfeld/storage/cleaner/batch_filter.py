@@ -210,8 +210,8 @@ class BatchFilter:
     def _must_retain(self, batch: RecordBatch) -> bool:
         """Return whether compaction must keep a batch even if it is empty.
 
-        The segment's last batch is kept to preserve the end offset. An active producer's last batch is kept to preserve
-        that producer's sequence and epoch.
+        The last batch of the segments being compacted is kept to preserve the end offset. An active producer's last
+        batch is kept to preserve that producer's sequence and epoch.
         """
         if batch.next_offset == self.upper:
             return True
