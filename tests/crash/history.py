@@ -130,8 +130,9 @@ class History:
         return len(seconds) / max(int(self.ended - self.started), 1)
 
     def longest_outage(self) -> tuple[float, float]:
-        """Return the length and start time of the longest gap between acks=all acknowledgements."""
-        times = sorted(ack.time for producing in self.producers if producing.exact for ack in producing.acks)
+        """Return the length and start time of the longest gap between acks=all acknowledgements after set-up."""
+        acks = (ack for producing in self.producers if producing.exact for ack in producing.acks)
+        times = sorted(ack.time for ack in acks if ack.time >= self.started)
         return max(((b - a, a) for a, b in pairwise(times)), default=(0.0, self.started))
 
     def down_ms(self, since_ms: float, until_ms: float) -> float:
