@@ -81,7 +81,7 @@ class Producer:
         """Produce `messages` and return the (partition, offset) of each, in order. With acks=0 the offsets are -1.
 
         Raises:
-            RequestFailed: The broker returned a fatal error, or a retriable one until the client's timeout expired.
+            RequestFailed: The broker returned a fatal error, or kept returning retriable errors until the timeout.
         """
         results: list[tuple[int, int]] = [(-1, -1)] * len(messages)
         for partition, positions in (await self.partitions_for(topic, messages)).items():

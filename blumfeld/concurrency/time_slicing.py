@@ -50,7 +50,7 @@ class TimeSlice:
         self._deadline = self._monotonic() + self._duration_s
 
     async def yield_to_loop(self) -> None:
-        """Yield to the event loop, then start a new slice."""
+        """Yield to the event loop, then start a new time slice."""
         await yield_to_loop()
         self.restart()
 

@@ -201,10 +201,11 @@ def require_unformatted(disk: Disk, directories: Sequence[str]) -> None:
 
 
 def initial_voters(plan: Plan, node_id: int, config: Config, directory_id: bytes, *, is_alone: bool = True) -> VoterSet:
-    """Return the quorum's initial voters: those in `blumfeld.initial.controllers`, or else the nodes in `plan`.
+    """Return the quorum's initial voters, or an empty set if this node is not one of them.
 
-    `plan` is the cluster's layout. The result is empty unless this node is an initial voter. `is_alone` is true if this
-    node's configuration lists no other controller. That argument matters only if `plan` has a single node.
+    The voters come from `blumfeld.initial.controllers` if it is set, and otherwise from `plan`, which lists the
+    cluster's nodes. If `plan` has a single node, that node is a voter only if `is_alone` is true, which means that its
+    configuration lists no other controller.
     """
     initial = initial_controllers(plan, config)
     if len(initial):

@@ -120,7 +120,7 @@ class Transaction(NamedTuple):
         )
 
     def completed(self, now_ms: int) -> Transaction:
-        """Return the transaction in the COMPLETE_COMMIT or COMPLETE_ABORT state.
+        """Return a copy of this transaction whose state is COMPLETE_COMMIT or COMPLETE_ABORT.
 
         Call this method after all transaction markers are written.
         """

@@ -42,7 +42,7 @@ def has_pending_deletions(log: Log) -> bool:
 
 
 def remove(log: Log) -> int:
-    """Delete some of the segments below the checkpointed log start offset, and return their number.
+    """Delete some of the segments below the checkpointed log start offset, and return the number deleted.
 
     The number of segments per call is limited. May raise OSError.
     """
