@@ -85,7 +85,10 @@ async def wait_for_offset(node: Node, offset: int) -> None:
 
 
 def clear(node: Node) -> int | None:
-    """Delete all topics, group and transaction state, dynamic configs and quotas, and return the metadata offset."""
+    """Delete all topics, group state, transaction state, dynamic configs and quotas.
+
+    Return the offset of the change in the metadata log, or None if this node is not a controller.
+    """
 
     def decide(turn: ControllerState) -> Decision[Any]:
         reapplied = [static_min_isr_record(turn)] if turn.image.features.has_eligible_replicas else []

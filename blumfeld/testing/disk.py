@@ -24,7 +24,7 @@ class Disk:
         """Simulate a full disk, so that produce requests fail with KAFKA_STORAGE_ERROR.
 
         Returns:
-            A context manager that frees the disk at the end of its `with` block or of the pytest test.
+            A context manager that frees the disk when the `with` block exits, or else when the pytest test ends.
 
         Raises:
             ControlError: If the broker's control port is unavailable.
@@ -35,7 +35,7 @@ class Disk:
         """Simulate a write failure in all log directories, and wait for the broker to exit as a result.
 
         Returns:
-            A context manager that restarts the broker at the end of its `with` block or of the pytest test.
+            A context manager that restarts the broker when the `with` block exits, or else when the pytest test ends.
 
         Raises:
             ControlError: If the broker's control port is unavailable.

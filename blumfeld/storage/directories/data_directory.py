@@ -167,8 +167,8 @@ class DataDirectory(LogDirectory):
     ) -> list[tuple[str, dict[TopicPartition, int]]]:
         """Collect the recovery points and log start offsets that will be written to the checkpoint files.
 
-        If `closed` is true, the logs are closed and their indexes are durable. The recovery points are then the exact
-        log end offsets.
+        Pass `closed=True` if the logs are already closed and their indexes are durable. The recovery points are then
+        the exact log end offsets.
         """
         points = self._damaged_entries(checkpoint.RECOVERY_POINTS)
         starts = self._damaged_entries(checkpoint.LOG_START_OFFSETS)
