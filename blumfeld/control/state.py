@@ -87,7 +87,7 @@ async def wait_for_offset(node: Node, offset: int) -> None:
 def clear(node: Node) -> int | None:
     """Delete all topics, group state, transaction state, dynamic configs and quotas.
 
-    Return the offset of the change in the metadata log, or None if this node is not a controller.
+    Return the offset of the change in the metadata log, or None if this node is not the active controller.
     """
 
     def decide(turn: ControllerState) -> Decision[Any]:

@@ -268,7 +268,7 @@ class QuorumController:
             self._liveness_probe.on_connection_lost(connection_id)
 
     def write(self, decide: PeriodicDecider) -> int | None:
-        """Run a request handler and append its metadata records. Only tests use this.
+        """Run a request handler and append its metadata records. Only the control port and tests use this.
 
         Return the offset of the last appended record, or None if the controller is not active.
         """
