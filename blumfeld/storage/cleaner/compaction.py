@@ -8,6 +8,7 @@ it writes a cleaned segment (thread), swaps it in (event loop) and deletes the o
 Invariants:
 - A record is not compacted if it is at or above the last stable offset, is in the active segment, or is newer than
   min.compaction.lag.ms.
+- The CRC of a batch is checked before its records are used. A mismatch stops the round with `CorruptBatch`.
 - The offset map stays within its memory limit. Keys that do not fit are left for the next round.
 - If the log is truncated or deleted, or a segment is removed during the round, the round stops with `CompactionAborted`
   and discards the segment that it was writing.
@@ -21,8 +22,9 @@ from contextlib import contextmanager
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
-from blumfeld.protocol.batch import RecordBatch
-from blumfeld.storage.cleaner.batch_filter import BatchFilter, add_to_offset_map, map_small_batches
+from blumfeld.protocol.batch import ATTRIBUTES_AT, CRC, CorruptBatch, RecordBatch
+from blumfeld.protocol.checksum import crc32c
+from blumfeld.storage.cleaner.batch_filter import BatchFilter, Scan, add_to_offset_map, map_small_batches
 from blumfeld.storage.cleaner.cleaned_transactions import CleanedTransactions
 from blumfeld.storage.cleaner.offset_map import OffsetMap
 from blumfeld.storage.log import max_timestamps, removal
@@ -30,7 +32,7 @@ from blumfeld.storage.log.log_config import FOREVER
 from blumfeld.storage.log.recovery import CLEANED
 from blumfeld.storage.segment.index import MAX_RELATIVE_OFFSET
 from blumfeld.storage.segment.log_segment import Segment
-from blumfeld.storage.segment.scan import scan
+from blumfeld.storage.segment.scan import BadBatch, scan
 from blumfeld.storage.segment.txn_index import overlapping
 
 if TYPE_CHECKING:
@@ -133,6 +135,19 @@ def _end_of(log: Log, segment: Segment) -> int:
     return log.segments[index + 1].base_offset if index + 1 < len(log.segments) else log.log_end_offset
 
 
+def _scan_checked(file: File, size: int, path: str) -> Scan:
+    """Yield the batches in the first `size` bytes of a segment file. Raise `CorruptBatch` at a wrong CRC."""
+    checksummed = slice(ATTRIBUTES_AT, None)
+    for scanned in scan(file, 0, size):
+        position, header, data = scanned
+        if crc32c(data[checksummed]) != header[CRC]:
+            raise CorruptBatch(
+                f"{path} is damaged at byte {position}: the CRC does not match. Restore the partition from another "
+                "replica or a backup"
+            )
+        yield scanned
+
+
 class CompactionRound:
     """One compaction round over one log. Iterate over `steps` to run it."""
 
@@ -201,7 +216,7 @@ class CompactionRound:
     def _open_segment(self, segment: Segment) -> Iterator[File]:
         """Yield a segment's data file, and keep the file open until the context exits.
 
-        Raise `CompactionAborted` if the segment or its log was deleted.
+        Raise `CompactionAborted` if the segment or its log was deleted, or if a truncation made the read fail.
         """
         try:
             with segment.data.pinned() as file:
@@ -209,6 +224,9 @@ class CompactionRound:
         except FileNotFoundError:
             self._check_not_aborted()
             self._check_segment_exists(segment)
+            raise
+        except (BadBatch, CorruptBatch):
+            self._check_not_aborted()  # A truncation during the read is not corruption.
             raise
 
     def _prepare(self) -> None:
@@ -246,7 +264,7 @@ class CompactionRound:
             if end <= first_dirty:
                 continue
             with self._open_segment(segment) as file:
-                batches = scan(file, 0, segment.size)
+                batches = _scan_checked(file, segment.size, segment.data.path)
                 while (
                     batch := map_small_batches(self._offsets, batches, first_dirty, self._check_and_throttle)
                 ) is not None:
@@ -315,7 +333,7 @@ class CompactionRound:
         batch_filter, changed = self._filter, False
         dropped, retained = batch_filter.small_records_dropped, batch_filter.retained_offsets()
         with self._open_segment(segment) as file:
-            batches = scan(file, 0, segment.size)
+            batches = _scan_checked(file, segment.size, segment.data.path)
             while (batch := batch_filter.clean_small(batches, retained, keep, self._check_and_throttle)) is not None:
                 self._check_and_throttle(batch.length)
                 filtered = batch_filter.clean(batch)
