@@ -347,7 +347,8 @@ class LogManager:
     def accept_loss(self, topic: str, partition: int) -> None:
         """Accept the loss of records in a log that is damaged or offline, so that the log can be created again.
 
-        The intact part of a damaged log is opened, and the rest is saved as a stray log. Raises OSError.
+        The intact part of a damaged log is opened, and the rest is saved as a stray log. A future log that ends beyond
+        the intact part also becomes a stray log. Raises OSError.
         """
         key = (topic, partition)
         for stored in self.stored_logs(key):
@@ -368,6 +369,7 @@ class LogManager:
     def _open_intact_part(self, log_dir: DataDirectory, key: TopicPartition) -> None:
         try:
             log = open_intact_part(log_dir, key, log_dir.damaged[key], self._log_configs.default)
+            self._set_aside_longer_future(log)  # Do this first: the lowered checkpoints no longer show the loss.
             self._before_truncation(log, log.log_end_offset)
         except CorruptLog as error:
             _logger.warning("Cannot recover any part of the damaged log of %s-%d: %s", *key, error)
@@ -377,6 +379,17 @@ class LogManager:
         else:
             del log_dir.damaged[key]
             self._logs[key], self._counts = log, None
+
+    def _set_aside_longer_future(self, log: Log) -> None:
+        """Keep a future log that ends beyond `log` as a stray log, because resuming the move would truncate it."""
+        future = None if self._futures is None else self._futures.get(log.topic, log.partition)
+        if future is None or not future.size or future.log_end_offset <= log.log_end_offset:
+            return
+        self.set_aside(StoredLog.of(future), f"it has records that {log.directory} has lost")
+        try:
+            self._disk.sync_directory(future.log_dir.path)
+        except OSError as error:
+            future.log_dir.fail(error, f"renaming the future log of {log.topic_partition}")
 
     def mark_recreated(self, log: Log, leader_epoch: int) -> None:
         """Create the files of an empty log that replaces a lost one, and record its leader epoch.

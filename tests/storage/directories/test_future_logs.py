@@ -14,6 +14,7 @@ import pytest
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.disk import Disk
 from blumfeld.storage.directories import future_logs
+from blumfeld.storage.directories.strays import list_strays
 from blumfeld.storage.errors import StorageError
 from blumfeld.storage.log.unified_log import Log
 from tests.storage.manager_harness import ID_A, ID_B, MINUTE_MS, LogManagerHarness, all_offsets, fill
@@ -188,3 +189,19 @@ def test_new_logs_use_the_preferred_directory_and_avoid_cordoned_ones(two: LogMa
     assert {log.log_dir.path for log in (two.restart().create("t", 9, ID_A),)} == {first.path}, (
         "all directories are cordoned"
     )
+
+
+@pytest.mark.parametrize("copied", [3, 6])
+def test_future_log_with_records_that_the_source_lost_becomes_a_stray(two: LogManagerHarness, copied: int) -> None:
+    log, future = moving(two, count=3, copied=3)
+    log.roll()
+    fill(log, 3, clock=two.clock)
+    if copied == 6:
+        future_logs.append_from(future, log, log.read(3, 1 << 20).records)
+    two.manager.close(1)
+    two.disk.remove(log.active.data.path)
+    two.open().accept_loss("t", 0)
+    assert all_offsets(two.manager.create("t", 0, ID_A, holds_data=True)) == [0, 1, 2]
+    assert (two.manager.futures.get("t", 0) is None) is (copied == 6)
+    kept = [stray.size_bytes for stray in list_strays(two.disk, two.roots[1])]
+    assert kept == ([future.size] if copied == 6 and future.log_dir.keeps_strays else [])
