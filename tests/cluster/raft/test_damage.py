@@ -136,7 +136,7 @@ def test_power_loss_in_a_log_from_an_earlier_release_is_not_corruption(size: int
                 storage.flush()
         disk.crash()
         disk.remove(f"{DIRECTORY}/{marks.FLUSHED}")
-        assert integrity.verify(disk, DIRECTORY) == 0
+        assert integrity.verify(disk, DIRECTORY).start_offset == 0
 
 
 def test_a_sector_of_zeros_among_older_writes_of_an_earlier_release_is_damage() -> None:

@@ -1,9 +1,9 @@
-"""Backups of a metadata directory, made before its contents are replaced.
+"""Backups of a metadata directory, made before its contents are replaced or truncated.
 
 A backup is the directory `__cluster_metadata-0/backups/<UTC time>-<reason>`. It is inside the metadata directory
 because Apache Kafka rejects unknown directories in a log directory. Only backups of damaged logs are removed
-automatically (`healing.py`), because log damage is the only cause of backups that can recur without an operator's
-action.
+automatically (`healing.py`), because log damage can recur without an operator's action and other voters have the
+records. A backup made before a truncation at startup is kept, because it may hold the only copy of committed records.
 
 Invariant: no file is removed before its copy is durable.
 """
@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 
 BACKUPS = "backups"
 DAMAGED = "damaged"
+TRUNCATED = "before-truncation"
 _UNFINISHED = ".unfinished"
 _COPY_BYTES = 4 << 20
 

@@ -2,7 +2,8 @@
 
 Opening a log truncates it at the first invalid batch. That is correct if a crash interrupted the write of the batch,
 but not if the batch was damaged later. This module distinguishes the two cases by the offset in the `flushed-offset`
-file: an invalid batch below that offset is damage.
+file: an invalid batch below that offset is damage. A power failure can leave that file stale, so an invalid batch at or
+above the offset may be damage too. If the log's contents suggest that, the caller must back up the log first.
 
 A batch's CRC does not cover its base offset, length, leader epoch and magic byte. These fields are checked against the
 neighbouring batches: offsets have no gaps, and only a control batch starts a new epoch.
@@ -10,7 +11,7 @@ neighbouring batches: offsets have no gaps, and only a control batch starts a ne
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.cluster.raft.core.log_outline import BOOTSTRAP_SNAPSHOT
 from blumfeld.cluster.raft.io import checkpoint, marks
@@ -31,24 +32,33 @@ class DamagedLogError(InconsistentLogError):
     """Raised when metadata that was already flushed to disk is damaged or missing."""
 
 
-def verify(disk: Disk, directory: str) -> int:
+class Verified(NamedTuple):
+    """The result of verifying a metadata log that can be opened."""
+
+    start_offset: int
+    """The offset at which the contiguous part of the log starts."""
+    possible_damage: str | None = None
+    """The location and cause of an invalid batch, if truncating the log there could remove flushed records."""
+
+
+def verify(disk: Disk, directory: str) -> Verified:
     """Check the newest metadata snapshot and all log segments for damage.
 
-    Return the offset at which the contiguous part of the log starts. A gap in the log below the newest snapshot is not
-    damage: after a power failure, an old segment that retention had deleted can reappear. Raises DamagedLogError,
-    CorruptBatch or OSError.
+    A gap in the log below the newest snapshot is not damage: after a power failure, an old segment that retention had
+    deleted can reappear. Raises DamagedLogError, CorruptBatch or OSError.
     """
     snapshots = snapshot_files(disk, directory)
     latest = max(snapshots, default=BOOTSTRAP_SNAPSHOT)
     if snapshots:
         checkpoint.Checkpoint(disk, snapshots[latest], latest).verify()
     if checkpoint.find_fetched_snapshot(disk, directory) is not None:
-        return 0  # the snapshot replaces the log
+        return Verified(0)  # the snapshot replaces the log
     flushed = marks.read(disk, directory, marks.FLUSHED)
     walk = _Walk(disk, flushed or marks.START)
     durable = max(walk.flushed.offset, latest.offset)
     start_offset = 0
-    for base_offset, path in segment_files(disk, directory):
+    segments = segment_files(disk, directory)
+    for base_offset, path in segments:
         if walk.offset < base_offset <= latest.offset:  # retention removed the segments before it
             start_offset, walk.offset, walk.epoch = base_offset, base_offset, None
         try:
@@ -59,12 +69,16 @@ def verify(disk: Disk, directory: str) -> int:
                     f"{path} is damaged {error}; the metadata record at offset {walk.offset} had been flushed "
                     "but is now unreadable"
                 ) from error
-            return start_offset
+            later = [other for other_offset, other in segments if other_offset > base_offset]
+            is_suspect = _has_intact_batch(disk, path, error.position, later) or _looks_flushed(
+                disk, path, error.position, walk.offset
+            )
+            return Verified(start_offset, f"{path} is invalid {error}" if is_suspect else None)
     if max(walk.offset, latest.offset) < durable:
         raise DamagedLogError(
             f"the log is damaged: it ends at offset {walk.offset}, but had been flushed up to offset {durable}"
         )
-    return start_offset
+    return Verified(start_offset)
 
 
 class _Walk:
@@ -96,10 +110,18 @@ class _Walk:
             file.close()
 
 
+def _has_intact_batch(disk: Disk, path: str, position: int, later: list[str]) -> bool:
+    """Return whether an intact batch follows byte `position` of the segment `path`, there or in a `later` segment."""
+    from blumfeld.cluster.raft.io.salvage import has_valid_batch
+
+    return has_valid_batch(disk.read_file(path), position) or any(has_valid_batch(disk.read_file(p), 0) for p in later)
+
+
 def _looks_flushed(disk: Disk, path: str, position: int, offset: int) -> bool:
     """Guess whether an invalid batch is corrupted data rather than an interrupted write.
 
-    This is needed only for logs without a `flushed-offset` file, which come from earlier releases or from Apache Kafka.
+    For a log without a `flushed-offset` file, which comes from an earlier release or from Apache Kafka, the guess
+    decides whether the log is damaged. For any other log, it can only cause a backup.
     """
     from blumfeld.cluster.raft.io.salvage import is_interrupted_write
 

@@ -6,6 +6,7 @@ methods are synchronous. Those documented as blocking wait for the disk and shou
 
 from __future__ import annotations
 
+import logging
 import threading
 from itertools import pairwise
 from typing import TYPE_CHECKING
@@ -38,6 +39,8 @@ if TYPE_CHECKING:
     from blumfeld.storage.log.results import AppendResult
     from blumfeld.storage.segment.log_segment import Segment
 
+_log = logging.getLogger("blumfeld.cluster.raft.storage")
+
 _READ_BYTES = 4 << 20
 _ROLL_BYTES = 1 << 20
 
@@ -46,6 +49,7 @@ class RaftStorage:
     """The metadata log, snapshots and election state of one replica."""
 
     def __init__(self, env: Env, directory: str, options: RaftOptions) -> None:
+        self._env = env
         self._clock = env.clock
         self._disk = env.disk
         self._options = options
@@ -68,8 +72,9 @@ class RaftStorage:
         """
         disk, directory = self._disk, self.directory
         make_durable_directories(disk, directory)
-        start_offset = integrity.verify(disk, directory)
+        start_offset, possible_damage = integrity.verify(disk, directory)
         election = self._read_election_state()
+        backup = None if possible_damage is None else self._back_up()
         fetched = checkpoint.find_fetched_snapshot(disk, directory)
         if fetched is not None:
             self._lower_flushed_mark(marks.START)
@@ -95,6 +100,16 @@ class RaftStorage:
             log_start_offset=start_offset if fetched is None else fetched.offset,
             topic_id=TOPIC_ID,
         )
+        if backup is not None:
+            _log.warning(
+                "The metadata log was recovered up to offset %d: %s. The records from that byte on may have been "
+                "flushed and committed, because a power failure can leave the recorded flush offset too low. The "
+                "original log is saved in %s. If metadata is missing, stop all nodes and pass that directory to "
+                "`blumfeld recover quorum --metadata`",
+                log.log_end_offset,
+                possible_damage,
+                backup,
+            )
         if fetched is not None:
             log.flush()
             self._complete_reset(fetched)
@@ -118,6 +133,11 @@ class RaftStorage:
         self.flush()  # the core treats the whole recovered log as durable
         self._load_vote_floor(recovered.outline.end)
         return recovered.outline, election
+
+    def _back_up(self) -> str:
+        from blumfeld.cluster.raft.io import backups
+
+        return backups.back_up(self._env, self.directory, backups.TRUNCATED)
 
     def _load_vote_floor(self, end: OffsetAndEpoch) -> None:
         floor = marks.read(self._disk, self.directory, marks.VOTE_FLOOR)

@@ -1,0 +1,77 @@
+"""A metadata log is backed up before recovery truncates batches that a stale `flushed-offset` file does not cover."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from blumfeld.cluster.raft.core.messages import BatchInfo
+from blumfeld.cluster.raft.core.options import RaftOptions
+from blumfeld.cluster.raft.core.voters import NO_VOTERS
+from blumfeld.cluster.raft.io import backups, marks
+from blumfeld.cluster.raft.io.batches import data_batch
+from blumfeld.cluster.raft.io.files import segment_files
+from blumfeld.cluster.raft.io.salvage import salvage
+from blumfeld.cluster.raft.io.storage import RaftStorage
+from blumfeld.env.environment import Env
+from blumfeld.env.faulty_disk import FaultyDisk
+from tests.cluster.raft.io.test_storage import DIRECTORY, SMALL, opened
+
+BATCH_BYTES = 129
+ONE_SEGMENT = RaftOptions()
+
+
+def with_stale_mark(options: RaftOptions) -> FaultyDisk:
+    """Return a disk with six flushed batches and a `flushed-offset` file that covers none of them."""
+    disk = FaultyDisk(0)
+    storage = RaftStorage(replace(Env.real(), disk=disk), DIRECTORY, options)
+    storage.open(NO_VOTERS)
+    for offset in range(6):
+        batch = BatchInfo(offset, offset, 1)
+        storage.append(data_batch(batch, [b"x" * 60], timestamp_ms=1), batch)
+    storage.flush()
+    storage.abandon()
+    marks.overwrite(disk, DIRECTORY, marks.FLUSHED, marks.START, sync=True)
+    return disk
+
+
+def segments(disk: FaultyDisk, directory: str) -> dict[int, bytes]:
+    return {offset: disk.read_file(path) for offset, path in segment_files(disk, directory)}
+
+
+@pytest.mark.parametrize(
+    ("options", "offset", "position", "damage"),
+    [
+        pytest.param(ONE_SEGMENT, 1, BATCH_BYTES + 100, b"\xff", id="intact batches in the same segment"),
+        pytest.param(ONE_SEGMENT, 0, 0, bytes(512), id="intact batches after a sector of zeros"),
+        pytest.param(SMALL, 0, 0, bytes(BATCH_BYTES), id="intact batches in later segments"),
+        pytest.param(ONE_SEGMENT, 5, 5 * BATCH_BYTES + 100, b"y", id="a flipped bit in the last batch"),
+    ],
+)
+def test_batches_that_may_have_been_flushed_are_backed_up(
+    options: RaftOptions, offset: int, position: int, damage: bytes, caplog: pytest.LogCaptureFixture
+) -> None:
+    disk = with_stale_mark(options)
+    disk.open(segment_files(disk, DIRECTORY)[0][1]).write_at(position, damage)
+    before = segments(disk, DIRECTORY)
+    storage, outline = opened(disk)
+    assert outline.end_offset == offset
+    storage.abandon()
+    opened(disk)  # the second start makes no further backup
+    disk.crash()
+    (backup,) = backups.list_backups(disk, DIRECTORY)
+    assert segments(disk, backup) == before
+    assert salvage(disk, backup).end.offset == 6
+    assert "may have been flushed" in caplog.text
+    assert backup in caplog.text
+
+
+@pytest.mark.parametrize("tail", [b"", bytes(600)], ids=["short file", "zeros"])
+def test_a_torn_last_write_is_truncated_without_a_backup(tail: bytes) -> None:
+    disk = with_stale_mark(ONE_SEGMENT)
+    file = disk.open(segment_files(disk, DIRECTORY)[0][1])
+    file.truncate(5 * BATCH_BYTES + 70)
+    file.append(tail)
+    assert opened(disk)[1].end_offset == 5
+    assert not backups.list_backups(disk, DIRECTORY)
