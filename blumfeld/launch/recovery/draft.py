@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from blumfeld.launch.recovery.partition_logs import PartitionLog
     from blumfeld.storage.log_manager import LogManager
 
-RETENTION = "retention.ms"
+_RETENTION_CONFIGS = ("retention.ms", "retention.bytes")
 INTERNAL_TOPICS = {
     "__consumer_offsets": "offsets.topic.num.partitions",
     "__transaction_state": "transaction.state.log.num.partitions",
@@ -63,20 +63,22 @@ class Draft:
     def create_topic(self, name: str, topic_id: bytes) -> None:
         """Add a topic without partitions to the draft, with settings that keep all of its records.
 
-        The topic's former configs are unknown, so retention is disabled. The internal topics for consumer offsets and
-        transaction state get `cleanup.policy=compact` instead.
+        The topic's former configs are unknown, so retention and compaction are disabled, whatever the broker's
+        defaults are. The internal topics for consumer offsets and transaction state get `cleanup.policy=compact`
+        instead.
         """
         self.topic_ids[name], self.partitions[name] = topic_id, {}
-        self.configs[ConfigResource.topic(name)] = {"cleanup.policy": "compact"} if name in _COMPACTED else {}
+        self.configs[ConfigResource.topic(name)] = {"cleanup.policy": "compact" if name in _COMPACTED else "delete"}
         self.keep_records(name)
 
     def keep_records(self, name: str) -> None:
-        """Disable time-based retention for a topic, so that its records are kept.
+        """Disable time-based and size-based retention for a topic, so that its records are kept.
 
-        This sets `retention.ms=-1`, unless the topic already sets `retention.ms`.
+        This sets `retention.ms` and `retention.bytes` to -1. A value that the topic already sets is left unchanged.
         """
         if name not in _COMPACTED:
-            self.configs.setdefault(ConfigResource.topic(name), {}).setdefault(RETENTION, "-1")
+            for config in _RETENTION_CONFIGS:
+                self.configs.setdefault(ConfigResource.topic(name), {}).setdefault(config, "-1")
 
     def assign(self, name: str, index: int, holders: Sequence[StoppedNode]) -> None:
         """Assign a partition to the nodes that have its log, and make those nodes its ISR.

@@ -135,8 +135,9 @@ def _restore_known_strays(repair: Repair, draft: Draft, nodes: Sequence[StoppedN
 def compensate_for_lost_metadata(repair: Repair, draft: Draft, nodes: Sequence[StoppedNode]) -> None:
     """Edit the `draft` metadata so that brokers keep their records even though some metadata records were lost.
 
-    Topics that have logs but no metadata are recreated. Every topic that does not set `retention.ms` gets
-    `retention.ms=-1`, in case that config was lost. `__consumer_offsets` and `__transaction_state` are exempt.
+    Topics that have logs but no metadata are recreated. Every topic gets `retention.ms=-1` and `retention.bytes=-1`
+    unless it has its own value, in case those configs were lost. `__consumer_offsets` and `__transaction_state` are
+    exempt.
     """
     holders: dict[tuple[str, int], list[StoppedNode]] = {}
     for node in nodes:
@@ -151,7 +152,8 @@ def compensate_for_lost_metadata(repair: Repair, draft: Draft, nodes: Sequence[S
     for name in draft.topic_ids:
         draft.keep_records(name)
     repair.changes.append(
-        "Set retention.ms=-1 on topics that have no retention.ms, in case their retention config was lost"
+        "Set retention.ms=-1 and retention.bytes=-1 on topics that have no value of their own, in case their "
+        "retention configs were lost"
     )
     repair.next_steps.append(
         "Some metadata was lost. Check topic configs, ACLs, users and quotas before clients reconnect."

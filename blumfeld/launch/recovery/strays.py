@@ -56,15 +56,18 @@ def plan_restore(all_nodes: Sequence[StoppedNode], topics: Collection[str] = (),
         elif can_rewrite:
             is_free = new_name is None and topic_id not in draft.topic_ids.values()
             draft.create_topic(name, topic_id if topic_id and is_free else found.survivor.env.entropy.uuid())
-            repair.changes.append(f"Create the topic {name}; retention is off until you set retention.ms")
+            repair.changes.append(
+                f"Create the topic {name}; retention is off until you set retention.ms or retention.bytes"
+            )
             for index in sorted(holders):
                 _restore(repair, draft, name, holders[index], can_rewrite=True)
         else:
             repair.findings.append(
                 f"Skipped {topic}: the topic {name} does not exist, and this command cannot create it because the "
                 f"metadata quorum has voters on other nodes. Create the topic with {max(holders) + 1} partition(s) "
-                f"and retention.ms=-1. Use `blumfeld reassign` to make node {found.survivor.id} the only replica of "
-                "each partition. Then run this command again"
+                "and the configs retention.ms=-1, retention.bytes=-1 and cleanup.policy=delete. Use `blumfeld "
+                f"reassign` to make node {found.survivor.id} the only replica of each partition. "
+                "Then run this command again"
             )
     if not draft.moves:
         return repair
