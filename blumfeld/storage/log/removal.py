@@ -10,7 +10,10 @@ A replacement has three steps, so that a crash at any point leaves either the ol
    recovery completes the replacement instead of undoing it. The function then renames the old files to `.deleted` and
    removes the `.swap` suffix. The directory is synced after each of these stages.
 
-Invariant: a segment with offsets at or above the high watermark is never deleted.
+Invariants:
+- A segment with offsets at or above the high watermark is never deleted.
+- A truncation never changes files between steps 2 and 3. It first runs step 3 itself, and the thread then skips it.
+  Otherwise the truncation could reuse an old segment's file name, or make a `.cleaned` file the active segment.
 """
 
 from __future__ import annotations
@@ -105,40 +108,55 @@ def adopt_replacement(log: Log, new: list[Segment], old: list[Segment]) -> None:
     assert log.segments[first : first + len(old)] == old, "the replaced segments must be consecutive"
     assert old[-1] is not log.segments[-1], "the active segment must not be replaced"
     log.segments[first : first + len(old)] = sorted(new, key=lambda segment: segment.base_offset)
+    log.pending_replacements.append((new, old))
     log.hints = {}
 
 
 def finish_replacement(log: Log, new: list[Segment], old: list[Segment]) -> None:
     """Replace the files of the old segments with those of the compacted ones. Call this in a thread.
 
-    New segments that have been removed from the log in the meantime are skipped.
+    Do nothing if a truncation has already finished the replacement. New segments that retention has removed from the
+    log in the meantime are skipped.
     """
-    disk = log.log_dir.disk
-    due_ms = log.log_dir.clock.time_ms() + log.config.file_delete_delay_ms
     try:
         with log.files_lock:
-            if log.deleted:
-                return
-            for segment in sorted(new, key=lambda segment: segment.base_offset, reverse=True):
-                if segment in log.segments:
-                    segment.rename(CLEANED, SWAP)
-                    disk.sync_directory(log.directory)
-            for segment in old:
-                _close_segment(segment)
-                for path in segment.rename("", DELETED):
-                    log.log_dir.schedule_deletion(path, due_ms)
-            disk.sync_directory(log.directory)
-            for segment in new:
-                if segment in log.segments:
-                    segment.rename(SWAP, "")
-            disk.sync_directory(log.directory)
-            bases = {segment.base_offset for segment in log.segments}
-            for segment in old:
-                if segment.base_offset not in bases:
-                    log.snapshots.remove(segment.base_offset)
+            if (new, old) in log.pending_replacements:
+                _replace_files(log, new, old)
     except OSError as error:
         log.log_dir.fail(error, f"replacing segments of {log.topic_partition}")
         raise
+
+
+def finish_pending_replacements(log: Log) -> None:
+    """Finish the adopted replacements that still wait for a thread. The caller holds `log.files_lock`."""
+    while log.pending_replacements:
+        _replace_files(log, *log.pending_replacements[0])
+
+
+def _replace_files(log: Log, new: list[Segment], old: list[Segment]) -> None:
+    log.pending_replacements.remove((new, old))  # After a disk error, the renames must not be repeated.
+    disk = log.log_dir.disk
+    due_ms = log.log_dir.clock.time_ms() + log.config.file_delete_delay_ms
+    try:
+        if log.deleted:
+            return
+        for segment in sorted(new, key=lambda segment: segment.base_offset, reverse=True):
+            if segment in log.segments:
+                segment.rename(CLEANED, SWAP)
+                disk.sync_directory(log.directory)
+        for segment in old:
+            _close_segment(segment)
+            for path in segment.rename("", DELETED):
+                log.log_dir.schedule_deletion(path, due_ms)
+        disk.sync_directory(log.directory)
+        for segment in new:
+            if segment in log.segments:
+                segment.rename(SWAP, "")
+        disk.sync_directory(log.directory)
+        bases = {segment.base_offset for segment in log.segments}
+        for segment in old:
+            if segment.base_offset not in bases:
+                log.snapshots.remove(segment.base_offset)
     finally:
         for segment in old:  # They have left the log, so no other code will close them.
             _close_segment(segment)

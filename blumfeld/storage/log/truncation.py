@@ -130,8 +130,10 @@ def _begin_truncation(log: Log, offset: int) -> None:
     """Prepare a log for truncation by lowering its recovery point and checkpoints to `offset`.
 
     This also increments `log.generation`. Operations that are running in worker threads use that counter to detect the
-    truncation and discard their results.
+    truncation and discard their results. A segment replacement that is already adopted cannot be discarded, so it is
+    finished first.
     """
+    log.finish_pending_replacements()
     with log.log_dir.lock:
         log.generation += 1
         log.recovery_point = min(log.recovery_point, offset)

@@ -95,6 +95,7 @@ class Log:
         "names_changed",
         "parent_changed",
         "partition",
+        "pending_replacements",
         "producers",
         "recovery_point",
         "sealed_to",
@@ -162,6 +163,8 @@ class Log:
         self.deleted = False
         self.is_on_disk = True
         """Whether the log's directory exists. It is created with the first record (`new_logs.py`)."""
+        self.pending_replacements: list[tuple[list[Segment], list[Segment]]] = []
+        """The new and old segments of each replacement that is adopted, but whose files are not renamed yet."""
         self.flush_lock = threading.Lock()
         self.files_lock = threading.Lock()
         self._apply_config(config)
@@ -556,6 +559,10 @@ class Log:
         removal.prepare_replacement(self, new)
         removal.adopt_replacement(self, new, old)
         removal.finish_replacement(self, new, old)
+
+    def finish_pending_replacements(self) -> None:
+        """Rename the files of all adopted replacements now. The caller holds `files_lock`. May raise OSError."""
+        removal.finish_pending_replacements(self)
 
     # Durability
     def flush(self, up_to: int | None = None) -> int:

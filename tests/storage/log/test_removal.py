@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
@@ -13,6 +13,7 @@ from blumfeld.env.clock import ManualClock
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.storage.log import removal
 from blumfeld.storage.log.recovery import CLEANED
 from blumfeld.storage.log.unified_log import Log
 from blumfeld.storage.segment.log_segment import Segment
@@ -261,3 +262,35 @@ def test_segment_age_is_available_during_a_rename(bench: LogHarness, monkeypatch
     segment.rename("", ".swap")
     asking.join()
     assert ages == [disk.modified_ms(segment.data.path)]
+
+
+# Truncations between the adoption of a compacted segment and the renaming of its files.
+TRUNCATIONS: dict[str, tuple[Callable[[Log], object], list[int]]] = {
+    "saving_all": (lambda log: log.truncate_and_save(0), []),
+    "saving_a_part": (lambda log: log.truncate_and_save(5), [1, 4]),
+    "inside_the_new_segment": (lambda log: log.truncate_to(5), [1, 4]),
+    "to_its_base_offset": (lambda log: log.truncate_to(0), []),
+    "restart_at_its_base_offset": (lambda log: log.truncate_and_start_at(0), []),
+    "restart_at_an_old_base_offset": (lambda log: log.truncate_and_start_at(3), []),
+    "restart_beyond_the_end": (lambda log: log.truncate_and_start_at(20), []),
+}
+
+
+@pytest.mark.parametrize("worker_runs", [True, False], ids=["worker_runs", "killed_first"])
+@pytest.mark.parametrize("kind", TRUNCATIONS)
+def test_truncation_during_a_replacement_keeps_later_appends(
+    segmented: LogHarness, kind: str, worker_runs: bool
+) -> None:
+    log, (truncate, kept) = segmented.log, TRUNCATIONS[kind]
+    old = log.segments[:2]
+    new = [rewrite(log, old, {1, 4, 5})]
+    removal.prepare_replacement(log, new)
+    removal.adopt_replacement(log, new, old)
+    truncate(log)
+    appended = segmented.append(epoch=2).base_offset
+    log.flush()
+    if worker_runs:
+        removal.finish_replacement(log, new, old)
+    segmented.reopen()
+    assert segmented.read_all() == [*kept, appended]
+    assert segmented.log.latest_epoch == 2
