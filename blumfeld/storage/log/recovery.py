@@ -2,7 +2,7 @@
 
 Opening has three steps:
 1. Finish or roll back interrupted operations: delete `.deleted` and `.cleaned` files, and move `.swap` files into
-   place.
+   place. A damaged `.swap` file raises `CorruptLog` before any file is deleted.
 2. Load the segments. After an unclean shutdown, scan the batches, starting with the segment that contains the recovery
    point. This single pass checks CRCs and offsets, and rebuilds the indexes, leader epochs and producer state. Truncate
    the log at the first bad batch. Delete the segments below the log start offset.
@@ -26,7 +26,7 @@ import logging
 from typing import TYPE_CHECKING
 
 from blumfeld.kernel import kernel
-from blumfeld.protocol.batch import BASE_OFFSET, LAST_OFFSET_DELTA, LEADER_EPOCH, PRODUCER_ID, RecordBatch
+from blumfeld.protocol.batch import BASE_OFFSET, CRC, LAST_OFFSET_DELTA, LEADER_EPOCH, PRODUCER_ID, RecordBatch
 from blumfeld.protocol.checksum import crc32c
 from blumfeld.storage.directories.checkpoint import (
     PARTITION_METADATA,
@@ -51,7 +51,7 @@ from blumfeld.storage.segment.log_segment import (
     TXN_INDEX_SUFFIX,
     Segment,
 )
-from blumfeld.storage.segment.scan import CHUNK_BYTES, BadBatch, Readable, scan
+from blumfeld.storage.segment.scan import CHUNK_BYTES, BadBatch, HeaderFields, Readable, scan
 
 if TYPE_CHECKING:
     from blumfeld.storage.log.unified_log import Log
@@ -149,11 +149,12 @@ def _finish_interrupted(log: Log, names: list[str]) -> list[str]:
     swaps = [name for name in temporary if name.endswith(SWAP)]
     lowest_cleaned = min((_offset_of(name) for name in cleaned), default=_MAX_OFFSET)
     removed += cleaned + [name for name in swaps if _offset_of(name) >= lowest_cleaned]
-    for name in removed:
-        disk.remove(f"{directory}/{name}")
     kept = [name for name in names if name not in removed]
     swaps = [name for name in swaps if name in kept]
-    for name in _replaced_by(log, swaps, kept):
+    replaced = _replaced_by(log, swaps, kept)  # If this raises, the `.deleted` files may hold the only intact copy.
+    for name in removed:
+        disk.remove(f"{directory}/{name}")
+    for name in replaced:
         _logger.info(
             "Completing an interrupted compaction of %s: deleting the replaced file %s", log.topic_partition, name
         )
@@ -168,22 +169,46 @@ def _finish_interrupted(log: Log, names: list[str]) -> list[str]:
 def _replaced_by(log: Log, swaps: list[str], names: list[str]) -> list[str]:
     """Return the names of the old segment files that a compaction's `.swap` files replace.
 
-    These are the files whose base offset lies in the offset range of the `.swap` files.
+    These are the files whose base offset lies in the offset range of the `.swap` files. Raise `CorruptLog` if a `.swap`
+    file is damaged. The CRC does not cover base offsets, so the range is also checked against the last segment, which
+    compaction never replaces. Apache Kafka does replace that segment when it splits it because of an offset overflow,
+    but the `.swap` files then end with the same batch as the segment.
     """
     lowest, end = _MAX_OFFSET, -1
+    last_base = max(_offsets_of(names, LOG_SUFFIX), default=-1)
+    last_name, last_header = "", None
     for name in swaps:
         if name.endswith(LOG_SUFFIX + SWAP):
-            path = f"{log.directory}/{name}"
-            file = log.log_dir.disk.open(path, read_only=True)
-            try:
-                for _, header, _ in scan(file, 0, file.size):
-                    end = max(end, header[BASE_OFFSET] + header[LAST_OFFSET_DELTA] + 1)
-            except BadBatch as error:
-                raise CorruptLog(f"{path} is damaged {error}") from error
-            finally:
-                file.close()
+            header = _check_batches(log, name)
+            if header is not None and header[BASE_OFFSET] + header[LAST_OFFSET_DELTA] >= end:
+                end = header[BASE_OFFSET] + header[LAST_OFFSET_DELTA] + 1
+                last_name, last_header = name, header
             lowest = min(lowest, _offset_of(name))
+    if lowest <= last_base < end and last_header != _check_batches(log, f"{last_base:020}{LOG_SUFFIX}"):
+        raise CorruptLog(
+            f"{log.directory}/{last_name} is damaged: it ends at offset {end}, but the last segment starts at offset "
+            f"{last_base}. Restore the partition from a backup or another replica"
+        )
     return [name for name in names if name.endswith(SUFFIXES) and lowest <= _offset_of(name) < end]
+
+
+def _check_batches(log: Log, name: str) -> HeaderFields | None:
+    """Check the CRCs and the offset order in a data file, and return its last batch header, or None if it is empty."""
+    path = f"{log.directory}/{name}"
+    header, expected = None, _offset_of(name)
+    file = log.log_dir.disk.open(path, read_only=True)
+    try:
+        for position, header, data in scan(file, 0, file.size):
+            if crc32c(data[_ATTRIBUTES_AT:]) != header[CRC]:
+                raise BadBatch(position, "the CRC does not match")
+            if header[BASE_OFFSET] < expected:
+                raise BadBatch(position, f"the base offset is {header[BASE_OFFSET]}, but must be at least {expected}")
+            expected = header[BASE_OFFSET] + header[LAST_OFFSET_DELTA] + 1
+    except BadBatch as error:
+        raise CorruptLog(f"{path} is damaged {error}") from error
+    finally:
+        file.close()
+    return header
 
 
 def _offset_of(name: str) -> int:

@@ -13,6 +13,7 @@ from blumfeld.env.clock import ManualClock
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.storage.errors import CorruptLog
 from blumfeld.storage.log import removal
 from blumfeld.storage.log.recovery import CLEANED
 from blumfeld.storage.log.unified_log import Log
@@ -294,3 +295,44 @@ def test_truncation_during_a_replacement_keeps_later_appends(
     segmented.reopen()
     assert segmented.read_all() == [*kept, appended]
     assert segmented.log.latest_epoch == 2
+
+
+# Damaged `.swap` files.
+@pytest.mark.parametrize("is_old_renamed", [False, True])
+@pytest.mark.parametrize(
+    ("position", "data"),
+    [(5, b"\x01"), (1005, b"\x01"), (1007, b"\x01"), (1007, b"\x0d"), (1026, b"\x02")],
+    ids=["first_offset_raised", "last_offset_raised", "last_offset_lowered", "last_offset_just_past_the_end", "delta"],
+)
+def test_damaged_swap_file_deletes_nothing(
+    segmented: LogHarness, position: int, data: bytes, is_old_renamed: bool
+) -> None:
+    old = segmented.log.segments[:2]
+    rewrite(segmented.log, old, {1, 5}).rename(CLEANED, ".swap")
+    if is_old_renamed:
+        old[0].rename("", ".deleted")
+    segmented.overwrite(f"{0:020}.log.swap", position, data)
+    segmented.kill()
+    before = segmented.names()
+    with pytest.raises(CorruptLog, match=r"\.log\.swap is damaged"):
+        segmented.open()
+    assert segmented.names() == before
+
+
+def test_swap_that_ends_at_an_empty_active_segment_is_completed(segmented: LogHarness) -> None:
+    log = segmented.log
+    log.roll()
+    rewrite(log, log.segments[:-1], {1, 9}).rename(CLEANED, ".swap")
+    segmented.reopen()
+    assert segmented.read_all() == [1, 9]
+
+
+def test_interrupted_split_of_the_last_segment_is_completed(bench: LogHarness) -> None:
+    """Apache Kafka splits a segment whose offsets overflow its index, even if it is the last segment."""
+    bench.fill(4)
+    bench.kill()
+    data = bench.bytes_of(f"{0:020}.log")
+    bench.write(f"{0:020}.log.swap", data[:2000])
+    bench.write(f"{2:020}.log.swap", data[2000:])
+    assert [segment.base_offset for segment in bench.open().segments] == [0, 2]
+    assert bench.read_all() == [0, 1, 2, 3]
