@@ -156,7 +156,7 @@ def _start_offset(directory: DataDirectory, key: tuple[str, int]) -> int:
     log.
     """
     start, end = directory.written[checkpoint.LOG_START_OFFSETS].get(key, 0), directory.checkpointed_end(key)
-    if directory.clean_epoch is not None and 0 < end < start - 1:
+    if directory.clean_epoch is not None and 0 < end < start:
         path = f"{directory.path}/{checkpoint.LOG_START_OFFSETS}"
         _logger.warning(
             "Ignoring log start offset %d of %s-%d in %s: it is beyond the log end offset %d", start, *key, path, end
