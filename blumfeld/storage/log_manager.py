@@ -43,6 +43,7 @@ from blumfeld.storage.log.flush import GroupCommit
 from blumfeld.storage.log.unified_log import FUTURE, Log
 from blumfeld.storage.log_configs import LogConfigs
 from blumfeld.storage.schedule import Schedule
+from blumfeld.storage.segment.timestamp_check import TimestampChecker
 
 if TYPE_CHECKING:
     from concurrent.futures import Executor, Future
@@ -110,6 +111,7 @@ class LogManager:
         """The requested directory of each log that does not exist yet."""
         self._log_configs = LogConfigs(config)
         self._retention_queue: list[Log] = []
+        self._timestamp_checker = TimestampChecker(self._executor, self._continue_retention)
         self._cleaner = LogCleaner(config, clock, self._executor.submit)
         self.wake: Callable[[Callable[[], None]], object] | None = None
         """A function that schedules a call on the event loop from any thread.
@@ -846,9 +848,19 @@ class LogManager:
     def _run_retention(self) -> None:
         """Run retention and segment deletion for one time slice, and schedule another slice if work remains."""
         now_ms, deadline = self._clock.time_ms(), self._clock.monotonic() + budgets.DEFAULT_SLICE_S
+        checked = self._timestamp_checker.collect()
+        self._retention_queue += [log for log in checked if self.get(log.topic, log.partition) is log]
         has_more = self._apply_retention(now_ms, deadline) or self._remove_segments(deadline)
-        if has_more and self.wake is not None:
-            self.wake(lambda: None if self.wake is None else self._run_retention())
+        if not self._retention_queue:
+            self._timestamp_checker.start()
+        if has_more:
+            self._continue_retention()
+
+    def _continue_retention(self) -> None:
+        """Schedule another time slice of retention on the event loop. This is thread-safe."""
+        wake = self.wake
+        if wake is not None:
+            wake(lambda: None if self.wake is None else self._run_retention())
 
     def _apply_retention(self, now_ms: int, deadline: float) -> bool:
         """Apply retention to the logs in the retention queue, stopping when `deadline` has passed.
@@ -861,7 +873,7 @@ class LogManager:
             log = self._retention_queue.pop()
             if not log.deleted and log.log_dir.error is None:
                 try:
-                    retention.apply(log, now_ms)
+                    retention.apply(log, now_ms, self._timestamp_checker.add)
                 except OSError as error:
                     log.log_dir.fail(error, f"applying retention to {log.topic_partition}")
                 if retention.has_pending_deletions(log) and log not in self._removals:
@@ -900,6 +912,7 @@ class LogManager:
     def close(self, broker_epoch: int = -1) -> None:
         """Close all logs, then write the checkpoints and the clean shutdown marker. This blocks."""
         self.wake = None
+        self._timestamp_checker.close()
         self._cleaner.close()
         if self._own_executor:
             self._executor.shutdown(wait=True)
@@ -928,6 +941,7 @@ class LogManager:
     def release(self) -> None:
         """Close all files and release all locks without writing anything, as if the process had been killed."""
         self._is_open = False
+        self._timestamp_checker.close()
         self._cleaner.close()
         for log in (*self._logs.values(), *self._extra_logs()):
             log.abandon()

@@ -6,6 +6,7 @@ crash can undo some file deletions and not others, and without the checkpoint th
 Invariants:
 - Segments are deleted oldest first, and only below the high watermark.
 - A log without the `delete` policy loses only the segments below its log start offset.
+- A segment expires only after its max timestamp has been computed from its batches or verified against them.
 """
 
 from __future__ import annotations
@@ -14,21 +15,25 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from blumfeld.concurrency import budgets
+from blumfeld.storage.segment.timestamp_check import TimestampCheck
 
 if TYPE_CHECKING:
     from blumfeld.storage.log.unified_log import Log
     from blumfeld.storage.segment.log_segment import Segment
 
 
-def apply(log: Log, now_ms: int) -> int:
+def apply(log: Log, now_ms: int, defer: Callable[[TimestampCheck], None] | None = None) -> int:
     """Apply retention.ms and retention.bytes to a log, and return the number of deleted segments.
 
     This advances the log start offset and then calls `remove`, which deletes only the segments below the checkpointed
     start offset. If `has_pending_deletions` is true afterwards, call `remove` again once the new offset is
     checkpointed. May raise OSError.
+
+    If only the time index file shows that a segment has expired, the segment needs a `TimestampCheck`. The check is
+    passed to `defer`, and the segment is retained for now. Without `defer`, the check runs here and blocks.
     """
     if log.config.delete:
-        start = max(_start_offset_by_size(log), _start_offset_by_time(log, now_ms))
+        start = max(_start_offset_by_size(log), _start_offset_by_time(log, now_ms, defer))
         if start > log.log_start_offset:
             if start == log.log_end_offset:
                 log.roll()  # New records must not go into a segment that will be deleted.
@@ -70,10 +75,26 @@ def _start_offset_by_size(log: Log) -> int:
     return _first_retained_offset(log, should_delete)
 
 
-def _start_offset_by_time(log: Log, now_ms: int) -> int:
+def _start_offset_by_time(log: Log, now_ms: int, defer: Callable[[TimestampCheck], None] | None) -> int:
     """Return the log start offset that retention.ms requires."""
     limit = log.config.retention_ms
-    return 0 if limit < 0 else _first_retained_offset(log, lambda segment: now_ms - segment.largest_timestamp > limit)
+    if limit < 0:
+        return 0
+    deferred: list[int] = []
+
+    def should_delete(segment: Segment) -> bool:
+        if not segment.is_max_timestamp_verified and now_ms - segment.largest_timestamp > limit:
+            check = TimestampCheck(log, segment)
+            if defer is None:
+                check.run()
+                check.finish()
+            else:
+                defer(check)
+                deferred.append(segment.base_offset)
+        return now_ms - segment.largest_timestamp > limit
+
+    end = _first_retained_offset(log, should_delete)
+    return min(deferred, default=end)
 
 
 def _first_retained_offset(log: Log, should_delete: Callable[[Segment], bool]) -> int:

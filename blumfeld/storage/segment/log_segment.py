@@ -50,6 +50,7 @@ class Segment:
         "config",
         "data",
         "full",
+        "is_max_timestamp_verified",
         "log_dir",
         "offset_index",
         "roll_jitter_ms",
@@ -91,6 +92,8 @@ class Segment:
         self._created_ms = log_dir.clock.time_ms()
         self._first_timestamp: int | None = None
         self._max_timestamp: int | None = -1 if size == 0 else None
+        self.is_max_timestamp_verified = size == 0
+        """Whether `max_timestamp` comes from the batches, and not only from the time index, which has no checksum."""
         self._offset_of_max_timestamp = base_offset
         self._since_index = 0
 
@@ -348,6 +351,7 @@ class Segment:
         self.time_index.append(self.max_timestamp, self._offset_of_max_timestamp)
         self.offset_index.finish_rebuild()
         self.time_index.finish_rebuild()
+        self.is_max_timestamp_verified = True
 
     def reset_indexes(self) -> None:
         """Clear the indexes and timestamps before a recovery scan indexes every batch again."""
@@ -358,6 +362,7 @@ class Segment:
         self._since_index = 0
         self._first_timestamp = None
         self.set_max_timestamp(-1, self.base_offset)
+        self.is_max_timestamp_verified = True
 
     def seal(self, *, sync: bool = False) -> None:
         """Finish writing to the segment: write out its indexes and trim any preallocated space."""

@@ -1,0 +1,98 @@
+"""Time-based retention does not rely on a time index file alone."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from blumfeld.env.clock import ManualClock
+from blumfeld.env.disk import Disk
+from blumfeld.storage.log.unified_log import Log
+from tests.storage.builders import sized_batch
+from tests.storage.manager_harness import ID_A, MINUTE_MS, LogManagerHarness, ManualExecutor
+
+DAY_MS = 24 * 60 * MINUTE_MS
+
+
+@pytest.fixture
+def harness(disk: Disk, clock: ManualClock, tmp_path: Path) -> Iterator[LogManagerHarness]:
+    harness = LogManagerHarness(disk, clock, str(tmp_path))
+    harness.properties["log.roll.ms"] = str(100 * DAY_MS)
+    yield harness
+    harness.release()
+
+
+def written(harness: LogManagerHarness, *ages_days: int) -> Log:
+    """Return a log whose first segment has one batch of each age. The retention time is seven days."""
+    log, now_ms = harness.manager.create("t", 0, ID_A), harness.clock.time_ms()
+    for age in ages_days:
+        assert not log.append_as_leader(sized_batch(5000, timestamp=now_ms - age * DAY_MS), 1, now_ms=now_ms).error
+    log.roll()
+    log.update_high_watermark(len(ages_days))
+    return log
+
+
+def reopened(harness: LogManagerHarness, path: str, damage: Callable[[bytes], bytes] = bytes) -> Log:
+    harness.manager.close(1)
+    harness.disk.write_file_atomically(path, damage(bytes(harness.disk.read_file(path))))
+    return harness.open().create("t", 0, ID_A)
+
+
+def run_retention(harness: LogManagerHarness, after_ms: int = 10 * MINUTE_MS) -> None:
+    harness.advance(after_ms)
+    harness.advance()
+
+
+@pytest.mark.parametrize(
+    ("ages_days", "damage"),
+    [
+        pytest.param((0,), lambda index: bytes(3) + index[3:], id="lowered timestamp"),
+        pytest.param((10, 9, 8, 0), lambda index: index[:12], id="truncated"),
+        pytest.param((10, 9, 0, 8, 8, 8), lambda index: index[:12], id="truncated, newest batch in the middle"),
+    ],
+)
+def test_corrupt_time_index_does_not_expire_records_early(
+    harness: LogManagerHarness, ages_days: tuple[int, ...], damage: Callable[[bytes], bytes]
+) -> None:
+    log = reopened(harness, written(harness, *ages_days).segments[0].time_index.path, damage)
+    run_retention(harness)
+    assert log.log_start_offset == 0
+    run_retention(harness, 7 * DAY_MS)
+    assert log.log_start_offset == len(ages_days)
+
+
+@pytest.mark.parametrize("index", ["intact", "garbage"])
+def test_segment_expires_as_soon_as_the_worker_has_checked_it(harness: LogManagerHarness, index: str) -> None:
+    path = written(harness, 10, 9, 8).segments[0].offset_index.path
+    harness.executor = executor = ManualExecutor()
+    log = reopened(harness, path, bytes if index == "intact" else lambda _: b"garbage")
+    calls: list[Callable[[], None]] = []
+    harness.manager.wake = calls.append
+    run_retention(harness)
+    assert log.log_start_offset == 0
+    executor.run()
+    while calls:
+        calls.pop()()
+    assert log.log_start_offset == 3
+
+
+def test_segment_written_by_this_process_needs_no_check(harness: LogManagerHarness) -> None:
+    harness.executor = ManualExecutor()
+    log = written(harness, 10, 9, 8)
+    harness.advance(10 * MINUTE_MS)
+    assert log.log_start_offset == 3
+
+
+def test_truncation_during_the_check_discards_its_result(harness: LogManagerHarness) -> None:
+    path = written(harness, 10, 9, 8, 0).segments[0].time_index.path
+    harness.executor = executor = ManualExecutor()
+    log = reopened(harness, path, lambda index: index[:12])
+    harness.advance(10 * MINUTE_MS)
+    executor.run()
+    log.truncate_to(3)
+    harness.advance()
+    executor.run()
+    harness.advance()
+    assert log.log_start_offset == 3
