@@ -9,6 +9,8 @@ Invariants:
 - A record is not compacted if it is at or above the last stable offset, is in the active segment, or is newer than
   min.compaction.lag.ms.
 - The CRC of a batch is checked before its records are used. A mismatch stops the round with `CorruptBatch`.
+- Before any segment is replaced, the transaction indexes are checked against the transaction markers. A mismatch stops
+  the round with `CorruptLog`.
 - The offset map stays within its memory limit. Keys that do not fit are left for the next round.
 - If the log is truncated or deleted, or a segment is removed during the round, the round stops with `CompactionAborted`
   and discards the segment that it was writing.
@@ -22,10 +24,18 @@ from contextlib import contextmanager
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
-from blumfeld.protocol.batch import ATTRIBUTES_AT, CRC, CorruptBatch, RecordBatch
+from blumfeld.protocol.batch import (
+    ATTRIBUTES,
+    ATTRIBUTES_AT,
+    CONTROL_FLAG,
+    CRC,
+    TRANSACTIONAL_FLAG,
+    CorruptBatch,
+    RecordBatch,
+)
 from blumfeld.protocol.checksum import crc32c
 from blumfeld.storage.cleaner.batch_filter import BatchFilter, Scan, add_to_offset_map, map_small_batches
-from blumfeld.storage.cleaner.cleaned_transactions import CleanedTransactions
+from blumfeld.storage.cleaner.cleaned_transactions import CheckedTransactions, CleanedTransactions
 from blumfeld.storage.cleaner.offset_map import OffsetMap
 from blumfeld.storage.log import max_timestamps, removal
 from blumfeld.storage.log.log_config import FOREVER
@@ -40,6 +50,8 @@ if TYPE_CHECKING:
     from blumfeld.storage.log.unified_log import Log
 
 _logger = logging.getLogger("blumfeld.storage.compaction")
+
+_PROGRESS_BYTES = 16 << 10
 
 
 class CompactionAborted(Exception):
@@ -162,6 +174,8 @@ class CompactionRound:
         self._ends = [*(segment.base_offset for segment in self._segments[1:]), to_clean.upper]
         self._offsets = OffsetMap(limits.map_bytes)
         self._sealed, self._active_aborted = log.segments[:-1], log.active.txn_index.copy()
+        self._sizes = [(segment, segment.size) for segment in log.segments]
+        self._log_start_offset = log.log_start_offset
         self._filter = BatchFilter(
             self._offsets,
             CleanedTransactions([]),
@@ -230,11 +244,12 @@ class CompactionRound:
             raise
 
     def _prepare(self) -> None:
-        aborted = self._aborted()
-        self._filter.transactions = CleanedTransactions(overlapping(aborted, self._start, self._to_clean.upper))
-        self._build_offset_map(
-            CleanedTransactions(overlapping(aborted, self._to_clean.first_dirty, self._to_clean.upper))
-        )
+        aborted = overlapping(self._aborted(), self._start, self._to_clean.upper)
+        self._filter.transactions = CleanedTransactions(aborted)
+        transactions = CheckedTransactions(aborted, self._log_start_offset, self.log.directory)
+        # A corrupt index entry can reach into the clean section, where it would remove committed records.
+        start = min([self._to_clean.first_dirty, *(transaction.first_offset for transaction in aborted)])
+        self._check_remaining_markers(transactions, self._build_offset_map(transactions, start))
         self._check_not_aborted()
         self._group_segments()
 
@@ -252,28 +267,67 @@ class CompactionRound:
                 raise
         return [*copies, self._active_aborted]
 
-    def _build_offset_map(self, transactions: CleanedTransactions) -> None:
-        """Add the keys of the dirty section to the offset map, stopping early if the map is full.
+    def _build_offset_map(self, transactions: CheckedTransactions, start: int) -> int:
+        """Add the keys of the dirty section to the offset map, stopping after the segment in which the map fills up.
+
+        `transactions` sees the transactional batches from the segment that contains offset `start` on. Return the index
+        of the segment after the last one that was read.
 
         The log is flushed first. Compaction removes a record because of a newer record or an abort marker, and a crash
         must not lose that newer record or marker afterwards.
         """
         self.log.flush()
-        first_dirty = self._to_clean.first_dirty
-        for segment, end in zip(self._segments, self._ends, strict=True):
-            if end <= first_dirty:
+        for index, (segment, end) in enumerate(zip(self._segments, self._ends, strict=True)):
+            if end <= start:
                 continue
+            is_dirty = end > self._to_clean.first_dirty
             with self._open_segment(segment) as file:
                 batches = _scan_checked(file, segment.size, segment.data.path)
-                while (
-                    batch := map_small_batches(self._offsets, batches, first_dirty, self._check_and_throttle)
-                ) is not None:
-                    if batch.last_offset < first_dirty:
-                        continue
-                    self._check_and_throttle(batch.length)
-                    if not add_to_offset_map(self._offsets, batch, first_dirty, transactions):
-                        return
-            self._offsets.latest_offset = max(self._offsets.latest_offset, end - 1)
+                is_full = is_dirty and not self._map_batches(batches, transactions)
+                for batch in self._transactional(batches):
+                    transactions.on_batch(batch)
+            if is_full:
+                return index + 1
+            if is_dirty:
+                self._offsets.latest_offset = max(self._offsets.latest_offset, end - 1)
+        return len(self._segments)
+
+    def _map_batches(self, batches: Scan, transactions: CheckedTransactions) -> bool:
+        """Add the keys of the dirty `batches` to the offset map. Stop and return False if the map is full."""
+        first_dirty = self._to_clean.first_dirty
+        while (batch := map_small_batches(self._offsets, batches, first_dirty, self._check_and_throttle)) is not None:
+            if batch.last_offset < first_dirty:
+                transactions.on_batch(batch)
+                continue
+            self._check_and_throttle(batch.length)
+            if not add_to_offset_map(self._offsets, batch, first_dirty, transactions):
+                return False
+        return True
+
+    def _check_remaining_markers(self, transactions: CheckedTransactions, first: int) -> None:
+        """Read the segments from index `first` on, until every transaction that has been seen has its marker."""
+        for segment, size in self._sizes[first:]:
+            if not transactions.awaits_markers():
+                return
+            with self._open_segment(segment) as file:
+                for batch in self._transactional(_scan_checked(file, size, segment.data.path)):
+                    if batch.is_control:
+                        transactions.on_control_batch(batch)
+                        if not transactions.awaits_markers():
+                            return
+
+    def _transactional(self, batches: Scan) -> Iterator[RecordBatch]:
+        """Yield the transactional and control batches among `batches`, and throttle the read."""
+        size = 0
+        for _, header, data in batches:
+            size += len(data)
+            if size >= _PROGRESS_BYTES:
+                self._check_and_throttle(size)
+                size = 0
+            if header[ATTRIBUTES] & (TRANSACTIONAL_FLAG | CONTROL_FLAG):
+                yield RecordBatch(data)
+        if size:
+            self._check_and_throttle(size)
 
     def _check_and_throttle(self, size: int) -> None:
         self._check_not_aborted()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from blumfeld.protocol.batch import CorruptBatch
+from blumfeld.storage.errors import CorruptLog
 from tests.storage.history import History
 
 
@@ -47,3 +48,71 @@ def test_corrupt_batch_does_not_get_a_valid_crc(first_dirty: int) -> None:
         history.compact(first_dirty=first_dirty)
     assert contents(history) == before
     assert not [name for name in history.disk.list(history.directory) if name.endswith(".cleaned")]
+
+
+def commit_then_abort(*, roll_before_marker: bool = False) -> History:
+    """Return a log in which offset 0 is committed and offset 2, which has the same key, is aborted."""
+    history = History(segment_bytes=150 if roll_before_marker else 2_000)
+    history.put("k", "committed", producer_id=5, transactional=True)
+    history.end(5, commit=True)
+    history.roll()
+    history.put("k", "aborted", producer_id=5, transactional=True)
+    if roll_before_marker:
+        history.roll()
+    history.end(5, commit=False)
+    return history
+
+
+def assert_rejected(history: History, **how: int) -> None:
+    history.reopen()
+    before = contents(history)
+    with pytest.raises(CorruptLog, match=r"producer 5.*recovery-point-offset-checkpoint"):
+        history.compact(**how)
+    assert contents(history) == before
+    history.reopen(clean=False)  # The fix that the error names: recovery from offset 0.
+    history.compact(**how)
+    assert history.state()[b"k"] == b"committed"
+
+
+@pytest.mark.parametrize("marker_in", ["same segment", "next segment", "active segment"])
+def test_missing_transaction_index_stops_compaction(marker_in: str) -> None:
+    history = commit_then_abort(roll_before_marker=marker_in != "same segment")
+    index = history.log.active.txn_index
+    if marker_in != "active segment":
+        history.roll()
+    index.reset()
+    assert_rejected(history)
+
+
+@pytest.mark.parametrize("first_dirty", [0, 2])
+@pytest.mark.parametrize(
+    ("position", "value"), [(9, 4), (17, 0), (17, 3), (25, 1)], ids=["producer", "first-low", "first-high", "last"]
+)
+def test_corrupt_transaction_index_stops_compaction(position: int, value: int, first_dirty: int) -> None:
+    history = commit_then_abort()
+    path = history.log.active.txn_index.path
+    history.roll()
+    overwrite(history, path, position, bytes([value]))
+    assert_rejected(history, first_dirty=first_dirty)
+
+
+def test_transaction_index_is_checked_beyond_a_full_offset_map() -> None:
+    history = History()
+    history.put("k", "committed")
+    history.put("k", "aborted", producer_id=5, transactional=True)
+    history.put("does not fit", "x")
+    history.end(5, commit=False)
+    history.log.active.txn_index.reset()
+    history.roll()
+    assert_rejected(history, map_bytes=200)
+
+
+def test_abort_marker_without_readable_records_needs_no_index_entry() -> None:
+    history = commit_then_abort()
+    history.log.active.txn_index.reset()
+    history.end(6, commit=False)
+    history.put("k", "new")
+    history.roll()
+    history.log.advance_log_start_offset(3)
+    assert history.compact() is not None
+    assert history.state() == {b"k": b"new"}

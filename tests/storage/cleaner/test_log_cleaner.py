@@ -13,7 +13,7 @@ from blumfeld.config.kafka_config import load
 from blumfeld.env.clock import SystemClock
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.storage.cleaner.cleaned_transactions import CleanedTransactions
+from blumfeld.storage.cleaner.cleaned_transactions import CheckedTransactions
 from blumfeld.storage.cleaner.compaction import CompactionAborted, CompactionRound
 from blumfeld.storage.cleaner.log_cleaner import CleanerThrottle, LogCleaner
 from tests.storage.builders import NOW, far_future
@@ -210,9 +210,9 @@ def test_exception_in_one_log_does_not_affect_the_others(monkeypatch: pytest.Mon
     strange.log.topic = "strange"
     note = CompactionRound._build_offset_map
 
-    def note_unless_strange(self: CompactionRound, transactions: CleanedTransactions) -> None:
+    def note_unless_strange(self: CompactionRound, transactions: CheckedTransactions, start: int) -> int:
         assert self.log is not strange.log, "a defect"
-        note(self, transactions)
+        return note(self, transactions, start)
 
     monkeypatch.setattr(CompactionRound, "_build_offset_map", note_unless_strange)
     harness = CleanerHarness(strange, sound)
