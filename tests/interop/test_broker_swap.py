@@ -250,9 +250,7 @@ def test_blumfeld_data_directory_moves_to_apache_kafka_and_back(tmp_path: Path, 
             assert read_cluster_contents(kafka) == expected
             placed = kafka.produce("plain", b"by Kafka", partition=0)
             commit(theirs.bootstrap_servers, {0: 8})
-        errors = [line for line in theirs.log.read_text().splitlines() if line.startswith("ERROR")]
-        harmless = [NO_INDEX_YET, NOT_ACTIVE_YET, *([PARTITION_NOT_ONLINE] if end == "killed" else [])]
-        assert [line for line in errors if not any(known.search(line) for known in harmless)] == []
+        assert unexpected_errors(theirs, after_kill=end == "killed") == []
 
     with Cluster(data=data, config=OURS) as cluster:
         found = read_cluster_contents(cluster.kafka)
@@ -261,6 +259,13 @@ def test_blumfeld_data_directory_moves_to_apache_kafka_and_back(tmp_path: Path, 
         for topic in ("compacted", "transactions", "for-both-cleaners"):
             assert found["records"][topic] == expected["records"][topic]
             assert found["committed records"][topic] == expected["committed records"][topic]
+
+
+def unexpected_errors(theirs: ApacheKafka, *, after_kill: bool) -> list[str]:
+    """Return the errors in the log of an Apache Kafka node that took over a data directory, except harmless ones."""
+    harmless = [NO_INDEX_YET, NOT_ACTIVE_YET, *([PARTITION_NOT_ONLINE] if after_kill else [])]
+    errors = [line for line in theirs.log.read_text().splitlines() if line.startswith("ERROR")]
+    return [line for line in errors if not any(known.search(line) for known in harmless)]
 
 
 def wait_until_cleaned(kafka: Kafka, directory: Path, line: str) -> None:

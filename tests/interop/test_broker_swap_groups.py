@@ -16,7 +16,7 @@ from tests.interop.clients.confluent import ConfluentConsumerProtocol
 from tests.interop.clients.interface import TIMEOUT_S, Member, ProducerRecord
 from tests.interop.java import require_java
 from tests.interop.kafka import ApacheKafka
-from tests.interop.test_broker_swap import blumfeld_broker
+from tests.interop.test_broker_swap import blumfeld_broker, unexpected_errors
 from tests.interop.test_groups import wait_for
 
 pytestmark = pytest.mark.java
@@ -72,7 +72,7 @@ def test_consumer_group_survives_swap_to_apache_kafka(tmp_path: Path) -> None:
         cluster.broker.kill()
     with ApacheKafka.in_place_of(tmp_path / "kafka", jars, data, properties=QUICK) as theirs:
         scenario.verify_after_swap()
-        errors = [line for line in theirs.log.read_text().splitlines() if line.startswith("ERROR")]
+        errors = unexpected_errors(theirs, after_kill=True)
         assert not [line for line in errors if "coordinator" in line.lower()]
 
 

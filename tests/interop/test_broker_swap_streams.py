@@ -13,7 +13,7 @@ from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import Kafka
 from tests.interop.java import require_java
 from tests.interop.kafka import ApacheKafka
-from tests.interop.test_broker_swap import blumfeld_broker
+from tests.interop.test_broker_swap import blumfeld_broker, unexpected_errors
 from tests.interop.test_streams import TIMEOUT_S, WordCount
 
 pytestmark = [pytest.mark.java, pytest.mark.slow, pytest.mark.timeout(900)]
@@ -71,7 +71,7 @@ def test_streams_application_survives_swap_to_apache_kafka(tmp_path: Path) -> No
             cluster.broker.kill()
             with ApacheKafka.in_place_of(tmp_path / "kafka", jars, data, properties=QUICK) as theirs:
                 scenario.verify_after_swap()
-                errors = [line for line in theirs.log.read_text().splitlines() if line.startswith("ERROR")]
+                errors = unexpected_errors(theirs, after_kill=True)
                 assert not [line for line in errors if "coordinator" in line.lower()]
 
 
