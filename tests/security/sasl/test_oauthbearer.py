@@ -186,7 +186,7 @@ async def test_key_set_is_fetched_over_http_and_refreshed(caplog: pytest.LogCapt
     [
         ({}, f"{URL} has no value"),
         ({JAAS: f"{MODULE};"}, f"{URL} has no value"),
-        ({JAAS: "a.PlainLoginModule required;"}, "an entry for OAuthBearerLoginModule"),
+        ({JAAS: "a.PlainLoginModule required;"}, "requires the login module OAuthBearerLoginModule"),
         ({URL: "ftp://host/keys"}, "file:///path/to/keys.json or the URL"),
         ({URL: "file:///no/such/keys.json"}, "Cannot read the key set: [Errno 2]"),
         ({"sasl.server.callback.handler.class": f"{PACKAGE}.secured.OAuthBearerValidatorCallbackHandler"}, "no value"),
