@@ -518,7 +518,7 @@ def _truncate_at_damage(
     saved = _save_tail(log, index, damage.position, end_offset, is_committed=end_offset < high_watermark)
     if saved is None:
         _logger.warning(
-            "Truncated %s to offset %d, discarding %d bytes that were never flushed (%s, %s)",
+            "Truncated %s to offset %d, discarding %d bytes above the last recorded flush offset (%s, %s)",
             log.topic_partition,
             end_offset,
             lost,
