@@ -39,6 +39,8 @@ class Verified(NamedTuple):
     """The offset at which the contiguous part of the log starts."""
     possible_damage: str | None = None
     """The location and cause of an invalid batch, if truncating the log there could remove flushed records."""
+    invalid_offset: int | None = None
+    """The offset of the first invalid batch, if there is one. The log must be truncated to this offset."""
 
 
 def verify(disk: Disk, directory: str) -> Verified:
@@ -73,7 +75,7 @@ def verify(disk: Disk, directory: str) -> Verified:
             is_suspect = _has_intact_batch(disk, path, error.position, later) or _looks_flushed(
                 disk, path, error.position, walk.offset
             )
-            return Verified(start_offset, f"{path} is invalid {error}" if is_suspect else None)
+            return Verified(start_offset, f"{path} is invalid {error}" if is_suspect else None, walk.offset)
     if max(walk.offset, latest.offset) < durable:
         raise DamagedLogError(
             f"the log is damaged: it ends at offset {walk.offset}, but had been flushed up to offset {durable}"

@@ -72,9 +72,9 @@ class RaftStorage:
         """
         disk, directory = self._disk, self.directory
         make_durable_directories(disk, directory)
-        start_offset, possible_damage = integrity.verify(disk, directory)
+        start_offset, possible_damage, invalid_offset = integrity.verify(disk, directory)
         election = self._read_election_state()
-        backup = None if possible_damage is None else self._back_up()
+        backup = None if possible_damage is None else self._back_up(possible_damage)
         fetched = checkpoint.find_fetched_snapshot(disk, directory)
         if fetched is not None:
             self._lower_flushed_mark(marks.START)
@@ -100,12 +100,15 @@ class RaftStorage:
             log_start_offset=start_offset if fetched is None else fetched.offset,
             topic_id=TOPIC_ID,
         )
+        if invalid_offset is not None and log.log_end_offset > invalid_offset:
+            log.truncate_to(invalid_offset)  # `Log.open` accepts a wrong base offset or leader epoch.
         if backup is not None:
             _log.warning(
                 "The metadata log was recovered up to offset %d: %s. The records from that byte on may have been "
                 "flushed and committed, because a power failure can leave the recorded flush offset too low. The "
-                "original log is saved in %s. If metadata is missing, stop all nodes and pass that directory to "
-                "`blumfeld recover quorum --metadata`",
+                "original log is saved in %s. No action is needed if a majority of the controllers is intact. "
+                "Otherwise, if metadata is missing, stop all nodes and pass that directory to `blumfeld recover quorum "
+                "--metadata`, which discards all later metadata changes",
                 log.log_end_offset,
                 possible_damage,
                 backup,
@@ -134,10 +137,17 @@ class RaftStorage:
         self._load_vote_floor(recovered.outline.end)
         return recovered.outline, election
 
-    def _back_up(self) -> str:
+    def _back_up(self, damage: str) -> str:
         from blumfeld.cluster.raft.io import backups
 
-        return backups.back_up(self._env, self.directory, backups.TRUNCATED)
+        try:
+            return backups.back_up(self._env, self.directory, backups.TRUNCATED)
+        except OSError as error:
+            raise OSError(
+                error.errno,
+                f"Cannot back up the metadata log before truncating it ({damage}): {error.strerror or error}. Make "
+                f"sure that {self.directory} is writable and has space for a copy of its files",
+            ) from error
 
     def _load_vote_floor(self, end: OffsetAndEpoch) -> None:
         floor = marks.read(self._disk, self.directory, marks.VOTE_FLOOR)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 from dataclasses import replace
 
 import pytest
@@ -75,3 +76,31 @@ def test_a_torn_last_write_is_truncated_without_a_backup(tail: bytes) -> None:
     file.append(tail)
     assert opened(disk)[1].end_offset == 5
     assert not backups.list_backups(disk, DIRECTORY)
+
+
+@pytest.mark.parametrize(
+    ("offset", "field"),
+    [
+        pytest.param(3, 15, id="leader epoch"),
+        pytest.param(5, 7, id="last base offset"),
+        pytest.param(3, 6, id="offset"),
+    ],
+)
+def test_damage_outside_the_crc_is_backed_up_and_truncated(offset: int, field: int) -> None:
+    disk = with_stale_mark(ONE_SEGMENT)
+    disk.open(segment_files(disk, DIRECTORY)[0][1]).write_at(offset * BATCH_BYTES + field, b"\x09")
+    for _ in range(2):
+        storage, outline = opened(disk)
+        assert (outline.end.offset, outline.end.epoch) == (offset, 1)
+        storage.abandon()
+    assert len(backups.list_backups(disk, DIRECTORY)) == 1
+
+
+def test_the_log_is_not_truncated_if_the_backup_fails() -> None:
+    disk = with_stale_mark(ONE_SEGMENT)
+    disk.open(segment_files(disk, DIRECTORY)[0][1]).write_at(0, bytes(512))
+    before = segments(disk, DIRECTORY)
+    disk.inject(errno.ENOSPC, path=backups.BACKUPS, times=None)
+    with pytest.raises(OSError, match="Cannot back up the metadata log"):
+        opened(disk)
+    assert segments(disk, DIRECTORY) == before
