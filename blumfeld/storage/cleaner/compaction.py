@@ -37,6 +37,7 @@ from blumfeld.protocol.checksum import crc32c
 from blumfeld.storage.cleaner.batch_filter import BatchFilter, Scan, add_to_offset_map, map_small_batches
 from blumfeld.storage.cleaner.cleaned_transactions import CheckedTransactions, CleanedTransactions
 from blumfeld.storage.cleaner.offset_map import OffsetMap
+from blumfeld.storage.errors import CorruptLog
 from blumfeld.storage.log import max_timestamps, removal
 from blumfeld.storage.log.log_config import FOREVER
 from blumfeld.storage.log.recovery import CLEANED
@@ -239,7 +240,7 @@ class CompactionRound:
             self._check_not_aborted()
             self._check_segment_exists(segment)
             raise
-        except (BadBatch, CorruptBatch):
+        except (BadBatch, CorruptBatch, CorruptLog):
             self._check_not_aborted()  # A truncation during the read is not corruption.
             raise
 

@@ -5,6 +5,12 @@ from __future__ import annotations
 import pytest
 
 from blumfeld.protocol.batch import CorruptBatch
+from blumfeld.storage.cleaner.compaction import (
+    CompactionAborted,
+    CompactionLimits,
+    CompactionRound,
+    find_cleanable_range,
+)
 from blumfeld.storage.errors import CorruptLog
 from tests.storage.history import History
 
@@ -116,3 +122,23 @@ def test_abort_marker_without_readable_records_needs_no_index_entry() -> None:
     history.log.advance_log_start_offset(3)
     assert history.compact() is not None
     assert history.state() == {b"k": b"new"}
+
+
+def test_marker_replaced_by_a_truncation_is_not_corruption() -> None:
+    history = History(segment_bytes=5_000)
+    history.put("key", "value", producer_id=5, transactional=True)
+    history.roll()
+    history.end(5, commit=False)
+    truncated = False
+
+    def truncate_once(_size: int) -> None:
+        nonlocal truncated
+        if not truncated:
+            truncated = True
+            history.log.truncate_to(1)
+            history.end(5, commit=True)
+
+    due = find_cleanable_range(history.log, 0, history.clock.time_ms())
+    prepare = next(CompactionRound(due, 0, CompactionLimits(throttle=truncate_once)).steps())
+    with pytest.raises(CompactionAborted):
+        prepare()
