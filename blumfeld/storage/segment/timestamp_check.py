@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 
 from blumfeld.protocol.batch import BASE_OFFSET, LAST_OFFSET_DELTA
 from blumfeld.storage.log import max_timestamps
+from blumfeld.storage.segment.files import TOO_MANY_OPEN_FILES
 from blumfeld.storage.segment.index import CorruptIndex
 from blumfeld.storage.segment.scan import BadBatch, scan
 
@@ -50,7 +51,7 @@ class TimestampCheck:
             except CorruptIndex:
                 start = 0
             self._offset_index.unload()
-            if not self._scan(start) and start:
+            if not 0 < start < self._size or not self._scan(start):  # The offset index can be corrupt too.
                 self._scan(0)
         except OSError as error:
             self._error = error
@@ -124,7 +125,8 @@ class TimestampChecker:
             try:
                 check.finish()
             except OSError as error:
-                check.log.log_dir.fail(error, f"reading {check.segment.data.path}")
+                if error.errno not in TOO_MANY_OPEN_FILES:  # Otherwise the next retention run repeats the check.
+                    check.log.log_dir.fail(error, f"reading {check.segment.data.path}")
                 logs.pop(check.log, None)
         return list(logs)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -9,6 +10,7 @@ import pytest
 
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.disk import Disk
+from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.storage.log.unified_log import Log
 from tests.storage.builders import sized_batch
 from tests.storage.manager_harness import ID_A, MINUTE_MS, LogManagerHarness, ManualExecutor
@@ -96,3 +98,22 @@ def test_truncation_during_the_check_discards_its_result(harness: LogManagerHarn
     executor.run()
     harness.advance()
     assert log.log_start_offset == 3
+
+
+def test_negative_position_in_the_offset_index_does_not_fail_the_directory(harness: LogManagerHarness) -> None:
+    path = written(harness, 12, 12, 8, 12, 12, 12).segments[0].offset_index.path
+    log = reopened(harness, path, lambda index: index[:12] + bytes([index[12] | 0x80]) + index[13:])
+    run_retention(harness)
+    assert (log.log_dir.error, log.log_start_offset) == (None, 6)
+
+
+def test_check_is_repeated_after_the_process_runs_out_of_file_descriptors(clock: ManualClock) -> None:
+    disk = FaultyDisk(0)
+    harness = LogManagerHarness(disk, clock, "/data")
+    harness.properties["log.roll.ms"] = str(100 * DAY_MS)
+    log = reopened(harness, written(harness, 10, 9, 8).segments[0].offset_index.path)
+    disk.inject(errno.EMFILE, operation="open", path="00000.log", times=1)
+    run_retention(harness)
+    run_retention(harness)
+    assert (log.log_dir.error, log.log_start_offset) == (None, 3)
+    harness.release()
