@@ -154,16 +154,21 @@ class HistoryChecker:
             if response.diverging is not None:
                 return Verdict.DIVERGED
             leader_batch = next(iterate_batches(response.records, torn_tail=True)) if response.batches else None
-            if (
-                local_batch is not None
-                and leader_batch is not None
-                and local_batch.leader_epoch == leader_batch.leader_epoch
-            ):
+            if local_batch is None or leader_batch is None:
+                continue
+            if local_batch.leader_epoch == leader_batch.leader_epoch:
                 if local_batch.crc != leader_batch.crc:
                     return Verdict.DIVERGED
                 break
+            # Batches of different epochs at the same offset conflict only if both are committed.
+            is_leader_batch_committed = leader_batch.last_offset < response.high_watermark
+            if position == START and is_leader_batch_committed and self._has_committed_batch():
+                return Verdict.DIVERGED
         self._verified_epoch = epoch
         return Verdict.COMPATIBLE
+
+    def _has_committed_batch(self) -> bool:
+        return self._committed_position(self._log.last_epoch) is not None
 
     def _committed_position(self, leader_epoch: int) -> OffsetAndEpoch | None:
         """Return a recent position (end offset and epoch) up to which the local log is known to be committed.

@@ -7,6 +7,7 @@ import math
 
 import pytest
 
+from blumfeld.cluster.raft import quorum_state
 from blumfeld.cluster.raft.core.roles import Leader
 from blumfeld.cluster.raft.history import is_rebuilt_since, rebuild_epoch
 from blumfeld.cluster.raft.io import backups
@@ -28,9 +29,13 @@ async def commit_everywhere(machines: Machines, record: bytes) -> None:
     await wait_for(lambda: all(record in machines[node_id].recorder.records for node_id in machines.up))
 
 
-async def with_one_survivor(*, elections: int = 0) -> Machines:
+async def with_one_survivor(*, elections: int = 0, failed_elections: int = 0) -> Machines:
     """Return a stopped quorum in which only node 1 has its log."""
     machines = Machines(3, options=OPTIONS)
+    if failed_elections:
+        state = quorum_state.encode(quorum_state.ElectionState(failed_elections), kraft_version=1, voter_ids=[1, 2, 3])
+        for node in machines.nodes.values():
+            node.disk.write_file_atomically(f"{DIRECTORY}/{quorum_state.FILE_NAME}", state)
     await machines.start()
     for _ in range(elections):
         await machines.stop()
@@ -116,9 +121,11 @@ async def test_a_voter_in_memory_does_not_wait_for_a_stopped_one() -> None:
     await machines.stop()
 
 
-@pytest.mark.parametrize("elections", [0, 2], ids=["same epoch", "higher epoch"])
-async def test_a_survivor_backs_up_its_log_before_it_joins_a_second_history(elections: int) -> None:
-    machines = await with_one_survivor(elections=elections)
+@pytest.mark.parametrize(
+    ("elections", "failed"), [(0, 0), (2, 0), (0, 20)], ids=["same epoch", "higher epoch", "higher first epoch"]
+)
+async def test_a_survivor_backs_up_its_log_before_it_joins_a_second_history(elections: int, failed: int) -> None:
+    machines = await with_one_survivor(elections=elections, failed_elections=failed)
     survivor = machines[1]
     contents = survivor.disk.read_file(f"{DIRECTORY}/{SEGMENT}")
     await start_second_history(machines)
