@@ -77,6 +77,17 @@ def test_nodes_authenticate_to_each_other(tmp_path: Path, properties: dict[str, 
         trio.start()
         trio.wait_ready()
 
+        # This precedes the other clients, which cause a warning if they close during a TLS handshake.
+        health = subprocess.run(
+            [sys.executable, "-m", "blumfeld", "health"],
+            env={**os.environ, "BLUMFELD_READY_FILE": str(tmp_path / "1.ready")},
+            capture_output=True,
+            text=True,
+            check=True,
+        )
+        assert health.stdout == f"127.0.0.1:{trio.ports[1, 'CLIENTS']} is healthy\n"
+        assert "listener CLIENTS" not in trio.log(1)
+
         def client(user: str) -> dict[str, str]:
             who = {"sasl.username": user, "sasl.password": user[0], "sasl.mechanism": "PLAIN"}
             where = {"bootstrap.servers": trio.addresses("CLIENTS"), "ssl.ca.location": certificates.ca}
@@ -102,16 +113,6 @@ def test_nodes_authenticate_to_each_other(tmp_path: Path, properties: dict[str, 
             lambda: all(_offsets(client("admin"), partition) == (0, 4) for partition in range(3)),
             "each partition has two records and two markers",
         )
-        output = trio.log(1)
-        health = subprocess.run(
-            [sys.executable, "-m", "blumfeld", "health"],
-            env={**os.environ, "BLUMFELD_READY_FILE": str(tmp_path / "1.ready")},
-            capture_output=True,
-            text=True,
-            check=True,
-        )
-        assert health.stdout == f"127.0.0.1:{trio.ports[1, 'CLIENTS']} is healthy\n"
-        assert trio.log(1) == output
         for node in (1, 2, 3):
             assert "secret" not in trio.log(node)
             assert "Cannot authenticate with another node" not in trio.log(node)
