@@ -17,6 +17,8 @@ from blumfeld.testing.kafka import Kafka
 from tests.testing import by_http
 
 ORDERS = [b"two coffees", b"a tea"]
+LINGER_MS = 60_000
+"""Long enough that only a flush sends the orders, so they share one batch even if the test is preempted."""
 
 
 @pytest.fixture(autouse=True)
@@ -27,9 +29,11 @@ def _nothing_stays(kafka_broker: Cluster) -> Iterator[None]:
 
 
 def produce_by_kafka_python(servers: str, topic: str) -> None:
-    producer = KafkaProducer(bootstrap_servers=servers, client_id="waiter", retry_backoff_ms=10, linger_ms=5)
+    producer = KafkaProducer(bootstrap_servers=servers, client_id="waiter", retry_backoff_ms=10, linger_ms=LINGER_MS)
     try:
-        for sent in [producer.send(topic, value, partition=0) for value in ORDERS]:
+        futures = [producer.send(topic, value, partition=0) for value in ORDERS]
+        producer.flush(20)
+        for sent in futures:
             sent.get(20)
     finally:
         producer.close()
@@ -37,7 +41,7 @@ def produce_by_kafka_python(servers: str, topic: str) -> None:
 
 def produce_by_librdkafka(servers: str, topic: str) -> None:
     told: list[Any] = []
-    config = {"bootstrap.servers": servers, "client.id": "waiter", "retry.backoff.ms": 10, "linger.ms": 5}
+    config = {"bootstrap.servers": servers, "client.id": "waiter", "retry.backoff.ms": 10, "linger.ms": LINGER_MS}
     producer = Producer(config)
     for value in ORDERS:
         producer.produce(topic, value, partition=0, on_delivery=lambda error, _: told.append(error))

@@ -15,6 +15,7 @@ from blumfeld.testing import Cluster, RequestFailed
 from blumfeld.testing.control_client import ControlRefused
 from blumfeld.testing.names import unique_name
 from blumfeld.testing.undoing import undo_all
+from tests.cluster_e2e.helpers import wait_for_isr
 from tests.testing import by_http
 
 
@@ -144,7 +145,7 @@ def test_unclean_election_loses_unreplicated_records(three: Cluster) -> None:
         three.hold_isr(orders, 0, [2])
     with three.hold_isr(orders, 0, [1]):
         assert {each["trouble"] for each in three.troubles()} == {"isr"}
-        assert three.kafka.isr(orders) == [1]
+        wait_for_isr(three, orders, [1])
         assert three.kafka.produce(orders, "a tea") == [(0, 1)]
         three.brokers[1].kill()
         three.kafka.wait_until(lambda: three.kafka.leaders(orders) == {0: -1}, "the partition has no leader")
@@ -157,6 +158,7 @@ def test_unclean_election_loses_unreplicated_records(three: Cluster) -> None:
 
 def test_full_disk_returns_a_storage_error_to_the_producer(three: Cluster) -> None:
     orders = topic_on(three, 1, 2)
+    wait_for_isr(three, orders, [1, 2], at=1)  # The producer does not retry, so the leader must know the topic.
     producer = KafkaProducer(bootstrap_servers=three.bootstrap_servers, enable_idempotence=False, retries=0)
     first = three.brokers[1].disk.full()
     second = by_http.post(three, "disk/full", at=1)
@@ -193,9 +195,13 @@ def test_disk_failure_moves_leadership_to_another_broker(three: Cluster) -> None
 def test_restricted_isr_rejects_acks_all_immediately(three: Cluster, hold_isr: Any) -> None:
     orders = topic_on(three, 1, 2)
     producer = KafkaProducer(bootstrap_servers=three.bootstrap_servers, enable_idempotence=False, acks="all", retries=0)
-    with hold_isr(three, orders, 0, [1]), pytest.raises(NotEnoughReplicasError):
-        producer.send(orders, b"two coffees").get(30)
-    three.kafka.wait_until(lambda: three.kafka.isr(orders) == [1, 2], "both replicas are in sync")
+    for replica in 1, 2:  # A broker rejects the hold until it has created its replica.
+        wait_for_isr(three, orders, [1, 2], at=replica)
+    with hold_isr(three, orders, 0, [1]):
+        with pytest.raises(NotEnoughReplicasError):
+            producer.send(orders, b"two coffees").get(30)
+        wait_for_isr(three, orders, [1], at=1)  # Otherwise the next wait could see the ISR from before the hold.
+    wait_for_isr(three, orders, [1, 2], at=1)
     assert producer.send(orders, b"a tea").get(30).offset == 0
     producer.close()
 

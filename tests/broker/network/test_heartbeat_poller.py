@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from blumfeld.broker.network import heartbeat_poller, listener, request_cost
-from blumfeld.concurrency import budgets
+from blumfeld.concurrency import budgets, scheduler
 from blumfeld.protocol.keys import ApiKey
 from tests.broker.listener_harness import ListenerHarness, correlation_ids, heartbeat, list_groups, produce
 
@@ -117,6 +117,8 @@ async def test_busy_connections_do_not_starve_other_members(
     scene: ListenerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(heartbeat_poller, "HEARTBEATS", frozenset(ApiKey))
+    # If preemption ended scheduler passes early, requests would pile up on the busy connections that are still queued.
+    monkeypatch.setattr(scheduler, "BURST_S", math.inf)
     scene.listener.receive_view = memoryview(bytearray(len(list_groups(0))))  # one request is read at a time
     members = [await scene.connect() for _ in range(2 * budgets.HEARTBEAT_CONNECTIONS)]
     for _, writer in members:
