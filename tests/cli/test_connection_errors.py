@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from blumfeld.node.ports import free_port
 from blumfeld.testing import Kafka
 from tests.cli.shell import TIMEOUT_S, Shell, blumfeld, in_terminal
 
@@ -53,16 +54,16 @@ def test_immediately_closed_connection_suggests_tls_or_sasl() -> None:
 
 def test_unreachable_advertised_address_is_reported(tmp_path: Path) -> None:
     ready = tmp_path / "ready.json"
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        port = server.getsockname()[1]
+    port = free_port("127.0.0.1")
+    closed = f"127.0.0.1:{free_port('127.0.0.1', {port})}"
     up = [
         "up",
-        "--port",
-        str(port),
+        "--set",
+        f"listeners=PLAINTEXT://127.0.0.1:{port}",  # otherwise the broker binds the advertised port too
         "--ready-file",
         str(ready),
         "--set",
-        "advertised.listeners=PLAINTEXT://127.0.0.1:1",
+        f"advertised.listeners=PLAINTEXT://{closed}",
     ]
     with subprocess.Popen([sys.executable, "-m", "blumfeld", *up], stdout=subprocess.DEVNULL) as broker:
         try:
@@ -74,7 +75,7 @@ def test_unreachable_advertised_address_is_reported(tmp_path: Path) -> None:
             message = blumfeld("produce", "topic", "value", "-b", f"127.0.0.1:{port}").stderr
         finally:
             broker.terminate()
-    assert "broker 1 cannot be reached at its advertised address: 127.0.0.1:1: connection refused" in message
+    assert f"broker 1 cannot be reached at its advertised address: {closed}: connection refused" in message
     assert "advertised.listeners to an address that is reachable from here" in message
 
 

@@ -158,8 +158,11 @@ def test_separate_controllers_and_brokers_example(services: Services) -> None:
         kafka.wait_until(lambda: kafka.isr(topic) == [4, 5], "both brokers are in sync")
         kafka.produce(topic, b"hello", partition=0)
         with Raw(f"127.0.0.1:{controllers['controller-2']}") as raw:
-            described = raw.ask(DescribeClusterRequest(include_cluster_authorized_operations=False, endpoint_type=2), 1)
-            assert sorted(broker.broker_id for broker in described.brokers) == [1, 2, 3]
+            request = DescribeClusterRequest(include_cluster_authorized_operations=False, endpoint_type=2)
+            kafka.wait_until(  # a controller is ready before it has registered
+                lambda: sorted(node.broker_id for node in raw.ask(request, 1).brokers) == [1, 2, 3],
+                "controller-2 lists all three controllers",
+            )
         assert services.stop("controller-1") == 0
         services.start_again("controller-1")
         services.wait_ready()

@@ -185,9 +185,14 @@ def test_separate_brokers_and_controllers_survive_failover(tmp_path: Path, how: 
         found = [int(record.value or b"-1") for record in kafka.consume(topic)]
         assert found == sorted(set(found))
         assert set(producer.acknowledged) <= set(found)
-        described = nodes.ask(
-            active, DescribeClusterRequest(include_cluster_authorized_operations=False, endpoint_type=2)
-        )
+        request = DescribeClusterRequest(include_cluster_authorized_operations=False, endpoint_type=2)
+
+        def has_caught_up() -> bool:  # a controller is ready before it has found the leader and loaded the metadata
+            response = nodes.ask(active, request)
+            return len(response.brokers) == len(CONTROLLERS) and response.controller_id in CONTROLLERS
+
+        wait_until(has_caught_up, "the restarted controller lists all controllers and the leader", TIMEOUT_S)
+        described = nodes.ask(active, request)
         assert described.error_code == ErrorCode.NONE
         assert [(node.broker_id, node.port) for node in described.brokers] == [(n, nodes.ports[n]) for n in CONTROLLERS]
         assert described.controller_id in CONTROLLERS

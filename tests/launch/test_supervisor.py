@@ -268,6 +268,13 @@ def test_sigterm_during_startup_stops_all_children(tmp_path: Path, monkeypatch: 
 def test_startup_timeout_names_the_node_that_is_not_ready(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(launch, "START_TIMEOUT_S", 0.3)
     parent = supervisor(tmp_path, monkeypatch, READY_THEN_EXITS, NEVER_READY)
+    first = parent._children[1]
+
+    def start_and_wait() -> None:  # on a busy machine, node 1 would miss the short timeout too
+        BrokerProcess.start(first)
+        first.wait_ready(READY_S)
+
+    monkeypatch.setattr(first, "start", start_and_wait)
     with pytest.raises(StartFailed, match="node 2 is not ready after"):
         parent.start()
     assert_none_runs(parent)
