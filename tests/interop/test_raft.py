@@ -92,7 +92,8 @@ def kafka_controller(
 async def wait_for_port(env: Env, port: int) -> None:
     """Wait until the port accepts connections."""
     link = NodeClient(env, HOST, port, connect_timeout_ms=500)
-    for _ in range(600):
+    deadline = env.clock.monotonic() + TIMEOUT_S
+    while env.clock.monotonic() < deadline:
         try:
             await link.connect()
         except LinkError:

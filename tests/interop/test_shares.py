@@ -64,15 +64,14 @@ def test_members_share_a_partition(kafka: Kafka, client: Client, group: str) -> 
     taken: list[list[str]] = [[], [], []]
     deadline = time.monotonic() + TIMEOUT_S
     written = 0
-    while sum(map(len, taken)) < 300:
-        assert time.monotonic() < deadline, taken
-        if written < 300:
+    while written < 300 or not all(taken) or sum(map(len, taken)) < written:
+        assert time.monotonic() < deadline, f"the members received {list(map(len, taken))} of {written} records"
+        if written < 300 or not all(taken):  # a member can get its assignment several heartbeats after the others
             kafka.produce(topic, *[b"%d" % n for n in range(written, written + 10)])
             written += 10
         for mine, member in zip(taken, members, strict=True):
             mine += values(member.poll(100))
-    assert sorted(int(value) for mine in taken for value in mine) == list(range(300))
-    assert all(taken), "a member received no records"
+    assert sorted(int(value) for mine in taken for value in mine) == list(range(written))
     for member in members:
         assert member.commit() == {}
         member.close()
@@ -145,6 +144,7 @@ def test_read_committed_share_group_skips_aborted_and_open_transactions(
         app.begin()
         app.send(topic, value)
         ends()
+    kafka.consume(topic, read_committed=True, count=2)  # wait for the last marker, so that one poll returns both
     member = client.member(kafka.bootstrap_servers, group, topic, **EXPLICIT)
     assert values(take(member, 2)) == ["one", "two"]
     member.acknowledge("ACCEPT", "one", "two")
@@ -214,9 +214,10 @@ class Worker(threading.Thread):
 
     def run(self) -> None:
         while not self._is_done.is_set():
+            # A time taken after the poll could be later than another member's commit of a valid redelivery.
+            started = time.monotonic()
             taken = self._member.poll(200)
-            now = time.monotonic()
-            self.taken += [(now, record) for record in taken]
+            self.taken += [(started, record) for record in taken]
             if not taken:
                 continue
             self._member.acknowledge("ACCEPT", *values(taken))

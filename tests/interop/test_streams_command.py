@@ -58,9 +58,14 @@ def test_commands_describe_reset_and_delete_a_streams_group(tools: JavaTools, ka
         read = {(app.source, 0), (app.source, 1)}
         return len(kafka.consume(app.target, read_committed=True)) >= 3 and read <= kafka.committed(app.name).keys()
 
+    def is_stable() -> bool:
+        return (app.name, "Stable", 2) in [(row["group"], row["state"], row["members"]) for row in shell.json("groups")]
+
     shell = Shell(kafka)
     with app.running():
         kafka.wait_until(is_done, "the application has counted and committed", TIMEOUT_S)
+        # One thread can process all records before the other has joined or received its tasks.
+        kafka.wait_until(is_stable, "the group is stable with both threads", TIMEOUT_S)
         assert app.name in command("--list").split()
         assert [app.name, "Stable"] in [line.split() for line in command("--list", "--state").splitlines()]
         [[*_, state, epoch, target_epoch, members]] = described("--state")

@@ -10,6 +10,7 @@ from blumfeld.protocol.messages.delete_groups import DeleteGroupsRequest
 from blumfeld.protocol.messages.describe_groups import DescribeGroupsRequest
 from blumfeld.protocol.messages.list_groups import ListGroupsRequest
 from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
+from tests.interop.differential.barrier import wait_for_metadata
 from tests.interop.differential.groups import commit_request, join_request
 from tests.interop.differential.script import Script
 from tests.interop.differential.topics import create_topics
@@ -27,6 +28,7 @@ def heartbeat_request(member: str = "ada", epoch: int = 0, **more: Any) -> Consu
 
 def consumer_group(script: Script) -> None:
     (topic_id,) = create_topics(script, "consumed", partitions=2)
+    wait_for_metadata(script)
 
     def beat(step: str, request: ConsumerGroupHeartbeatRequest, version: int = 1) -> Any:
         return script.record(f"consumer group/{step}", request, version)

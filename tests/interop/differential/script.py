@@ -21,6 +21,8 @@ from tests.raw import Closed, Raw
 CLOSED = "connection closed"
 NO_RESPONSE = "no answer"
 RESPONSE_TIMEOUT_S = 20.0
+WAIT_TIMEOUT_S = 90.0
+"""Long enough for Apache Kafka to create and load an internal topic with 50 partitions on a busy machine."""
 IGNORED_FIELDS = ("throttle_time_ms",)
 """Fields that are left out of the comparison."""
 PLACEHOLDERS = {
@@ -102,7 +104,7 @@ class Script:
 
     def wait_until(self, condition: Callable[[], bool]) -> None:
         """Wait until `condition` returns true."""
-        deadline = time.monotonic() + RESPONSE_TIMEOUT_S
+        deadline = time.monotonic() + WAIT_TIMEOUT_S
         while not condition():
             assert time.monotonic() < deadline, "timed out waiting for the condition"
             time.sleep(0.02)

@@ -6,6 +6,7 @@ from typing import Any
 
 from blumfeld.protocol.keys import request_class
 from tests.broker.test_every_version import CASES, REQUESTS
+from tests.interop.differential.barrier import wait_for_metadata
 from tests.interop.differential.records import batch, topic_data
 from tests.interop.differential.script import Script
 from tests.interop.differential.topics import create_topics
@@ -37,11 +38,14 @@ def every_version(script: Script) -> None:
     from blumfeld.protocol.messages.produce import ProduceRequest
 
     (topic_id,) = create_topics(script, "shapes", partitions=2)
+    wait_for_metadata(script)
     script.send_unrecorded(ProduceRequest(acks=-1, timeout_ms=5000, topic_data=[topic_data("shapes", batch())]), 9)
     stage: Any = Stage("shapes", topic_id)
     for key, version in CASES:
         if key.name not in ELSEWHERE:
-            request = REQUESTS[key](stage, request_class(key), version)
+            request: Any = REQUESTS[key](stage, request_class(key), version)
+            if getattr(request, "timeout_ms", 0) > 0:
+                request.timeout_ms = 10_000  # Apache Kafka's controller rejects a request that expired in its queue
             script.record(f"shapes/{key.name} {version}", request, version)
 
 

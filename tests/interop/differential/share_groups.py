@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
+from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_share_group_offsets import AlterShareGroupOffsetsRequest
 from blumfeld.protocol.messages.delete_groups import DeleteGroupsRequest
 from blumfeld.protocol.messages.delete_share_group_offsets import DeleteShareGroupOffsetsRequest
@@ -22,13 +23,16 @@ from blumfeld.protocol.messages.share_fetch import ShareFetchRequest
 from blumfeld.protocol.messages.share_group_describe import ShareGroupDescribeRequest
 from blumfeld.protocol.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
 from blumfeld.protocol.messages.write_share_group_state import WriteShareGroupStateRequest
+from tests.interop.differential.barrier import wait_for_metadata
 from tests.interop.differential.groups import is_loaded, join_request
 from tests.interop.differential.records import batch, topic_data
 from tests.interop.differential.script import Script
 from tests.interop.differential.topics import create_topics
 
 GROUP, TOPIC = "sharers", "shared"
+STATES_GROUP = "states"
 ACCEPT, RELEASE, REJECT = 1, 2, 3
+NOT_LOADED = (ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, ErrorCode.COORDINATOR_NOT_AVAILABLE, ErrorCode.NOT_COORDINATOR)
 
 
 def heartbeat_request(member: str = "ada", epoch: int = 0, **more: Any) -> ShareGroupHeartbeatRequest:
@@ -102,6 +106,7 @@ class Fetcher:
 
 def share_members(script: Script) -> None:
     create_topics(script, TOPIC, partitions=2)
+    wait_for_metadata(script)
     script.wait_until(lambda: is_loaded(script))
 
     def beat(step: str, request: ShareGroupHeartbeatRequest) -> Any:
@@ -151,6 +156,7 @@ def share_records(script: Script) -> None:
     )
     group = IncrementalAlterConfigsRequest.Resource(resource_type=32, resource_name=GROUP, configs=[config])
     script.record("share/earliest", IncrementalAlterConfigsRequest(resources=[group], validate_only=False), 1)
+    wait_for_metadata(script)
     joined = script.send_unrecorded(heartbeat_request("eve", subscribed_topic_names=["given-out"]), 1)
     script.wait_until(lambda: bool(_states(script, topic_id)))
     for _ in range(6):
@@ -176,16 +182,16 @@ def share_records(script: Script) -> None:
     eve.acknowledge("acknowledged in a partition that is none", (5, 5, [ACCEPT]), partition=9)
     eve.acknowledge("nothing", topics=[])
     eve.acknowledge("epoch 0", (5, 5, [ACCEPT]), share_session_epoch=0)
-    eve.fetch("released")
+    eve.fetch("released", max_wait_ms=10_000)  # an earlier fetch can still hold the partition's fetch lock
     eve.fetch("the last", [(5, 5, [ACCEPT])], share_session_epoch=-1)
     eve.acknowledge("after the last", (2, 2, [ACCEPT]))
     script.send_unrecorded(heartbeat_request("eve", -1), 1)
     assert joined.member_epoch
 
 
-def _states(script: Script, topic_id: bytes) -> list[Any]:
+def _states(script: Script, topic_id: bytes, group_id: str = GROUP) -> list[Any]:
     """Return the group's share offsets for the topic, which are empty until they are initialized."""
-    group = DescribeShareGroupOffsetsRequest.Group(group_id=GROUP, topics=None)
+    group = DescribeShareGroupOffsetsRequest.Group(group_id=group_id, topics=None)
     [found] = script.send_unrecorded(DescribeShareGroupOffsetsRequest(groups=[group]), 0).groups
     return [topic for topic in found.topics if topic.topic_id == topic_id]
 
@@ -194,11 +200,21 @@ def _acquired(response: Any) -> list[Any]:
     return [part for topic in response.responses for found in topic.partitions for part in found.acquired_records]
 
 
+def _is_state_loaded(script: Script, topic_id: bytes, partition: int) -> bool:
+    """Return whether the share coordinator has loaded the state topic partition that stores this share partition."""
+    kind = ReadShareGroupStateSummaryRequest.Topic
+    topics = [kind(topic_id=topic_id, partitions=[kind.Partition(partition=partition, leader_epoch=0)])]
+    response = script.send_unrecorded(ReadShareGroupStateSummaryRequest(group_id=STATES_GROUP, topics=topics), 0)
+    return not any(found.error_code in NOT_LOADED for topic in response.results for found in topic.partitions)
+
+
 def share_states(script: Script) -> None:
     """Run the steps for the inter-broker share state APIs."""
     (topic_id,) = create_topics(script, "with-states", partitions=2)
+    wait_for_metadata(script)
+    script.wait_until(lambda: all(_is_state_loaded(script, topic_id, partition) for partition in (0, 9)))
 
-    def ask(step: str, kind: Any, partition: int = 0, group_id: str = "states", **fields: Any) -> None:
+    def ask(step: str, kind: Any, partition: int = 0, group_id: str = STATES_GROUP, **fields: Any) -> None:
         topics = [kind.Topic(topic_id=topic_id, partitions=[kind.Topic.Partition(partition=partition, **fields)])]
         script.record(f"share state/{step}", kind(group_id=group_id, topics=topics), 0)
 
@@ -228,6 +244,7 @@ def share_states(script: Script) -> None:
 def share_offsets(script: Script) -> None:
     (topic_id,) = create_topics(script, "with-offsets", partitions=2)
     script.name(topic_id, "with-offsets")
+    wait_for_metadata(script)
 
     def describe(step: str, group_id: str, topics: Any = None, version: int = 0) -> None:
         group = DescribeShareGroupOffsetsRequest.Group(group_id=group_id, topics=topics)
@@ -249,6 +266,8 @@ def share_offsets(script: Script) -> None:
     alter("altered: no such topic", "altered", "no such topic")
     alter("altered: no such partition", "altered", partition=9)
     alter("altered", "altered")
+    # Apache Kafka can respond before the group coordinator has committed the partition as initialized.
+    script.wait_until(lambda: any(topic.partitions for topic in _states(script, topic_id, "altered")))
     describe("after that", "altered")
     describe("after that, with lag", "altered", version=1)
     script.send_unrecorded(heartbeat_request("zoe"), 1)

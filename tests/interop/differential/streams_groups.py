@@ -16,6 +16,7 @@ from blumfeld.protocol.messages.streams_group_heartbeat import (
     TaskIds,
 )
 from tests.coordinator.group.streams.members import subtopology, topology
+from tests.interop.differential.barrier import wait_for_metadata
 from tests.interop.differential.groups import commit_request, join_request
 from tests.interop.differential.script import Script
 from tests.interop.differential.topics import create_topics, has_leaders
@@ -83,6 +84,7 @@ def invalid_streams_heartbeats(script: Script) -> None:
 
 def streams_group(script: Script) -> None:
     create_topics(script, "streamed", partitions=2)
+    wait_for_metadata(script)
 
     def beat(step: str, request: StreamsGroupHeartbeatRequest) -> Any:
         return script.record(f"streams group/{step}", request, 0)

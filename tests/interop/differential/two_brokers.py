@@ -12,6 +12,7 @@ from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.protocol.schema import Request
 from tests.interop.differential import transactions
+from tests.interop.differential.barrier import wait_for_metadata
 from tests.interop.differential.script import RESPONSE_TIMEOUT_S, Script
 from tests.interop.reassignment import reassign_topic
 
@@ -59,6 +60,9 @@ class TwoBrokers(Script):
                     for index in range(topic.num_partitions)
                 ]
                 topic.num_partitions = topic.replication_factor = -1
+            response = super().send_unrecorded(request, version, timeout_s)
+            wait_for_metadata(self._coordinator)  # the coordinator rejects partitions that it does not know yet
+            return response
         if (type(request).KEY in COORDINATED) != (self._misrouted and self._is_recording):
             return self._coordinator.send_unrecorded(request, version, timeout_s)
         return super().send_unrecorded(request, version, timeout_s)
