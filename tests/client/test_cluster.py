@@ -11,7 +11,7 @@ from blumfeld.testing import Cluster
 async def test_coordinator_is_reached_at_its_new_address() -> None:
     with Cluster() as before, Cluster() as after:  # both have a broker 1
         servers = f"{before.bootstrap_servers},{after.bootstrap_servers}"
-        cluster = ClusterClient(Env.real(), servers, timeout_s=2)
+        cluster = ClusterClient(Env.real(), servers, timeout_s=60)
         assert await Groups(cluster).committed("kitchen") == {}
         before.broker.kill()
         assert await Groups(cluster).committed("kitchen") == {}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator
+from typing import Any
 
 import pytest
 
@@ -29,13 +30,21 @@ def brokers() -> Iterator[Cluster]:
 
 @pytest.fixture
 async def cluster(brokers: Cluster) -> AsyncIterator[ClusterClient]:
-    cluster = ClusterClient(Env.real(), brokers.bootstrap_servers, timeout_s=60, request_timeout_ms=1000)
+    cluster = ClusterClient(Env.real(), brokers.bootstrap_servers, timeout_s=60)
     yield cluster
     await cluster.close()
     for broker in brokers.brokers.values():
         broker.resume()
         if not broker.is_running:
             await asyncio.to_thread(broker.restart)
+
+
+def with_short_request_timeout(cluster: ClusterClient) -> ClusterClient:
+    """Return a client that detects a paused broker quickly.
+
+    Use it only for producing: a CreateTopics request that is resent after a timeout fails with TOPIC_ALREADY_EXISTS.
+    """
+    return cluster.patient(cluster.timeout_s, request_timeout_ms=1000)
 
 
 async def read(cluster: ClusterClient, topic: str) -> list[Consumed]:
@@ -80,7 +89,7 @@ async def test_records_with_the_same_key_stay_in_order(cluster: ClusterClient) -
 async def test_leader_failure_causes_no_loss_or_duplicates(brokers: Cluster, cluster: ClusterClient, how: str) -> None:
     topic = unique_name("topic")
     await cluster.create_topic(topic, 1, 3)
-    producer = IdempotentProducer(cluster, batch_bytes=500)
+    producer = IdempotentProducer(with_short_request_timeout(cluster), batch_bytes=500)
     waits = []
     for number in range(COUNT):
         waits.append(await producer.post(topic, Message(str(number).encode(), partition=0)))
@@ -93,10 +102,12 @@ async def test_leader_failure_causes_no_loss_or_duplicates(brokers: Cluster, clu
         if number % 10 == 0:
             await asyncio.sleep(0.001)
     await asyncio.wait_for(producer.flush(), 100)
+    successor = await leader_of(cluster, topic)
     leader.resume()
     if not leader.is_running:
         await asyncio.to_thread(leader.restart)
-    await asyncio.to_thread(wait_for_isr, brokers, topic)  # until then the old leader may act as leader
+    # Until the old leader has rejoined the ISR, it may act as leader and report the ISR from before its failure.
+    await asyncio.to_thread(wait_for_isr, brokers, topic, at=successor)
     outcomes = [wait.result() for wait in waits]
     assert {outcome.status for outcome in outcomes} == {DeliveryStatus.ACKNOWLEDGED}
     records = await read(cluster, topic)
@@ -106,16 +117,24 @@ async def test_leader_failure_causes_no_loss_or_duplicates(brokers: Cluster, clu
 
 
 async def test_delivery_timeout_completes_futures_and_the_producer_recovers(
-    brokers: Cluster, cluster: ClusterClient
+    brokers: Cluster, cluster: ClusterClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     topic = unique_name("topic")
     await cluster.create_topic(topic, 1, 1)
-    producer = IdempotentProducer(cluster, batch_bytes=100, delivery_timeout_s=4)
+    client = with_short_request_timeout(cluster)
+    producer = IdempotentProducer(client, batch_bytes=100, delivery_timeout_s=4)
     first = await (await producer.post(topic, Message(b"0", partition=0)))
     leader = brokers.brokers[await leader_of(cluster, topic)]
-    leader.pause()
-    waits = [await producer.post(topic, Message(str(number).encode(), partition=0)) for number in range(1, 20)]
-    outcomes = [first, *await asyncio.wait_for(asyncio.gather(*waits), 30)]
+    send = client.broker
+
+    async def pause_and_send(*arguments: Any, **options: Any) -> Any:
+        leader.pause()  # An earlier pause could block the leader lookup until the batch expires unsent.
+        return await send(*arguments, **options)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(client, "broker", pause_and_send)
+        waits = [await producer.post(topic, Message(str(number).encode(), partition=0)) for number in range(1, 20)]
+        outcomes = [first, *await asyncio.wait_for(asyncio.gather(*waits), 30)]
     assert outcomes[1].status is DeliveryStatus.UNKNOWN
     assert DeliveryStatus.ACKNOWLEDGED not in {outcome.status for outcome in outcomes[1:]}
     with pytest.raises(RequestFailed, match="the delivery timeout expired"):

@@ -11,7 +11,8 @@ from blumfeld.env.clock import AdjustableClock, ManualClock, SystemClock
 
 def test_system_clock_reads_the_os_clocks() -> None:
     clock = SystemClock()
-    assert abs(clock.time_ms() - time.time() * 1000) < 1000
+    before_s, now_ms, after_s = time.time(), clock.time_ms(), time.time()
+    assert before_s * 1000 - 2 < now_ms < after_s * 1000 + 2
     first = clock.monotonic()
     assert clock.monotonic() >= first
 

@@ -10,6 +10,7 @@ import pytest
 
 from blumfeld.env.environment import Env
 from blumfeld.env.net import SERVERS_PER_SOCKET, RealNetwork
+from blumfeld.node.ports import free_port
 
 
 class Recorder(asyncio.Protocol):
@@ -61,7 +62,7 @@ async def test_connection_on_an_ephemeral_port_carries_data_both_ways() -> None:
 
 async def test_closed_listener_refuses_connections_and_frees_its_port() -> None:
     network = RealNetwork()
-    listener = await network.listen("127.0.0.1", 0, Recorder)
+    listener = await network.listen("127.0.0.1", free_port("127.0.0.1"), Recorder)
     await listener.close()
     with pytest.raises(ConnectionRefusedError):
         await network.connect("127.0.0.1", listener.port, Recorder, timeout=5)
@@ -74,7 +75,7 @@ async def test_closed_listener_refuses_connections_and_frees_its_port() -> None:
 
 async def test_connection_refused_on_all_addresses_raises_connection_refused() -> None:
     network = RealNetwork()
-    listener = await network.listen("127.0.0.1", 0, Recorder)
+    listener = await network.listen("127.0.0.1", free_port("127.0.0.1"), Recorder)
     await listener.close()
     with pytest.raises(ConnectionRefusedError):
         await network.connect("localhost", listener.port, Recorder, timeout=5)

@@ -12,9 +12,11 @@ from confluent_kafka import TopicPartition as Place
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.structs import OffsetAndMetadata
 
+from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest
 from blumfeld.protocol.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest
 from blumfeld.testing import Cluster
+from tests.cluster_e2e.helpers import wait_until
 from tests.coordinator.group.streams.members import subtopology, topology
 from tests.interop.clients.shares import ConfluentMember, set_group_config
 from tests.raw import Raw
@@ -36,6 +38,8 @@ def cluster() -> Iterator[Cluster]:
     with ExitStack() as stack:
         cluster = stack.enter_context(Cluster(brokers=3, config=config, timeout_s=60))
         cluster.kafka.topic(TOPIC, partitions=PARTITIONS)
+        for address in cluster.bootstrap_servers.split(","):
+            _wait_for_topic(address)
         with closing(KafkaProducer(bootstrap_servers=cluster.bootstrap_servers, acks="all")) as producer:
             for number in range(RECORDS):
                 producer.send(TOPIC, b"record %d" % number, partition=number % PARTITIONS)
@@ -44,6 +48,13 @@ def cluster() -> Iterator[Cluster]:
             stack.enter_context(closing(join(cluster)))
         _streams(cluster)
         yield cluster
+
+
+def _wait_for_topic(address: str) -> None:
+    """Wait until a broker has the topic's metadata, so that it rejects no Produce request."""
+    request = MetadataRequest(topics=[MetadataRequest.Topic(name=TOPIC)], allow_auto_topic_creation=False)
+    with Raw(address) as raw:
+        wait_until(lambda: not raw.ask(request, 12).topics[0].error_code, f"{address} has the metadata of {TOPIC}")
 
 
 def _classic(cluster: Cluster) -> KafkaConsumer:
@@ -88,7 +99,8 @@ def _consumer(cluster: Cluster) -> Any:
 def _share(cluster: Cluster) -> ConfluentMember:
     """Join a share group with librdkafka and accept all but the last record of each partition."""
     configs = {"share_auto_offset_reset": "earliest", "share_delivery_count_limit": 10}
-    set_group_config(cluster.bootstrap_servers, "share", **configs)
+    for address in cluster.bootstrap_servers.split(","):  # Each partition leader reads its own copy of the configs.
+        set_group_config(address, "share", **configs)
     explicit: dict[str, object] = {"share_acknowledgement_mode": "explicit"}
     member = ConfluentMember(cluster.bootstrap_servers, "share", [TOPIC], explicit)
     accepted = 0

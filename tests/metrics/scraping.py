@@ -10,6 +10,7 @@ from urllib.request import urlopen
 from prometheus_client.parser import text_string_to_metric_families
 
 from blumfeld.testing import Cluster
+from tests.cluster_e2e.helpers import wait_until
 
 _SELECTOR = re.compile(r"([a-zA-Z_:][\w:]*)(?:\{([^}]*)\})?")
 _MATCHER = re.compile(r'(\w+)\s*(=~|!~|!=|=)\s*"([^"]*)"')
@@ -63,6 +64,21 @@ class Scrape:
 def scrapes(cluster: Cluster) -> list[Scrape]:
     """Scrape every running broker."""
     return [Scrape(broker.metrics) for broker in cluster.brokers.values() if broker.is_running]
+
+
+def scrapes_with(cluster: Cluster, counts: Mapping[str, int]) -> list[Scrape]:
+    """Scrape every running broker until each selector in `counts` matches at least that many series in total.
+
+    A scrape omits the groups and offsets of a broker that does not respond within two seconds.
+    """
+    nodes: list[Scrape] = []
+
+    def is_complete() -> bool:
+        nodes[:] = scrapes(cluster)
+        return all(sum(len(node.find(selector)) for node in nodes) >= count for selector, count in counts.items())
+
+    wait_until(is_complete, f"the brokers export these numbers of series: {counts}")
+    return nodes
 
 
 def selectors(query: str) -> Iterator[str]:

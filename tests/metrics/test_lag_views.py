@@ -11,7 +11,7 @@ from blumfeld.client.groups import CLASSIC, Groups
 from blumfeld.testing import Cluster
 from tests.cli.shell import Shell, commit
 from tests.console.surfer import Surfer
-from tests.metrics.scraping import Scrape
+from tests.metrics.scraping import scrapes_with
 
 
 @pytest.fixture(scope="module")
@@ -29,7 +29,7 @@ def broker() -> Iterator[Cluster]:
 async def test_all_views_show_the_same_lag(broker: Cluster, committed: int, expected: int) -> None:
     group, shell = f"at-{committed}", Shell(broker)
     commit(broker.bootstrap_servers, group, "orders", committed)
-    metrics = Scrape(broker.broker.metrics)
+    (metrics,) = scrapes_with(broker, {f'kafka_consumergroup_lag{{consumergroup="{group}"}}': 1})
     views = {
         "group list": next(row["lag"] for row in shell.json("groups") if row["group"] == group),
         "group details": sum(row["lag"] for row in shell.json("groups", group)),
@@ -49,4 +49,5 @@ def test_a_partition_without_a_committed_offset_has_no_lag(broker: Cluster) -> N
     client, run, assigned = broker.kafka._cluster, broker.kafka._run, [("orders", 0), ("orders", 1)]
     assert [row.lag for row in run(Groups(client).lags("partial", assigned))] == [4, None]
     assert [row.lag for row in run(partition_lags(client, "partial", CLASSIC, assigned))] == [4, None]
-    assert Scrape(broker.broker.metrics).value('kafka_consumergroup_lag_sum{consumergroup="partial"}') == 4
+    (metrics,) = scrapes_with(broker, {'kafka_consumergroup_lag{consumergroup="partial"}': 1})
+    assert metrics.value('kafka_consumergroup_lag_sum{consumergroup="partial"}') == 4

@@ -13,13 +13,21 @@ from blumfeld.testing import Cluster
 from tests.cluster_e2e.helpers import wait_until
 from tests.metrics.conftest import PARTITIONS, READ, RECORDS, TOPIC
 from tests.metrics.dashboard_series import EVERY_NODE, ONE_NODE
-from tests.metrics.scraping import Scrape, grouped_by, scrapes, selectors
+from tests.metrics.scraping import Scrape, grouped_by, scrapes, scrapes_with, selectors
 
 EXTRAS = Path(__file__).parents[2] / "extras"
+GROUPS = 4
+COLLECTED = {
+    "kafka_consumergroup_members": GROUPS,
+    "kafka_consumergroup_lag": GROUPS * PARTITIONS,
+    f'kafka_topic_partition_current_offset{{topic="{TOPIC}"}}': PARTITIONS,
+    f'kafka_topic_partition_oldest_offset{{topic="{TOPIC}"}}': PARTITIONS,
+}
+"""The numbers of series in a scrape for which every broker responded in time."""
 
 
 def test_series_used_by_popular_dashboards_exist(cluster: Cluster) -> None:
-    nodes = scrapes(cluster)
+    nodes = scrapes_with(cluster, COLLECTED)
     every = {selector for series in EVERY_NODE.values() for selector in series}
     assert {selector for node in nodes for selector in every if not node.find(selector)} == set()
     of_one = {selector for series in ONE_NODE.values() for selector in series}
@@ -41,7 +49,7 @@ def test_bundled_dashboard_and_alerts_query_existing_series(cluster: Cluster, na
     text = (EXTRAS / name).read_text()
     queries = _expressions(json.loads(text) if name.endswith("json") else yaml.safe_load(text))
     assert len(queries) > 10
-    nodes = scrapes(cluster)
+    nodes = scrapes_with(cluster, COLLECTED)
     for query in queries:
         found = list(selectors(query.replace('~"$job"', '~".*"').replace('~"$topic"', '~".+"').replace("$group", ".+")))
         assert found or query.startswith("up{"), query
@@ -83,7 +91,7 @@ def test_produced_and_consumed_records_are_counted_once(cluster: Cluster) -> Non
     ],
 )
 def test_every_group_type_reports_members_and_lag(cluster: Cluster, group: str, lag: int) -> None:
-    (node,) = (node for node in scrapes(cluster) if node.find("kafka_brokers"))
+    (node,) = (node for node in scrapes_with(cluster, COLLECTED) if node.find("kafka_brokers"))
     of_group = f'consumergroup="{group}"'
     assert node.value(f"kafka_consumergroup_members{{{of_group}}}") == 1
     lags = [sample.value for sample in node.find(f"kafka_consumergroup_lag{{{of_group}}}")]
@@ -98,11 +106,16 @@ def test_next_broker_reports_cluster_metrics_after_a_broker_failure(cluster: Clu
     assert Scrape(first.metrics).value("kafka_brokers") == 3
     first.kill()
     wait_until(lambda: bool(Scrape(second.metrics).find("kafka_brokers")), "broker 2 reports the cluster metrics")
-    after = Scrape(second.metrics)
-    assert after.value("kafka_brokers") == 2
+    assert Scrape(second.metrics).value("kafka_brokers") == 2
     assert not Scrape(third.metrics).find("kafka_brokers")
     under = f'kafka_topic_partition_under_replicated_partition{{topic="{TOPIC}"}}'
-    assert [sample.value for sample in after.find(under)] == [1] * PARTITIONS
-    assert sum(Scrape(broker.metrics).value(shrunk) - before[broker.id] for broker in (second, third)) >= PARTITIONS
+    wait_until(
+        lambda: [sample.value for sample in Scrape(second.metrics).find(under)] == [1] * PARTITIONS,
+        "every partition is reported as under-replicated",
+    )
+    wait_until(
+        lambda: sum(Scrape(each.metrics).value(shrunk) - before[each.id] for each in (second, third)) >= PARTITIONS,
+        "the leaders have counted the ISR shrinks",
+    )
     first.restart()
     wait_until(lambda: Scrape(first.metrics).value("kafka_brokers") == 3, "broker 1 reports the cluster metrics again")

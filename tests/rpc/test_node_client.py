@@ -10,6 +10,7 @@ import pytest
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.environment import Env
 from blumfeld.env.net import RealNetwork
+from blumfeld.node.ports import free_port
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.fetch import FetchRequest, FetchResponse
@@ -18,6 +19,7 @@ from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.messages.sasl_authenticate import SaslAuthenticateResponse
 from blumfeld.protocol.messages.sasl_handshake import SaslHandshakeResponse
 from blumfeld.rpc.node_client import (
+    MAX_BACKOFF_S,
     Closed,
     LoginFailed,
     NodeClient,
@@ -159,16 +161,11 @@ async def test_large_responses_arrive_intact() -> None:
 # --- failures -----------------------------------------------------------------------------------------------------
 
 
-async def free_port() -> int:
-    async with listening(peer()) as node:
-        return node.port
-
-
 async def test_connection_refused_has_its_own_error() -> None:
-    port = await free_port()
+    port = free_port("127.0.0.1")
     with pytest.raises(Refused):
         await NodeClient(ENV, "127.0.0.1", port).send(FETCH)
-    assert isinstance(await probe(ENV, "127.0.0.1", port), Refused)
+    assert isinstance(await probe(ENV, "127.0.0.1", port, timeout_ms=60_000), Refused)
 
 
 async def test_connect_timeout_is_unreachable_but_not_refused() -> None:
@@ -187,7 +184,7 @@ async def test_invalid_address_is_unreachable(host: str, port: int) -> None:
 
 async def test_a_listening_peer_passes_the_probe() -> None:
     async with listening(peer()) as node:
-        assert await probe(ENV, "127.0.0.1", node.port) is None
+        assert await probe(ENV, "127.0.0.1", node.port, timeout_ms=60_000) is None
 
 
 async def test_request_without_a_response_times_out() -> None:
@@ -317,17 +314,14 @@ async def test_failed_authentication_is_retried_after_a_backoff() -> None:
     )
     async with listening(node):
         access = ClientSecurity(login=ClientLogin("PLAIN", lambda: PlainClient("broker", "secret")))
-        link = NodeClient(ENV, "127.0.0.1", node.port, access=access)
+        clock = ManualClock()
+        link = NodeClient(Env(clock, ENV.entropy, ENV.disk, RealNetwork()), "127.0.0.1", node.port, access=access)
         for _ in range(10):
             with pytest.raises(LoginFailed, match="rejected authentication with PLAIN: no such user"):
                 await link.send(FETCH)
         assert len(node.transports) == 1
-        while True:
-            try:
-                await link.send(FETCH)
-                break
-            except LoginFailed:
-                await asyncio.sleep(0.01)
+        clock.advance(MAX_BACKOFF_S)
+        await link.send(FETCH)
         assert len(node.transports) == 2
         link.close()
 

@@ -18,6 +18,8 @@ from blumfeld.protocol.messages.list_groups import ListGroupsResponse
 from blumfeld.testing import Cluster, unique_name
 
 NOW_MS = 1_797_000_000_000
+NO_RETENTION = {"retention.ms": "-1"}
+"""Topic configs that keep a retention check from deleting the records, whose timestamp is in the past."""
 
 
 class Harness:
@@ -51,7 +53,7 @@ class Harness:
 @pytest.fixture
 async def world(kafka_bootstrap_servers: str) -> AsyncIterator[Harness]:
     world = Harness(kafka_bootstrap_servers)
-    await world.cluster.create_topic(world.topic, 2)
+    await world.cluster.create_topic(world.topic, 2, configs=NO_RETENTION)
     yield world
     await world.cluster.delete_topic(world.topic)
     await world.cluster.close()
@@ -143,7 +145,7 @@ async def test_hanging_transaction_is_found_and_aborted() -> None:
     """Faulty clients leave such transactions on brokers that do not verify partitions."""
     with Cluster(config={"transaction.partition.verification.enable": False}) as cluster:
         world = Harness(cluster.bootstrap_servers)
-        await world.cluster.create_topic(world.topic, 1)
+        await world.cluster.create_topic(world.topic, 1, configs=NO_RETENTION)
         careless = world.producer(old=True)
         await careless.begin()
         careless._added.add((world.topic, 0))  # skip AddPartitionsToTxn

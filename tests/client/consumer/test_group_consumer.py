@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections import Counter
 from collections.abc import AsyncIterator, Callable, Collection, Iterator, Sequence
 
 import confluent_kafka
@@ -38,7 +37,7 @@ class Harness:
     """A topic, a group that reads it, and its members."""
 
     def __init__(self, servers: str) -> None:
-        self.cluster = ClusterClient(Env.real(), servers, timeout_s=60, request_timeout_ms=5000)
+        self.cluster = ClusterClient(Env.real(), servers, timeout_s=60)
         self.topic, self.group = unique_name("topic"), unique_name("group")
         self.members: list[Worker] = []
 
@@ -56,7 +55,7 @@ class Harness:
             [self.topic],
             assignors=assignors,
             instance_id=instance_id,
-            session_timeout_ms=6000,
+            session_timeout_ms=30_000,
             heartbeat_interval_ms=100,
         )
         member = Worker(self, membership)
@@ -80,6 +79,7 @@ class Worker:
             on_revoked=self._note("revoked"),
             on_lost=self._note("lost"),
         )
+        self.is_committing = self._is_stopping = False
         self._task = asyncio.create_task(self._work())
 
     def _note(self, what: str) -> Callable[[Collection[Partition]], object]:
@@ -90,21 +90,27 @@ class Worker:
         return note
 
     async def _work(self) -> None:
-        while True:
+        while not self._is_stopping:
             records = await self.consumer.poll(0.5)
             self.seen += records
             if records:
+                self.is_committing = True
                 try:
                     await self.consumer.commit()
                 except Rebalanced:
                     continue  # the next poll returns the new assignment
+                finally:
+                    self.is_committing = False
 
     @property
     def partitions(self) -> set[int]:
         return {partition for _, partition in self.consumer.owned}
 
     async def stop(self) -> None:
-        self._task.cancel()
+        """Let a commit in flight complete, then leave the group."""
+        self._is_stopping = True
+        if not self.is_committing:
+            self._task.cancel()
         await asyncio.gather(self._task, return_exceptions=True)
         await self.consumer.close()
 
@@ -139,7 +145,7 @@ class LibrdkafkaMember:
 @pytest.fixture
 async def world(brokers: Cluster) -> AsyncIterator[Harness]:
     world = Harness(brokers.bootstrap_servers)
-    await world.cluster.create_topic(world.topic, 6, 3)
+    await world.cluster.create_topic(world.topic, 6, 3, {"retention.ms": "-1"})  # some records have old timestamps
     yield world
     for member in world.members:
         await member.stop()
@@ -165,15 +171,22 @@ def shared(*members: Worker) -> bool:
     )
 
 
+async def until_commits_complete(*members: Worker) -> None:
+    """Wait until no commit is in flight, because a rebalance would reject it."""
+    await until(lambda: not any(member.is_committing for member in members), "the commits have completed")
+
+
 @pytest.mark.parametrize("assignor", ASSIGNORS.values(), ids=ASSIGNORS)
 async def test_every_record_is_consumed_once_as_members_join_and_leave(world: Harness, assignor: Assignor) -> None:
     await world.produce(600)
     first = world.member([assignor])
     await until(lambda: len(first.seen) == 600, "one member reads everything")
+    await until_commits_complete(first)
     second = world.member([assignor])
     await until(lambda: shared(first, second), "both members have partitions")
     await world.produce(600)
     await until(lambda: len(first.seen) + len(second.seen) == 1200, "the members have consumed all records")
+    await until_commits_complete(first, second)
     await first.stop()
     await until(lambda: len(second.partitions) == 6, "the second member owns all partitions")
     await world.produce(600)
@@ -216,12 +229,13 @@ async def test_group_survives_a_killed_coordinator(world: Harness, brokers: Clus
     await world.produce(500)
     await until(lambda: len({r.value for m in members for r in m.seen}) == 500, "every value has been consumed")
     await until(
-        lambda: sum(Counter(r.value for m in members for r in m.seen).values()) >= 1000,
+        lambda: len({(r.partition, r.offset) for m in members for r in m.seen}) == 1000,
         "every value has been consumed twice",
     )
-    assert shared(*members)
+    await until(lambda: shared(*members), "both have partitions after the failover")
     await asyncio.to_thread(coordinator.restart)
     await asyncio.to_thread(wait_for_isr, brokers, world.topic)
+    await until_commits_complete(*members)
     await members[0].stop()
     await until(lambda: len(members[1].partitions) == 6, "the remaining member owns all partitions")
     committed = await Groups(world.cluster).committed(world.group)
