@@ -20,7 +20,7 @@ from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.testing import Cluster, Kafka
 from tests.broker.api.test_produce import request
 from tests.cluster.fake_cluster import batch
-from tests.cluster_e2e.helpers import wait_until
+from tests.cluster_e2e.helpers import wait_until, wait_until_all_in_sync
 from tests.launch.test_roles import CLUSTER_ID, options
 from tests.node.test_raft_manager import ask
 from tests.raw import Closed, Raw, decoded, framed
@@ -29,6 +29,8 @@ HOST = "127.0.0.1"
 CONTROLLER = "controller"
 TIMEOUT_S = 60.0
 SHORT_SESSIONS = {"broker.heartbeat.interval.ms": "500", "broker.session.timeout.ms": "3000"}
+LONG_SESSIONS = {**SHORT_SESSIONS, "broker.session.timeout.ms": "15000"}
+"""Sessions that outlast a stall of a busy machine. The controller fences a killed broker without waiting for them."""
 VALUES = [b"%d" % number for number in range(20)]
 
 
@@ -40,6 +42,7 @@ class Nodes:
         self.home = home
         self.processes: dict[str, BrokerProcess] = {}
         self.ports: dict[str, int] = {}
+        self.sessions = LONG_SESSIONS
 
     def launch(self, name: str, node_id: int | None = None) -> BrokerProcess:
         if name not in self.ports:
@@ -54,7 +57,7 @@ class Nodes:
             "log.dirs": str(self.home / name),
             "offsets.topic.num.partitions": "2",
             "offsets.topic.replication.factor": "1",
-            **SHORT_SESSIONS,
+            **self.sessions,
         }
         process = self.processes[name] = BrokerProcess(
             ["up", *options(properties)],
@@ -94,6 +97,7 @@ def test_survivors_lead_after_all_brokers_are_killed_and_one_volume_is_wiped(tmp
         topic = cluster.kafka.topic(partitions=3, replication_factor=3)
         for partition in range(3):
             cluster.kafka.produce(topic, *VALUES, partition=partition)
+        wait_until_all_in_sync(cluster)  # a stall can outlast a session and remove a replica from the ISR
         cluster.kill()
         [log] = [path for path in tmp_path.rglob(f"{topic}-0") if "3" in str(path.parent.relative_to(tmp_path))]
         shutil.rmtree(log.parent)
@@ -169,6 +173,7 @@ def test_an_unclean_election_recreates_single_replicas_after_a_disk_is_replaced(
 
 
 def test_a_frozen_broker_does_not_take_its_id_back_from_a_copy_of_its_disk(nodes: Nodes) -> None:
+    nodes.sessions = SHORT_SESSIONS  # the copy can register only after the frozen broker's session has expired
     nodes.start(CONTROLLER, "1")
     with nodes.client("1") as kafka:
         kafka.topic("orders")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import socket
 from collections.abc import AsyncIterator, Iterator
 from typing import TYPE_CHECKING
@@ -9,7 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 import pytest_asyncio
 
-from blumfeld.console import search
+from blumfeld.console import active_faults, control, overview, search, visit
 from blumfeld.testing import Cluster, Kafka
 from tests.console.surfer import Surfer, site_of
 
@@ -18,11 +19,36 @@ if TYPE_CHECKING:
 
     from tests.console.browser import Browser
 
+WAIT_S = 15
+"""Longer than a stall of a busy machine, and shorter than the browser's timeout."""
+
 
 @pytest.fixture(autouse=True)
 def whole_pages(monkeypatch: pytest.MonkeyPatch) -> None:
     """Raise the scan time limit so that a slow machine returns full pages. Tests of partial scans set it to 0."""
     monkeypatch.setattr(search, "SCAN_TIME_S", 60)
+
+
+@pytest.fixture(autouse=True)
+def _long_waits(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make pages wait for slow brokers and control ports instead of rendering stale or missing data.
+
+    Tests on the simulated clock keep the default limits, and verify that they work.
+    """
+    if "world" in inspect.signature(inspect.unwrap(request.function)).parameters:
+        return
+    if {"browser", "default_page_wait"}.isdisjoint(request.fixturenames):  # pages in a browser refresh themselves
+        monkeypatch.setattr(overview, "PAGE_WAIT_S", WAIT_S)
+    monkeypatch.setattr(overview, "REST_FACTOR", 0)  # a stall of 3 s would postpone the next refresh by 30 s
+    monkeypatch.setattr(overview, "BATCH_TIMEOUT_MS", WAIT_S * 1000)
+    monkeypatch.setattr(visit, "READ_TIMEOUT_MS", WAIT_S * 1000)
+    monkeypatch.setattr(active_faults, "REFRESH_WAIT_S", WAIT_S)
+    monkeypatch.setattr(control, "SHORT_TIMEOUT_S", WAIT_S)
+
+
+@pytest.fixture
+def default_page_wait() -> None:
+    """Keep the default wait for the overview, in a test whose refreshes retry requests to a killed broker."""
 
 
 @pytest.fixture

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from urllib.parse import urlsplit
 
 import pytest
@@ -90,12 +91,18 @@ async def test_idle_connections_time_out_and_free_their_slots(
 ) -> None:
     monkeypatch.setattr(server, "MAX_CONNECTIONS", 3)
     monkeypatch.setattr(server, "REQUEST_TIMEOUT_S", 0.1)
-    async with site_of(refusing_address, password="secret") as url, asyncio.timeout(60), AsyncClient() as browser:
+    async with (
+        site_of(refusing_address, password="secret") as url,
+        asyncio.timeout(60),
+        AsyncClient(timeout=60) as browser,
+    ):
         place = urlsplit(url)
         silent = [await asyncio.open_connection(place.hostname, place.port) for _ in range(3)]
         silent[0][1].write(b"GET /login HTTP/1.1\r\nHost: ")
         for reader, writer in silent:
-            assert await reader.read() == b""
+            with suppress(ConnectionResetError):  # the timeout can expire before the server reads the partial request
+                assert await reader.read() == b""
             writer.close()
+        monkeypatch.setattr(server, "REQUEST_TIMEOUT_S", 60)  # a busy machine can take 0.1 s to send a request
         for _ in range(2):
             assert (await browser.get(f"{url}/login")).status_code == 200

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import json
+import socket
+from unittest.mock import patch
 
 import pytest
 
@@ -11,6 +13,7 @@ from blumfeld.client.admin import snapshots
 from blumfeld.client.control_port import ControlError
 from blumfeld.console import control
 from blumfeld.console.control import Controls
+from blumfeld.env import web
 from blumfeld.testing import Cluster
 
 
@@ -31,17 +34,17 @@ async def test_control_ports_return_responses_and_per_node_errors(kafka_broker: 
 
 
 async def test_unresponsive_control_port_delays_only_the_first_request(monkeypatch: pytest.MonkeyPatch) -> None:
-    asked = []
-    server = await asyncio.start_server(lambda reader, writer: asked.append(writer), "127.0.0.1", 0)
     monkeypatch.setattr(control, "SHORT_TIMEOUT_S", 0.05)
-    controls = Controls(lambda: {1: f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"})
-    for _ in range(3):
-        told = await controls.ask_each("node")
-        assert "the control port of node 1 did not respond" in told.failures[1]
-    assert len(asked) == 1
-    server.close()
-    for writer in asked:
-        writer.close()
+    # Count requests in the client, because the timeout can expire before a server has accepted the connection.
+    with (
+        socket.create_server(("127.0.0.1", 0)) as silent,
+        patch.object(web, "http_request", side_effect=web.http_request) as http_request,
+    ):
+        controls = Controls(lambda: {1: f"http://127.0.0.1:{silent.getsockname()[1]}"})
+        for _ in range(3):
+            told = await controls.ask_each("node")
+            assert "the control port of node 1 did not respond" in told.failures[1]
+    assert http_request.call_count == 1
 
 
 async def test_large_responses_and_slow_steps_succeed(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
 from blumfeld.console.control import Controls
 from blumfeld.console.events import describe_change
 from blumfeld.testing import Cluster
@@ -33,6 +35,7 @@ def test_cluster_changes_are_described() -> None:
         assert list(describe_change(what)) == words
 
 
+@pytest.mark.usefixtures("default_page_wait")
 async def test_replicas_page_shows_leader_failover() -> None:
     with Cluster(brokers=3) as cluster:
         kafka = cluster.kafka
@@ -49,9 +52,12 @@ async def test_replicas_page_shows_leader_failover() -> None:
                 ends = sorted(row[f"broker {broker}"] for broker in (1, 2, 3))
                 assert ends == ["○ in sync 2", "○ in sync 2", "● leader 2"]
             cluster.brokers[3].kill()
-            page = await surfer.until("/topics/orders/replicas", lambda page: "previously broker 3" in page.main)
-            page = await surfer.until("/topics/orders/replicas", lambda page: page.main.count("no longer in sync") == 3)
-            assert {row["broker 3"] for row in page.rows()} == {"✕ offline"}
+            await surfer.until("/topics/orders/replicas", lambda page: "previously broker 3" in page.main)
+            await surfer.until("/topics/orders/replicas", lambda page: page.main.count("no longer in sync") == 3)
+            # The table may come from a broker that applies the change later than the broker that reports the events.
+            await surfer.until(
+                "/topics/orders/replicas", lambda page: {row["broker 3"] for row in page.rows()} == {"✕ offline"}
+            )
             await surfer.until("/brokers", lambda page: "Broker 3 is offline." in page.main)
             page = await surfer.send(await surfer.get("/faults"), "Freeze clock")
             assert page.main.count("(frozen)") == 2

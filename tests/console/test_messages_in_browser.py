@@ -65,6 +65,7 @@ async def test_topic_opens_on_highlighted_records_with_search_and_columns(browse
     page = await browser.open(f"/topics?q={name}")
     await page.get_by_role("link", name=name).click()
     await expect(page.locator("#records tbody tr")).to_have_count(3, timeout=WAIT_MS)
+    await page.wait_for_load_state()  # the rows can exist before the style sheet has loaded
     colours = await page.locator("#records td > details > summary").first.evaluate(
         "line => [line, ...line.children].map(each => getComputedStyle(each).color)"
     )

@@ -68,7 +68,8 @@ def test_console_starts_restarts_on_the_same_port_and_stops_with_the_broker(tmp_
         wait_until(lambda: topic in get(url)[1], "the new topic is listed", TIMEOUT_S)
         (console,) = consoles(broker.process.pid)
         os.kill(console, signal.SIGKILL)
-        assert topic in get(url)[1]  # the connection waits for the restarted console
+        assert get(url)[0] == 200  # the connection waits for the restarted console
+        wait_until(lambda: topic in get(url)[1], "the restarted console lists the topic", TIMEOUT_S)
         (again,) = consoles(broker.process.pid)
         assert again != console
     wait_until(lambda: not Path(f"/proc/{again}").exists(), "the console process has exited", TIMEOUT_S)

@@ -92,6 +92,7 @@ async def test_local_protobuf_schemas_import_files_of_their_directory(tmp_path: 
 @pytest.mark.asyncio(loop_scope="session")
 async def test_schema_pages_in_a_browser(browser: Browser, kafka: Kafka, registry: RegistryClient) -> None:
     async def check_layout(page: Page) -> None:
+        await page.wait_for_load_state()  # after a click, text can appear before the style sheets have loaded
         for colours, width in WINDOWS:
             await page.emulate_media(color_scheme=colours)
             await page.set_viewport_size({"width": width, "height": 900})

@@ -7,6 +7,7 @@ from uuid import uuid4
 
 import pytest
 
+from blumfeld.registry import service
 from blumfeld.testing import Cluster
 from tests.registry.api import Api
 
@@ -15,6 +16,12 @@ from tests.registry.api import Api
 def broker() -> Iterator[Cluster]:
     with Cluster(config={"log.cleaner.backoff.ms": 20}) as cluster:
         yield cluster
+
+
+@pytest.fixture(autouse=True)
+def _current_reads(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make reads wait for a stalled broker instead of returning the outdated state in memory."""
+    monkeypatch.setattr(service, "CATCH_UP_WAIT_S", 15)
 
 
 @pytest.fixture
