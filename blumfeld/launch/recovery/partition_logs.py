@@ -6,13 +6,12 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.cluster.raft.io.files import segment_files
-from blumfeld.protocol.batch import ATTRIBUTES_AT, BASE_OFFSET, CRC, LAST_OFFSET_DELTA, LEADER_EPOCH
-from blumfeld.protocol.checksum import crc32c
+from blumfeld.protocol.batch import BASE_OFFSET, LAST_OFFSET_DELTA, LEADER_EPOCH
 from blumfeld.storage.directories import checkpoint, strays
 from blumfeld.storage.directories.log_loader import METADATA_TOPIC
 from blumfeld.storage.log import leader_epoch_cache
 from blumfeld.storage.log.unified_log import FUTURE, parse_name
-from blumfeld.storage.segment.scan import BadBatch, scan
+from blumfeld.storage.segment.scan import BadBatch, scan, scan_checked
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator
@@ -81,9 +80,7 @@ def _inspect(disk: Disk, path: str, topic: str, partition: int) -> PartitionLog:
         file = disk.open(segment, read_only=True)
         try:
             with suppress(BadBatch):
-                for _, header, data in scan(file, 0, file.size):
-                    if crc32c(data[ATTRIBUTES_AT:]) != header[CRC]:
-                        break
+                for _, header, _ in scan_checked(file, 0, file.size):
                     last_epoch, end_offset = (
                         header[LEADER_EPOCH],
                         max(end_offset, header[BASE_OFFSET] + header[LAST_OFFSET_DELTA] + 1),

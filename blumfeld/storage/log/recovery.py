@@ -26,7 +26,7 @@ import logging
 from typing import TYPE_CHECKING
 
 from blumfeld.kernel import kernel
-from blumfeld.protocol.batch import BASE_OFFSET, CRC, LAST_OFFSET_DELTA, LEADER_EPOCH, PRODUCER_ID, RecordBatch
+from blumfeld.protocol.batch import BASE_OFFSET, LAST_OFFSET_DELTA, LEADER_EPOCH, PRODUCER_ID, RecordBatch
 from blumfeld.protocol.checksum import crc32c
 from blumfeld.storage.directories.checkpoint import (
     PARTITION_METADATA,
@@ -51,7 +51,7 @@ from blumfeld.storage.segment.log_segment import (
     TXN_INDEX_SUFFIX,
     Segment,
 )
-from blumfeld.storage.segment.scan import CHUNK_BYTES, BadBatch, HeaderFields, Readable, scan
+from blumfeld.storage.segment.scan import CHUNK_BYTES, BadBatch, HeaderFields, Readable, scan, scan_checked
 
 if TYPE_CHECKING:
     from blumfeld.storage.log.unified_log import Log
@@ -198,9 +198,7 @@ def _check_batches(log: Log, name: str) -> HeaderFields | None:
     header, expected = None, _offset_of(name)
     file = log.log_dir.disk.open(path, read_only=True)
     try:
-        for position, header, data in scan(file, 0, file.size):
-            if crc32c(data[_ATTRIBUTES_AT:]) != header[CRC]:
-                raise BadBatch(position, "the CRC does not match")
+        for position, header, _ in scan_checked(file, 0, file.size):
             if header[BASE_OFFSET] < expected:
                 raise BadBatch(position, f"the base offset is {header[BASE_OFFSET]}, but must be at least {expected}")
             expected = header[BASE_OFFSET] + header[LAST_OFFSET_DELTA] + 1

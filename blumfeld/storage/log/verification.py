@@ -25,7 +25,7 @@ from blumfeld.protocol.batch import (
 from blumfeld.protocol.checksum import crc32c
 from blumfeld.storage.errors import CorruptLog
 from blumfeld.storage.segment.index import MAX_RELATIVE_OFFSET
-from blumfeld.storage.segment.scan import CHUNK_BYTES, BadBatch, scan
+from blumfeld.storage.segment.scan import CHUNK_BYTES, BadBatch, scan_checked
 
 if TYPE_CHECKING:
     from blumfeld.storage.log.unified_log import Log
@@ -137,9 +137,7 @@ def find_damage_after(log: Log, offset: int, max_bytes: int) -> CorruptLog | Non
 def _check_segment(log: Log, segment: Segment, start: int, max_bytes: int) -> None:
     expected, latest_epoch = segment.base_offset, -1
     chunk_bytes = min(max(max_bytes, _SMALLEST_READ_BYTES), CHUNK_BYTES)
-    for position, header, data in scan(segment.data.use(), start, segment.size, chunk_bytes=chunk_bytes):
-        if crc32c(data[_ATTRIBUTES_AT:]) != header[CRC]:
-            raise BadBatch(position, "the CRC does not match")
+    for position, header, data in scan_checked(segment.data.use(), start, segment.size, chunk_bytes=chunk_bytes):
         offset, epoch = header[BASE_OFFSET], header[LEADER_EPOCH]
         if offset < expected or 0 <= epoch < latest_epoch:  # the CRC does not cover these two fields
             raise BadBatch(position, f"the batch's offset {offset} or leader epoch {epoch} is out of order")

@@ -1,6 +1,6 @@
 """Iterates over the batches of a segment file, reading in large chunks.
 
-The scan neither decodes records nor checks CRCs.
+The scan does not decode records. Only `scan_checked` checks CRCs.
 
 Invariant: every yielded batch is complete, has magic 2 and ends at or before `end`.
 """
@@ -10,7 +10,17 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Protocol
 
-from blumfeld.protocol.batch import BATCH_LENGTH, HEADER, HEADER_SIZE, MAGIC, MAGIC_BYTE, PREFIX_SIZE
+from blumfeld.protocol.batch import (
+    ATTRIBUTES_AT,
+    BATCH_LENGTH,
+    CRC,
+    HEADER,
+    HEADER_SIZE,
+    MAGIC,
+    MAGIC_BYTE,
+    PREFIX_SIZE,
+)
+from blumfeld.protocol.checksum import crc32c
 
 if TYPE_CHECKING:
     from blumfeld.env.disk import Buffer
@@ -78,3 +88,13 @@ def scan(
             raise BadBatch(position, f"incomplete batch: expected {size} bytes but found {len(whole)}")
         yield position, unpack(whole, 0), whole
         position += size
+
+
+def scan_checked(
+    file: Readable, start: int, end: int, *, chunk_bytes: int = CHUNK_BYTES
+) -> Iterator[tuple[int, HeaderFields, memoryview]]:
+    """Yield the same batches as `scan`, but also raise `BadBatch` at a batch with a wrong CRC."""
+    for position, header, data in scan(file, start, end, chunk_bytes=chunk_bytes):
+        if crc32c(data[ATTRIBUTES_AT:]) != header[CRC]:
+            raise BadBatch(position, "the CRC does not match")
+        yield position, header, data
