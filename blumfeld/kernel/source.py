@@ -16,14 +16,17 @@ Invariants:
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from struct import Struct
 from typing import Final
 
 STEPS_PER_PAUSE: Final = 256
 _TRUNCATED: Final = "the data ends in the middle of a record"
 _HEADER_BYTES: Final = 61
+_ATTRIBUTES_AT: Final = 21
 _SMALL_BATCH_BYTES: Final = 1024
 _PROGRESS_BYTES: Final = 4096
 _MAX_TIMESTAMP: Final = 0x7FFFFFFFFFFFFFFF
+_unpack_small_header: Final = Struct(">qi4xbIhiqq14xi").unpack_from  # skips the leader epoch and the producer fields
 
 Pause = Callable[[], None]
 BatchHeader = tuple[int, int, int, int, int, int, int, int, int, int, int, int, int]
@@ -337,99 +340,115 @@ def timestamp_deltas(records: list[bytes]) -> list[int]:
 
 
 # Compaction of small batches, such as offset commits, where the work per batch would outweigh the work per record.
-# These functions consume a segment scan until a batch needs the general path, and return that batch. They report the
-# bytes that they have consumed to `progress`.
-def _is_small_and_plain(header: BatchHeader) -> bool:
-    """Return whether a batch is small, uncompressed and non-transactional, and has records and a max timestamp."""
-    _, length, _, _, _, attributes, _, base_time, max_time, _, _, _, count = header
-    return length <= _SMALL_BATCH_BYTES and not attributes and count > 0 and 0 <= base_time <= max_time
+# These functions process the batches of a `chunk` of a segment from `position` on, until a batch needs the general
+# path, which also reports errors. They report the bytes that they have processed to `progress`.
+def _read_small_batch(chunk: bytes, position: int, crc32c: Callable[[bytes], int]) -> tuple[int, int, int, int, int]:
+    """Return the end position, base offset, last offset, max timestamp and record count of the batch at `position`.
+
+    The end position is 0 unless the batch is complete, intact, small, uncompressed and non-transactional, and has
+    records and a max timestamp.
+    """
+    if position + _HEADER_BYTES > len(chunk):
+        return 0, 0, 0, 0, 0
+    fields: tuple[int, int, int, int, int, int, int, int, int] = _unpack_small_header(chunk, position)
+    base_offset, length, magic, crc, attributes, delta, base_time, max_time, count = fields
+    end = position + length + 12
+    if (
+        length > _SMALL_BATCH_BYTES
+        or not position + _HEADER_BYTES <= end <= len(chunk)
+        or magic != 2
+        or attributes
+        or count <= 0
+        or not 0 <= base_time <= max_time
+        or crc32c(chunk[position + _ATTRIBUTES_AT : end]) != crc
+    ):
+        return 0, 0, 0, 0, 0
+    return end, base_offset, base_offset + delta, max_time, count
 
 
 def map_small_batches(
-    batches: Iterator[tuple[int, BatchHeader, memoryview]],
+    chunk: bytes,
+    position: int,
     start_offset: int,
     offsets: dict[bytes, int],
     digest_bytes: int,
     put: Callable[[bytes, int], bool],
+    crc32c: Callable[[bytes], int],
     pause: Pause,
     progress: Callable[[int], None],
-) -> tuple[int, memoryview | None]:
+) -> tuple[int, int]:
     """Add the keys of small batches to the offset map, as `map_keys` does.
 
     Returns:
-        The last offset that was mapped or -1, and the first batch that was not mapped or None.
+        The position of the first batch that was not mapped, and the last offset that was mapped or -1.
     """
-    last_offset, size = -1, 0
-    unmapped: memoryview | None = None
-    for _, header, data in batches:
-        is_mapped = False
-        if header[0] >= start_offset and _is_small_and_plain(header):
-            try:
-                payload = bytes(data)[_HEADER_BYTES:]
-                is_mapped = map_keys(payload, header[12], header[0], start_offset, offsets, digest_bytes, put, pause)
-            except ValueError:
-                pass  # The general path reports the error.
-        if not is_mapped:
-            unmapped = data
+    last_mapped_offset, reported = -1, position
+    while True:
+        end, base_offset, last_offset, _, count = _read_small_batch(chunk, position, crc32c)
+        if not end or base_offset < start_offset:
             break
-        last_offset = header[0] + header[6]
-        size += header[1] + 12
-        if size >= _PROGRESS_BYTES:
-            progress(size)
-            size = 0
-    if size:
-        progress(size)
-    return last_offset, unmapped
+        payload = chunk[position + _HEADER_BYTES : end]
+        try:
+            if not map_keys(payload, count, base_offset, start_offset, offsets, digest_bytes, put, pause):
+                break
+        except ValueError:
+            break
+        position, last_mapped_offset = end, last_offset
+        if position - reported >= _PROGRESS_BYTES:
+            progress(position - reported)
+            reported = position
+    if position > reported:
+        progress(position - reported)
+    return position, last_mapped_offset
 
 
 def filter_small_batches(
-    batches: Iterator[tuple[int, BatchHeader, memoryview]],
+    chunk: bytes,
+    position: int,
     last_mapped_offset: int,
     retained: set[int],
     offsets: dict[bytes, int],
     digest_bytes: int,
     get: Callable[[bytes], int],
     keep: Callable[[bytes, int, int], None],
+    crc32c: Callable[[bytes], int],
     pause: Pause,
     progress: Callable[[int], None],
-) -> tuple[int, int, memoryview | None]:
+) -> tuple[int, int, int]:
     """Drop small batches whose records are all obsolete, and keep those that need no change.
 
     `retained` has the last offsets of the batches that must not be dropped. `keep` is called with each kept batch, its
     last offset and its max timestamp.
 
     Returns:
-        The numbers of kept and of dropped records, and the first batch that was neither kept nor dropped or None.
+        The position of the first batch that was neither kept nor dropped, and the numbers of kept and dropped records.
     """
-    kept = dropped = size = 0
-    undecided: memoryview | None = None
-    for _, header, data in batches:
-        count, last_offset, survivors = header[12], header[0] + header[6], -1
-        batch = b""
-        if _is_small_and_plain(header):
-            batch = bytes(data)
-            try:
-                records, has_tombstones = filter_records(
-                    batch[_HEADER_BYTES:], count, header[0], last_mapped_offset, True, offsets, digest_bytes, get, pause
-                )
-                survivors = -1 if has_tombstones else len(records)
-            except ValueError:
-                pass  # The general path reports the error.
-        if survivors > 0 and survivors == count:
-            keep(batch, last_offset, header[8])
+    kept, dropped, reported = 0, 0, position
+    while True:
+        end, base_offset, last_offset, max_time, count = _read_small_batch(chunk, position, crc32c)
+        if not end:
+            break
+        payload = chunk[position + _HEADER_BYTES : end]
+        try:
+            records, has_tombstones = filter_records(
+                payload, count, base_offset, last_mapped_offset, True, offsets, digest_bytes, get, pause
+            )
+        except ValueError:
+            break
+        if len(records) == count and not has_tombstones:
+            keep(chunk[position:end], last_offset, max_time)
             kept += count
-        elif survivors == 0 and last_offset not in retained:
+        elif not records and last_offset not in retained:
             dropped += count
         else:
-            undecided = data
             break
-        size += header[1] + 12
-        if size >= _PROGRESS_BYTES:
-            progress(size)
-            size = 0
-    if size:
-        progress(size)
-    return kept, dropped, undecided
+        position = end
+        if position - reported >= _PROGRESS_BYTES:
+            progress(position - reported)
+            reported = position
+    if position > reported:
+        progress(position - reported)
+    return position, kept, dropped
 
 
 # Recovery
@@ -468,7 +487,7 @@ class PlainBatches:
         Examples are transactional, control and invalid batches. Return None if all batches were recovered.
         """
         crc32c, index_batch, recent = self._crc32c, self._index_batch, self.recent
-        checksummed = slice(21, None)
+        checksummed = slice(_ATTRIBUTES_AT, None)
         for position, header, data in batches:
             first, length, epoch, _, crc, attributes, delta, base_time, max_time, producer_id, _, _, _ = header
             last = first + delta

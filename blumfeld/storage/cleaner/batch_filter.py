@@ -18,7 +18,7 @@ Invariants:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from struct import Struct
 
 from blumfeld.kernel import kernel, let_threads_run
@@ -39,9 +39,8 @@ from blumfeld.protocol.compression import compress, decompress_to_bytes
 from blumfeld.protocol.primitives import Buffer, decode_varlong, encode_varint
 from blumfeld.storage.cleaner.cleaned_transactions import CleanedTransactions
 from blumfeld.storage.cleaner.offset_map import DIGEST_BYTES, OffsetMap
-from blumfeld.storage.segment.scan import HeaderFields
+from blumfeld.storage.cleaner.segment_reader import SegmentReader
 
-Scan = Iterator[tuple[int, HeaderFields, memoryview]]
 MAX_DECOMPRESSED_BYTES = 256 << 20
 _BELOW_ANY_OFFSET = -(1 << 32)
 _SIGN = 1 << 63
@@ -103,7 +102,7 @@ class BatchFilter:
 
     def clean_small(
         self,
-        batches: Scan,
+        batches: SegmentReader,
         retained: set[int],
         keep: Callable[[bytes, int, int], None],
         progress: Callable[[int], None],
@@ -116,21 +115,23 @@ class BatchFilter:
         The arguments are those of `kernel.filter_small_batches`.
         """
         offsets = self.offsets
-        kept, dropped, data = kernel.filter_small_batches(
-            batches,
+        batches.position, kept, dropped = kernel.filter_small_batches(
+            batches.chunk,
+            batches.position,
             offsets.latest_offset,
             retained,
             offsets.offsets,
             DIGEST_BYTES,
             offsets.get,
             keep,
+            crc32c,
             self.yield_cpu,
             progress,
         )
         self.records_read += kept + dropped
         self.records_kept += kept
         self.small_records_dropped += dropped
-        return None if data is None else RecordBatch(data)
+        return next(batches, None)
 
     def clean(self, batch: RecordBatch) -> Buffer | None:
         """Remove the obsolete records from a batch and return the resulting batch.
@@ -296,18 +297,26 @@ def _encode_batch(
 
 
 def map_small_batches(
-    offsets: OffsetMap, batches: Scan, start: int, progress: Callable[[int], None]
+    offsets: OffsetMap, batches: SegmentReader, start: int, progress: Callable[[int], None]
 ) -> RecordBatch | None:
     """Add the keys of the next `batches` to the offset map, using the fast path for small batches.
 
     The fast path handles only small, uncompressed, non-transactional batches. Stop at the first batch that it cannot
     handle, and return that batch for `add_to_offset_map`. Return None if no batches are left.
     """
-    last_offset, data = kernel.map_small_batches(
-        batches, start, offsets.offsets, DIGEST_BYTES, offsets.put, let_threads_run, progress
+    batches.position, last_offset = kernel.map_small_batches(
+        batches.chunk,
+        batches.position,
+        start,
+        offsets.offsets,
+        DIGEST_BYTES,
+        offsets.put,
+        crc32c,
+        let_threads_run,
+        progress,
     )
     offsets.latest_offset = max(offsets.latest_offset, last_offset)
-    return None if data is None else RecordBatch(data)
+    return next(batches, None)
 
 
 def add_to_offset_map(offsets: OffsetMap, batch: RecordBatch, start: int, transactions: CleanedTransactions) -> bool:

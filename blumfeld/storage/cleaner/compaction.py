@@ -24,26 +24,17 @@ from contextlib import contextmanager
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
-from blumfeld.protocol.batch import (
-    ATTRIBUTES,
-    ATTRIBUTES_AT,
-    CONTROL_FLAG,
-    CRC,
-    TRANSACTIONAL_FLAG,
-    CorruptBatch,
-    RecordBatch,
-)
-from blumfeld.protocol.checksum import crc32c
-from blumfeld.storage.cleaner.batch_filter import BatchFilter, Scan, add_to_offset_map, map_small_batches
+from blumfeld.protocol.batch import CONTROL_FLAG, TRANSACTIONAL_FLAG, CorruptBatch, RecordBatch
+from blumfeld.storage.cleaner.batch_filter import BatchFilter, add_to_offset_map, map_small_batches
 from blumfeld.storage.cleaner.cleaned_transactions import CheckedTransactions, CleanedTransactions
 from blumfeld.storage.cleaner.offset_map import OffsetMap
+from blumfeld.storage.cleaner.segment_reader import SegmentReader
 from blumfeld.storage.errors import CorruptLog
 from blumfeld.storage.log import max_timestamps, removal
 from blumfeld.storage.log.log_config import FOREVER
 from blumfeld.storage.log.recovery import CLEANED
 from blumfeld.storage.segment.index import MAX_RELATIVE_OFFSET
 from blumfeld.storage.segment.log_segment import Segment
-from blumfeld.storage.segment.scan import BadBatch, scan
 from blumfeld.storage.segment.txn_index import overlapping
 
 if TYPE_CHECKING:
@@ -148,19 +139,6 @@ def _end_of(log: Log, segment: Segment) -> int:
     return log.segments[index + 1].base_offset if index + 1 < len(log.segments) else log.log_end_offset
 
 
-def _scan_checked(file: File, size: int, path: str) -> Scan:
-    """Yield the batches in the first `size` bytes of a segment file. Raise `CorruptBatch` at a wrong CRC."""
-    checksummed = slice(ATTRIBUTES_AT, None)
-    for scanned in scan(file, 0, size):
-        position, header, data = scanned
-        if crc32c(data[checksummed]) != header[CRC]:
-            raise CorruptBatch(
-                f"{path} is damaged at byte {position}: the CRC does not match. Restore the partition from another "
-                "replica or a backup"
-            )
-        yield scanned
-
-
 class CompactionRound:
     """One compaction round over one log. Iterate over `steps` to run it."""
 
@@ -240,7 +218,7 @@ class CompactionRound:
             self._check_not_aborted()
             self._check_segment_exists(segment)
             raise
-        except (BadBatch, CorruptBatch, CorruptLog):
+        except (CorruptBatch, CorruptLog):
             self._check_not_aborted()  # A truncation during the read is not corruption.
             raise
 
@@ -283,7 +261,7 @@ class CompactionRound:
                 continue
             is_dirty = end > self._to_clean.first_dirty
             with self._open_segment(segment) as file:
-                batches = _scan_checked(file, segment.size, segment.data.path)
+                batches = SegmentReader(file, segment.size, segment.data.path)
                 is_full = is_dirty and not self._map_batches(batches, transactions)
                 for batch in self._transactional(batches):
                     transactions.on_batch(batch)
@@ -293,7 +271,7 @@ class CompactionRound:
                 self._offsets.latest_offset = max(self._offsets.latest_offset, end - 1)
         return len(self._segments)
 
-    def _map_batches(self, batches: Scan, transactions: CheckedTransactions) -> bool:
+    def _map_batches(self, batches: SegmentReader, transactions: CheckedTransactions) -> bool:
         """Add the keys of the dirty `batches` to the offset map. Stop and return False if the map is full."""
         first_dirty = self._to_clean.first_dirty
         while (batch := map_small_batches(self._offsets, batches, first_dirty, self._check_and_throttle)) is not None:
@@ -311,22 +289,22 @@ class CompactionRound:
             if not transactions.awaits_markers():
                 return
             with self._open_segment(segment) as file:
-                for batch in self._transactional(_scan_checked(file, size, segment.data.path)):
+                for batch in self._transactional(SegmentReader(file, size, segment.data.path)):
                     if batch.is_control:
                         transactions.on_control_batch(batch)
                         if not transactions.awaits_markers():
                             return
 
-    def _transactional(self, batches: Scan) -> Iterator[RecordBatch]:
+    def _transactional(self, batches: SegmentReader) -> Iterator[RecordBatch]:
         """Yield the transactional and control batches among `batches`, and throttle the read."""
         size = 0
-        for _, header, data in batches:
-            size += len(data)
+        for batch in batches:
+            size += batch.length
             if size >= _PROGRESS_BYTES:
                 self._check_and_throttle(size)
                 size = 0
-            if header[ATTRIBUTES] & (TRANSACTIONAL_FLAG | CONTROL_FLAG):
-                yield RecordBatch(data)
+            if batch.attributes & (TRANSACTIONAL_FLAG | CONTROL_FLAG):
+                yield batch
         if size:
             self._check_and_throttle(size)
 
@@ -388,7 +366,7 @@ class CompactionRound:
         batch_filter, changed = self._filter, False
         dropped, retained = batch_filter.small_records_dropped, batch_filter.retained_offsets()
         with self._open_segment(segment) as file:
-            batches = _scan_checked(file, segment.size, segment.data.path)
+            batches = SegmentReader(file, segment.size, segment.data.path)
             while (batch := batch_filter.clean_small(batches, retained, keep, self._check_and_throttle)) is not None:
                 self._check_and_throttle(batch.length)
                 filtered = batch_filter.clean(batch)

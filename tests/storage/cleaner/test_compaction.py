@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.protocol.batch import RecordBatch
-from blumfeld.storage.cleaner import compaction
+from blumfeld.storage.cleaner import compaction, segment_reader
 from blumfeld.storage.cleaner.batch_filter import BatchFilter
 from blumfeld.storage.cleaner.compaction import (
     CompactionAborted,
@@ -497,10 +497,8 @@ def test_small_batches_are_compacted_as_by_the_general_path(seed, monkeypatch):
             results += [bytes(segment.data.use().read_at(0, segment.size)) for segment in history.log.segments]
         return results
 
-    def next_batch(batches):
-        return next((RecordBatch(data) for _, _, data in batches), None)
-
+    monkeypatch.setattr(segment_reader, "CHUNK_BYTES", (1 << 20, 1000, 333, 70)[seed % 4])
     with_fast_path = compact_twice()
-    monkeypatch.setattr(compaction, "map_small_batches", lambda _, batches, *__: next_batch(batches))
-    monkeypatch.setattr(BatchFilter, "clean_small", lambda _, batches, *__: next_batch(batches))
+    monkeypatch.setattr(compaction, "map_small_batches", lambda _, batches, *__: next(batches, None))
+    monkeypatch.setattr(BatchFilter, "clean_small", lambda _, batches, *__: next(batches, None))
     assert with_fast_path == compact_twice()

@@ -40,6 +40,22 @@ def test_corrupt_key_does_not_remove_the_value_of_another_key(value: str) -> Non
     assert contents(history) == before
 
 
+@pytest.mark.parametrize("first_dirty", [0, 3], ids=["dirty", "clean"])
+def test_corrupt_small_batch_in_the_middle_of_a_segment_is_not_dropped(first_dirty: int) -> None:
+    history = History()
+    for key in ("key0", "key1", "key2"):
+        history.put(key, "old")
+    history.roll()
+    history.put("key2", "new")
+    history.roll()
+    path = history.log.segments[0].data.path
+    overwrite(history, path, history.disk.read_file(path).index(b"key1"), b"key2")
+    before = contents(history)
+    with pytest.raises(CorruptBatch, match=f"damaged at byte {len(before[0]) // 3}: the CRC does not match"):
+        history.compact(first_dirty=first_dirty)
+    assert contents(history) == before
+
+
 @pytest.mark.parametrize("first_dirty", [0, 2])
 def test_corrupt_batch_does_not_get_a_valid_crc(first_dirty: int) -> None:
     history = History()
