@@ -379,6 +379,8 @@ def map_small_batches(
 ) -> tuple[int, int]:
     """Add the keys of small batches to the offset map, as `map_keys` does.
 
+    The first batch must start at or above `start_offset`, and each further batch after the previous one.
+
     Returns:
         The position of the first batch that was not mapped, and the last offset that was mapped or -1.
     """
@@ -393,7 +395,7 @@ def map_small_batches(
                 break
         except ValueError:
             break
-        position, last_mapped_offset = end, last_offset
+        position, last_mapped_offset, start_offset = end, last_offset, last_offset + 1
         if position - reported >= _PROGRESS_BYTES:
             progress(position - reported)
             reported = position
@@ -405,6 +407,7 @@ def map_small_batches(
 def filter_small_batches(
     chunk: bytes,
     position: int,
+    next_offset: int,
     last_mapped_offset: int,
     retained: set[int],
     offsets: dict[bytes, int],
@@ -414,19 +417,21 @@ def filter_small_batches(
     crc32c: Callable[[bytes], int],
     pause: Pause,
     progress: Callable[[int], None],
-) -> tuple[int, int, int]:
+) -> tuple[int, int, int, int]:
     """Drop small batches whose records are all obsolete, and keep those that need no change.
 
+    The first batch must start at or above `next_offset`, and each further batch after the previous one.
     `retained` has the last offsets of the batches that must not be dropped. `keep` is called with each kept batch, its
     last offset and its max timestamp.
 
     Returns:
-        The position of the first batch that was neither kept nor dropped, and the numbers of kept and dropped records.
+        The position of the first batch that was neither kept nor dropped, the offset after the last batch that was, and
+        the numbers of kept and dropped records.
     """
     kept, dropped, reported = 0, 0, position
     while True:
         end, base_offset, last_offset, max_time, count = _read_small_batch(chunk, position, crc32c)
-        if not end:
+        if not end or base_offset < next_offset:
             break
         payload = chunk[position + _HEADER_BYTES : end]
         try:
@@ -442,13 +447,13 @@ def filter_small_batches(
             dropped += count
         else:
             break
-        position = end
+        position, next_offset = end, last_offset + 1
         if position - reported >= _PROGRESS_BYTES:
             progress(position - reported)
             reported = position
     if position > reported:
         progress(position - reported)
-    return position, kept, dropped
+    return position, next_offset, kept, dropped
 
 
 # Recovery

@@ -82,12 +82,12 @@ def _record_results(kernel: ModuleType, data: bytes, count: int, numbers: list[i
 
 def _small_batch_results(kernel: ModuleType, data: bytes, count: int, numbers: list[int]) -> list[Any]:
     base, low, high, offset = numbers
-    header = HEADER.pack(base, HEADER_SIZE - 12 + len(data), 0, 2, 0, 0, count, 5, 6, -1, -1, -1, count)
+    header = HEADER.pack(base, HEADER_SIZE - 12 + len(data), 0, 2, 0, 0, high % 3, 5, 6, -1, -1, -1, count)
     batch = bytearray(header + data)
     batch[17:21] = crc32c(batch[21:]).to_bytes(4, "big")
-    intact = bytes(batch)
+    intact = b"".join(((base + 2 * number) % 2**64).to_bytes(8, "big") + batch[8:] for number in range(4))
     batch[low % HEADER_SIZE] ^= 1 << high % 8
-    chunk = intact * 4 + (batch if offset % 2 else intact[: high % len(intact)])
+    chunk = intact + (batch if offset % 2 else intact[: high % len(batch)])
     offsets = {b"a": offset}
     calls: list[Any] = []
 
@@ -96,7 +96,9 @@ def _small_batch_results(kernel: ModuleType, data: bytes, count: int, numbers: l
         return len(calls) < 4
 
     mapped = kernel.map_small_batches(chunk, 0, low, offsets, 40, record, crc32c, record, record)
-    filtered = kernel.filter_small_batches(chunk, 0, high, {offset}, offsets, 40, len, record, crc32c, record, record)
+    filtered = kernel.filter_small_batches(
+        chunk, 0, low, high, {offset}, offsets, 40, len, record, crc32c, record, record
+    )
     return [mapped, filtered, offsets, calls]
 
 

@@ -115,9 +115,10 @@ class BatchFilter:
         The arguments are those of `kernel.filter_small_batches`.
         """
         offsets = self.offsets
-        batches.position, kept, dropped = kernel.filter_small_batches(
+        batches.position, batches.next_offset, kept, dropped = kernel.filter_small_batches(
             batches.chunk,
             batches.position,
+            batches.next_offset,
             offsets.latest_offset,
             retained,
             offsets.offsets,
@@ -307,7 +308,7 @@ def map_small_batches(
     batches.position, last_offset = kernel.map_small_batches(
         batches.chunk,
         batches.position,
-        start,
+        max(start, batches.next_offset),
         offsets.offsets,
         DIGEST_BYTES,
         offsets.put,
@@ -316,6 +317,7 @@ def map_small_batches(
         progress,
     )
     offsets.latest_offset = max(offsets.latest_offset, last_offset)
+    batches.next_offset = max(batches.next_offset, last_offset + 1)
     return next(batches, None)
 
 

@@ -8,7 +8,7 @@ it writes a cleaned segment (thread), swaps it in (event loop) and deletes the o
 Invariants:
 - A record is not compacted if it is at or above the last stable offset, is in the active segment, or is newer than
   min.compaction.lag.ms.
-- The CRC of a batch is checked before its records are used. A mismatch stops the round with `CorruptBatch`.
+- A batch's CRC and base offset are checked before its records are used. An error stops the round with `CorruptBatch`.
 - Before any segment is replaced, the transaction indexes are checked against the transaction markers. A mismatch stops
   the round with `CorruptLog`.
 - The offset map stays within its memory limit. Keys that do not fit are left for the next round.
@@ -261,7 +261,7 @@ class CompactionRound:
                 continue
             is_dirty = end > self._to_clean.first_dirty
             with self._open_segment(segment) as file:
-                batches = SegmentReader(file, segment.size, segment.data.path)
+                batches = SegmentReader(segment, file, segment.size)
                 is_full = is_dirty and not self._map_batches(batches, transactions)
                 for batch in self._transactional(batches):
                     transactions.on_batch(batch)
@@ -289,7 +289,7 @@ class CompactionRound:
             if not transactions.awaits_markers():
                 return
             with self._open_segment(segment) as file:
-                for batch in self._transactional(SegmentReader(file, size, segment.data.path)):
+                for batch in self._transactional(SegmentReader(segment, file, size)):
                     if batch.is_control:
                         transactions.on_control_batch(batch)
                         if not transactions.awaits_markers():
@@ -366,7 +366,7 @@ class CompactionRound:
         batch_filter, changed = self._filter, False
         dropped, retained = batch_filter.small_records_dropped, batch_filter.retained_offsets()
         with self._open_segment(segment) as file:
-            batches = SegmentReader(file, segment.size, segment.data.path)
+            batches = SegmentReader(segment, file, segment.size)
             while (batch := batch_filter.clean_small(batches, retained, keep, self._check_and_throttle)) is not None:
                 self._check_and_throttle(batch.length)
                 filtered = batch_filter.clean(batch)

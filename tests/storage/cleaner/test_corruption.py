@@ -72,6 +72,22 @@ def test_corrupt_batch_does_not_get_a_valid_crc(first_dirty: int) -> None:
     assert not [name for name in history.disk.list(history.directory) if name.endswith(".cleaned")]
 
 
+@pytest.mark.parametrize("value", ["small", "large" * 1_000], ids=["small", "large"])
+@pytest.mark.parametrize(("offset", "first_dirty"), [(1, 3), (3, 3), (3, 6), (4, 0)])
+def test_base_offset_that_is_too_low_does_not_remove_the_newest_value(value, offset, first_dirty) -> None:
+    history = History(segment_bytes=1 << 20)
+    for keys in ("xyz", "aba", "b"):
+        for key in keys:
+            history.put(key, value)
+        history.roll()
+    segment = history.log.segments[1]
+    overwrite(history, segment.data.path, segment.find(5)[0], offset.to_bytes(8, "big"))
+    before = contents(history)
+    with pytest.raises(CorruptBatch, match=f"the base offset is {offset}, but must be at least 5"):
+        history.compact(first_dirty=first_dirty)
+    assert contents(history) == before
+
+
 def commit_then_abort(*, roll_before_marker: bool = False) -> History:
     """Return a log in which offset 0 is committed and offset 2, which has the same key, is aborted."""
     history = History(segment_bytes=150 if roll_before_marker else 2_000)

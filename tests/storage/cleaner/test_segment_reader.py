@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import pytest
 
 from blumfeld.env.memory_disk import MemoryDisk
@@ -10,7 +12,8 @@ from blumfeld.protocol.records import Record, build_batch
 from blumfeld.storage.cleaner import segment_reader
 from blumfeld.storage.cleaner.segment_reader import SegmentReader
 
-BATCHES = [build_batch([Record(0, 0, b"key", bytes(size))]) for size in (0, 10, 400, 3, 100)]
+SIZES = (0, 10, 400, 3, 100)
+BATCHES = [build_batch([Record(n, 0, b"key", bytes(size))], base_offset=n) for n, size in enumerate(SIZES)]
 DATA = b"".join(BATCHES)
 THIRD = len(BATCHES[0]) + len(BATCHES[1])
 
@@ -18,7 +21,8 @@ THIRD = len(BATCHES[0]) + len(BATCHES[1])
 def read(data, size):
     file = MemoryDisk().open("/segment", create=True)
     file.append(data)
-    return [bytes(batch.view) for batch in SegmentReader(file, size, "/segment")]
+    segment = SimpleNamespace(base_offset=0, data=SimpleNamespace(path="/segment"))
+    return [bytes(batch.view) for batch in SegmentReader(segment, file, size)]
 
 
 def test_chunks_can_end_anywhere(monkeypatch):
