@@ -8,7 +8,8 @@ Invariants:
 - The controller learns the new directory before the replica moves, and learns the old one again if the move is
   cancelled. The controller therefore never treats a replica in a failed directory as online.
 - The logs are swapped while both have the same records, with no append in between.
-- A step takes about a millisecond, regardless of the log's size.
+- A step takes about a millisecond, regardless of the log's size. The exception is the first step after a restart,
+  which reads the end of each copied segment and can save up to one segment as a stray log.
 """
 
 from __future__ import annotations
@@ -136,6 +137,8 @@ class LogDirMove:
             return RETRY_BACKOFF_S
         if current.generation != self._generation:  # The log was truncated, or this is the first step.
             is_new, self._generation, self._read = self._generation < 0, current.generation, None
+            if is_new:
+                future_logs.resume(future, current)
             future_logs.truncate_to_match(future, current)
             if is_new:
                 return future.flush  # Make the move survive a power failure.

@@ -40,6 +40,36 @@ _UNLIMITED = 1 << 62
 
 
 # Copying
+def resume(future: Log, current: Log) -> None:
+    """Check the records that a future log already has when its move starts or resumes. May raise OSError.
+
+    The current log may have lost records in a crash, so the records that it lacks are saved as a stray log. If the
+    future log has lost a segment, it is emptied, because copying only appends and would never fill the gap.
+    """
+    while future.log_dir.keeps_strays:  # Each round removes one diverging leader epoch.
+        shared_end = _shared_end(future, current) if future.latest_epoch >= 0 else current.log_end_offset
+        offset = max(shared_end, current.log_start_offset, future.segments[0].base_offset)
+        if offset >= future.log_end_offset:
+            break
+        path = future.truncate_and_save(offset)
+        _logger.warning(
+            "%s had records from offset %d on that %s lacks. They were saved in %s",
+            future.directory,
+            offset,
+            current.directory,
+            path,
+        )
+    if future.size and not _has_all_segments(future):
+        _logger.warning("Copying %s again, because a segment of %s may be missing", current.directory, future.directory)
+        future.truncate_and_start_at(current.segments[0].base_offset)
+
+
+def _shared_end(future: Log, current: Log) -> int:
+    """Return the offset at which the last leader epoch that two logs can share ends in the shorter one."""
+    epoch, end = current.end_offset_for_epoch(min(future.latest_epoch, current.latest_epoch))
+    return min(end, future.end_offset_for_epoch(epoch)[1], future.log_end_offset)
+
+
 def truncate_to_match(future: Log, current: Log) -> None:
     """Truncate `future` to the records that it shares with `current` (KIP-101). May raise OSError.
 
@@ -48,8 +78,7 @@ def truncate_to_match(future: Log, current: Log) -> None:
     and copying starts again.
     """
     while current.log_start_offset >= future.segments[0].base_offset < future.log_end_offset:
-        epoch, end = current.end_offset_for_epoch(min(future.latest_epoch, current.latest_epoch))
-        truncation_offset = min(end, future.end_offset_for_epoch(epoch)[1], future.log_end_offset)
+        truncation_offset = _shared_end(future, current)
         if truncation_offset == future.log_end_offset:
             return
         if truncation_offset <= future.segments[0].base_offset:
@@ -282,7 +311,7 @@ class FutureLogs:
             elif log.log_dir.id == directory_id and key not in self._futures:
                 self._futures[key] = log
                 _set_topic_id(log, topic_id)
-                if not _has_all_segments(log):  # Copying only appends, so it would never fill a gap.
+                if not _has_all_segments(log):  # The copy is named `topic-N`, so a later startup could choose it.
                     log.truncate_and_start_at(best.segments[0].base_offset)
             else:
                 self._dispose(log, None)

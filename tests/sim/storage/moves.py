@@ -352,7 +352,7 @@ def _patched(owner: Any, name: str, replacement: Any) -> Iterator[None]:
 
 def future_log_not_truncated() -> Any:
     """Do not truncate the future log along with the current log."""
-    return _patched(future_logs, "truncate_to_match", lambda future, current: None)
+    return _patched(future_logs, "_shared_end", lambda future, current: future.log_end_offset)
 
 
 def old_log_deleted_early() -> Any:

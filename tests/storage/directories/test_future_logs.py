@@ -205,3 +205,43 @@ def test_future_log_with_records_that_the_source_lost_becomes_a_stray(two: LogMa
     assert (two.manager.futures.get("t", 0) is None) is (copied == 6)
     kept = [stray.size_bytes for stray in list_strays(two.disk, two.roots[1])]
     assert kept == ([future.size] if copied == 6 and future.log_dir.keeps_strays else [])
+
+
+def resume_move(two: LogManagerHarness) -> list[int]:
+    """Resume the move after a restart, copy the remaining records, and return the offsets of the future log."""
+    log, future = two.manager.get("t", 0), two.manager.futures.get("t", 0)
+    future_logs.resume(future, log)
+    future_logs.truncate_to_match(future, log)
+    while future.log_end_offset < log.log_end_offset:
+        result = log.read(future.log_end_offset, 1 << 20)
+        future_logs.append_from(future, log, (result.blocking_read() if result.blocking_read else result).records)
+    return all_offsets(future)
+
+
+@pytest.mark.parametrize("missing", [None, 0, 1], ids=["no segment", "first segment", "middle segment"])
+def test_resumed_move_copies_the_log_again_if_the_future_log_lacks_a_segment(two, missing, caplog) -> None:
+    copies = moving(two, count=0, copied=0)
+    for _ in range(3):
+        for log in copies:
+            log.roll()
+            fill(log, 3, clock=two.clock)
+    two.manager.close(1)
+    if missing is not None:
+        two.disk.remove(copies[1].segments[missing].data.path)
+    two.open()
+    assert resume_move(two) == [*range(9)]
+    assert ("may be missing" in caplog.text) is (missing is not None)
+    assert not list(list_strays(two.disk, two.roots[1]))
+
+
+@pytest.mark.parametrize("kept", [0, 2])
+def test_resumed_move_saves_the_records_that_crash_recovery_removed_from_the_source(two, kept) -> None:
+    log, future = moving(two, count=5, copied=5)
+    position, size = log.active.find(kept)[0], log.size
+    file = two.disk.open(log.active.data.path)
+    file.truncate(position)
+    file.close()
+    two.kill()
+    assert resume_move(two) == [*range(kept)]
+    saved = [stray.size_bytes for stray in list_strays(two.disk, two.roots[1])]
+    assert saved == ([size - position] if future.log_dir.keeps_strays else [])
