@@ -319,7 +319,12 @@ class _SegmentRead:
         start, bound = self._start()
         bound = bound if bound >= 0 else start + _SLACK_BYTES
         size = min(bound + max_size + HEADER_SIZE, file_end) - start
-        data = _read_or_raise(read, start, self._read_size(size, _SLACK_BYTES))
+        is_in_file = 0 <= start < file_end and size > 0
+        data = _read_or_raise(read, start, self._read_size(size, _SLACK_BYTES)) if is_in_file else b""
+        if start and (len(data) < HEADER_SIZE or _base_and_length(data, 0)[0] > offset):
+            if self.index_copy is None:
+                raise WouldBlock  # Scan the whole segment in a thread.
+            start, data = self._without_index(f"the entry for offset {offset} is wrong"), b""
         at = 0
         while True:
             if at + HEADER_SIZE > len(data):
@@ -349,10 +354,12 @@ class _SegmentRead:
         try:
             return self.index_copy.position_for(self.offset)
         except CorruptIndex as error:  # The event loop rebuilds the index on its next use.
-            _logger.warning(
-                "Scanning %s from the start because its index is corrupt: %s", self.segment.data.path, error
-            )
-            return 0, -1
+            return self._without_index(error), -1
+
+    def _without_index(self, reason: object) -> int:
+        """Log that the offset index is corrupt, and return the file position at which to start scanning instead."""
+        _logger.warning("Scanning %s from the start because its index is corrupt: %s", self.segment.data.path, reason)
+        return 0
 
     def _find_end(self, start: int, data: Buffer, position: int) -> tuple[int, int]:
         """Find the end of the last batch that fits within the read's size and offset limits.
@@ -392,6 +399,9 @@ class _SegmentRead:
             last = base + _int32(data, data_position + _LAST_OFFSET_DELTA_AT)[0]
             following = at + length + PREFIX_SIZE
             if last >= upper or following > limit or length <= 0:
+                if next_offset < 0 and base > upper and at > position:  # A wrong index entry led beyond the limit.
+                    at, start, data = position, position, b""
+                    continue
                 if next_offset < 0:  # The scan began at the first excluded batch.
                     next_offset = base
                 break

@@ -6,7 +6,7 @@ Invariants:
 - An index entry is added after its batch is written, and only if more than index.interval.bytes were written since the
   previous entry. A final time index entry is also added when the segment is sealed (closed for writing) or its indexes
   are rebuilt.
-- The indexes are sparse, but every entry is correct. A missing or corrupt index is rebuilt.
+- The indexes are sparse. An index that is missing or visibly corrupt is rebuilt.
 """
 
 from __future__ import annotations
@@ -258,9 +258,21 @@ class Segment:
             self.rebuild_indexes(error)
             return self.offset_index.position_for(offset)
 
+    def checked_start_position(self, offset: int) -> int:
+        """Return the position of a batch that starts at or below `offset`, or 0.
+
+        Index entries have no checksum, so the entry is compared with its batch. Neither is repaired if they
+        disagree, because the batch's base offset has no checksum either.
+        """
+        start, _ = self.start_position(offset)
+        if start and (not 0 < start < self.size or int.from_bytes(self.data.use().read_at(start, 8), "big") > offset):
+            _logger.warning("Scanning %s from the start: its index disagrees about offset %d", self.data.path, offset)
+            return 0
+        return start
+
     def find(self, offset: int) -> tuple[int, HeaderFields] | None:
         """Return the position and header of the batch that contains or follows `offset`, or None."""
-        start, _ = self.start_position(offset)
+        start = self.checked_start_position(offset)
         for position, header, _ in scan(self.data.use(), start, self.size, chunk_bytes=16384):
             if header[BASE_OFFSET] + header[LAST_OFFSET_DELTA] >= offset:
                 return position, header
@@ -271,7 +283,7 @@ class Segment:
 
         If there is no such batch, return the segment's base offset.
         """
-        start, _ = self.start_position(offset - 1)  # Start at a batch that ends below `offset`.
+        start = self.checked_start_position(offset - 1)  # Start at a batch that ends below `offset`.
         end = self.base_offset
         for _, header, _ in scan(self.data.use(), start, self.size, chunk_bytes=16384):
             last = header[BASE_OFFSET] + header[LAST_OFFSET_DELTA]

@@ -295,3 +295,45 @@ def test_tailing_readers_get_exactly_the_batches_below_their_limits(bench, seed)
         assert bool(expected) == (positions[reader] < upper)
         assert len(result.records) <= max_bytes or len(expected) == 1
         positions[reader] = result.next_offset
+
+
+def corrupt_index_entry(bench: LogHarness, field: int, value: int) -> None:
+    """Write 60 batches, and overwrite the offset (`field` 0) or the position (1) in the index entry of offset 20."""
+    bench.fill(60)
+    entry = [offset for offset, _ in bench.log.active.offset_index.all()].index(20)
+    bench.log.close()
+    bench.overwrite(f"{0:020}.index", entry * 8 + field * 4, value.to_bytes(4, "big", signed=True))
+    bench.open(clean=True)
+
+
+WRONG_ENTRIES = pytest.mark.parametrize(
+    ("field", "value", "offset"), [(0, 16, 18), (1, 23_000, 21), (1, 1 << 30, 21), (1, -5, 21)]
+)
+
+
+@WRONG_ENTRIES
+def test_wrong_index_entry_does_not_skip_records(bench: LogHarness, field, value, offset, caplog) -> None:
+    corrupt_index_entry(bench, field, value)
+    assert bench.read_all(offset) == list(range(offset, 60))
+    assert "its index is corrupt" in caplog.text
+
+
+@WRONG_ENTRIES
+def test_wrong_index_entry_does_not_mislead_a_lookup(bench: LogHarness, field, value, offset) -> None:
+    corrupt_index_entry(bench, field, value)
+    segment = bench.log.active
+    assert segment.find(offset)[0] == offset * 1000
+    assert segment.end_below(offset) == offset
+
+
+def test_wrong_index_entry_does_not_expose_records_above_the_limit(bench: LogHarness) -> None:
+    corrupt_index_entry(bench, 0, 17)
+    result = bench.read(10, upper=17)
+    assert (ranges(result.records), result.next_offset) == ([(offset, offset) for offset in range(10, 17)], 17)
+
+
+def test_truncation_removes_an_indexed_batch_with_a_corrupt_base_offset(bench: LogHarness) -> None:
+    bench.fill(60)
+    bench.overwrite(f"{0:020}.log", 20_000, (20 + 2**40).to_bytes(8, "big"))
+    bench.log.truncate_to(20)
+    assert bench.read_all() == list(range(20))
