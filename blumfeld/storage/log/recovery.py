@@ -148,10 +148,15 @@ def _finish_interrupted(log: Log, names: list[str]) -> list[str]:
     cleaned = [name for name in temporary if name.endswith(CLEANED)]
     swaps = [name for name in temporary if name.endswith(SWAP)]
     lowest_cleaned = min((_offset_of(name) for name in cleaned), default=_MAX_OFFSET)
-    removed += cleaned + [name for name in swaps if _offset_of(name) >= lowest_cleaned]
-    kept = [name for name in names if name not in removed]
+    undone = [name for name in swaps if _offset_of(name) >= lowest_cleaned]
+    removed += cleaned
+    kept = [name for name in names if name not in removed and name not in undone]
     swaps = [name for name in swaps if name in kept]
     replaced = _replaced_by(log, swaps, kept)  # If this raises, the `.deleted` files may hold the only intact copy.
+    for name in undone:
+        disk.remove(f"{directory}/{name}")
+    if undone:  # Without the `.cleaned` files, the next recovery would take a remaining `.swap` file as complete.
+        disk.sync_directory(directory)
     for name in removed:
         disk.remove(f"{directory}/{name}")
     for name in replaced:
@@ -650,7 +655,7 @@ def _replay_to(log: Log, end: int) -> None:
         if following <= states.end_offset or segment.base_offset >= end or not segment.size:
             continue
         try:
-            position = segment.start_position(states.end_offset)[0]
+            position = segment.checked_start_position(states.end_offset)
             for _, header, data in segment.batches(position):
                 if header[BASE_OFFSET] >= end:
                     break

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import threading
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -194,6 +195,25 @@ def test_a_swap_beside_a_cleaned_file_is_rolled_back(segmented: LogHarness) -> N
     second_new.rename(CLEANED, ".swap")
     del first_new
     segmented.reopen()
+    assert segmented.read_all() == list(range(10))
+
+
+def test_interrupted_rollback_does_not_complete_the_swap(segmented: LogHarness, monkeypatch) -> None:
+    log = segmented.log
+    _, second_new = (rewrite(log, [segment], {segment.base_offset}) for segment in log.segments[:2])
+    second_new.rename(CLEANED, ".swap")
+    remove = type(segmented.disk).remove
+
+    def remove_all_but_swap_files(disk, path):
+        if path.endswith(".swap"):
+            raise OSError(errno.EIO, "interrupted")
+        remove(disk, path)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(type(segmented.disk), "remove", remove_all_but_swap_files)
+        with pytest.raises(OSError, match="interrupted"):
+            segmented.reopen()
+    segmented.open()
     assert segmented.read_all() == list(range(10))
 
 
