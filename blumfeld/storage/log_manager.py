@@ -381,6 +381,7 @@ class LogManager:
         else:
             del log_dir.damaged[key]
             self._logs[key], self._counts = log, None
+            self._unconfigured.add(log)  # Retention must wait for the topic's configuration.
 
     def _set_aside_longer_future(self, log: Log) -> None:
         """Keep a future log that ends beyond `log` as a stray log, because resuming the move would truncate it."""

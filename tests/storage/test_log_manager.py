@@ -599,3 +599,18 @@ def test_checkpointed_recovery_point_is_valid_after_a_power_loss(seed: int, cloc
     found = all_offsets(again) if again is not None else []
     assert found == list(range(len(found)))
     office.release()
+
+
+def test_retention_waits_for_the_configuration_of_a_log_whose_loss_was_accepted(office: LogManagerHarness) -> None:
+    office.properties["log.retention.ms"] = "1"
+    log = office.manager.create("t", 0, ID_A, {"retention.ms": "-1"})
+    for _ in range(2):
+        log.roll()
+        fill(log, 3, clock=office.clock)
+    office.manager.close(1)
+    office.disk.remove(log.active.data.path)
+    office.open().accept_loss("t", 0)
+    intact = office.manager.get("t", 0)
+    intact.update_high_watermark(3)
+    office.advance(10 * MINUTE_MS)
+    assert all_offsets(intact) == [0, 1, 2]
