@@ -9,7 +9,7 @@ FRAMES ?= 100000
 # Set CONSTRAINTS= to install the newest versions instead of the pinned ones.
 CONSTRAINTS ?= constraints.txt
 
-.PHONY: help constraints docs run test test-fast test-full test-install test-containers smoke check check-platforms accidents bench bench-cluster chaos churn fuzz sim sim-cluster sim-groups sim-raft sim-shares sim-storage sim-transactions clean venv
+.PHONY: help constraints docs run test test-system test-interop test-full test-install test-containers smoke check check-platforms accidents bench bench-cluster chaos churn fuzz sim sim-cluster sim-groups sim-raft sim-shares sim-storage sim-transactions clean venv
 
 venv: $(VENV)/.installed
 
@@ -35,17 +35,21 @@ docs: venv  ## regenerate the reference pages that are derived from the code
 run: venv  ## start one broker on 127.0.0.1:9092 (ARGS="--port 0")
 	$(BIN)/blumfeld up --own-foreground $(ARGS)
 
-test: venv  ## run the test suite
-	$(BIN)/python -m pytest -n $(TEST_WORKERS) --dist worksteal $(ARGS)
+PYTEST := $(BIN)/python -m pytest -n $(TEST_WORKERS) --dist worksteal
+# A fixed hash seed gives sets of strings the same order in every run.
+TIER := PYTHONHASHSEED=0 $(PYTEST) --tier
 
-# Packages whose tests mostly run in one process.
-FAST_TESTS := concurrency config coordinator env rpc security storage style
+test: venv  ## run the quick tests, which need only Python
+	@$(TIER) quick -q $(ARGS)
 
-test-fast: venv  ## run the unit tests: about a minute, without Java or a browser
-	$(BIN)/python -m pytest -q -n $(WORKERS) -m 'not java and not slow' $(addprefix tests/,$(FAST_TESTS)) $(ARGS)
+test-system: venv  ## run the tests that take longer: clusters of real processes and long simulations
+	@$(TIER) system -q $(ARGS)
 
-test-full: venv  ## run the test suite with its long variants
-	$(BIN)/python -m pytest -n $(TEST_WORKERS) --dist worksteal --full $(ARGS)
+test-interop: venv  ## run the tests that need Java with Maven, Go, Node.js or Chromium
+	@$(TIER) interop -q $(ARGS)
+
+test-full: venv  ## run all tiers with their long variants and with new seeds
+	$(PYTEST) --full $(ARGS)
 
 test-install: venv  ## test the built wheel with the lowest dependencies, as a regular user; needs Python 3.11
 	$(BIN)/python -m tests.smoke minimal

@@ -1,4 +1,4 @@
-"""Adds the pytest options `--full` and `--require-java`, and speeds up parallel collection."""
+"""Loads the suite's plugins, adds the option `--require-java`, and speeds up parallel collection."""
 
 from __future__ import annotations
 
@@ -13,13 +13,14 @@ import pytest
 from bench.bytecode import keep_bytecode
 from tests.interop import java
 
+pytest_plugins = ["tests.tiers", "tests.hypothesis_seeds"]
+
 keep_bytecode()  # The tests start hundreds of processes.
 signal.signal(signal.SIGINT, signal.default_int_handler)  # Shells start background jobs with SIGINT ignored.
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--require-java", action="store_true", help="Fail tests that need Java instead of skipping them")
-    parser.addoption("--full", action="store_true", help="Also run the long test variants marked 'full'")
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -34,20 +35,14 @@ def pytest_collection(session: pytest.Session) -> None:
             import_module(".".join(file.relative_to(session.config.rootpath).with_suffix("").parts))
 
 
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Deselect tests marked `full`, and reject test IDs that contain a memory address.
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Reject test IDs that contain a memory address.
 
     Such IDs differ between processes, so xdist workers would disagree on the collected tests.
     """
     unstable_ids = [item.nodeid for item in items if " at 0x" in item.nodeid]
     if unstable_ids:
         raise pytest.UsageError(f"Test IDs contain memory addresses; pass ids= to parametrize: {unstable_ids[:3]}")
-    if config.getoption("--full"):
-        return
-    long = [item for item in items if item.get_closest_marker("full")]
-    if long:
-        config.hook.pytest_deselected(items=long)
-        items[:] = [item for item in items if not item.get_closest_marker("full")]
 
 
 @pytest.hookimpl(wrapper=True)
