@@ -26,7 +26,6 @@ from blumfeld.protocol.primitives import uuid_to_text
 from blumfeld.storage.cleaner.log_cleaner import LogCleaner
 from blumfeld.storage.directories import checkpoint, strays
 from blumfeld.storage.directories.checkpoint import LOCK, TopicPartition
-from blumfeld.storage.directories.data_directory import DataDirectory
 from blumfeld.storage.directories.log_directory import DISK_FULL, full_disk_advice
 from blumfeld.storage.directories.log_loader import (
     METADATA_TOPIC,
@@ -35,13 +34,14 @@ from blumfeld.storage.directories.log_loader import (
     mark_missing_logs,
     open_intact_part,
 )
+from blumfeld.storage.directories.managed_log_directory import ManagedLogDirectory
 from blumfeld.storage.directories.memory_bound import MemoryBound
 from blumfeld.storage.directories.stored_logs import StoredLog
 from blumfeld.storage.errors import CorruptLog, IncompleteLog, StorageError
 from blumfeld.storage.log import new_logs, retention, verification
 from blumfeld.storage.log.flush import GroupCommit
 from blumfeld.storage.log.unified_log import FUTURE, Log
-from blumfeld.storage.log_configs import LogConfigs
+from blumfeld.storage.log_config_cache import LogConfigCache
 from blumfeld.storage.schedule import Schedule
 from blumfeld.storage.segment.timestamp_check import TimestampChecker
 
@@ -107,9 +107,9 @@ class LogManager:
 
         None means that the counts must be recomputed.
         """
-        self._preferred: dict[TopicPartition, DataDirectory] = {}
+        self._preferred: dict[TopicPartition, ManagedLogDirectory] = {}
         """The requested directory of each log that does not exist yet."""
-        self._log_configs = LogConfigs(config)
+        self._log_configs = LogConfigCache(config)
         self._retention_queue: list[Log] = []
         self._timestamp_checker = TimestampChecker(self._executor, self._continue_retention)
         self._cleaner = LogCleaner(config, clock, self._executor.submit)
@@ -121,7 +121,7 @@ class LogManager:
         """
         self._removals: dict[Log, None] = {}
         """The logs that have segments below their log start offset."""
-        self.directories: list[DataDirectory] = []
+        self.directories: list[ManagedLogDirectory] = []
         self._is_open = False
         """Whether all logs have been opened. If not, the state is incomplete and must not be checkpointed."""
         self.clean_shutdown_broker_epoch = -1
@@ -192,7 +192,7 @@ class LogManager:
         self.release()
 
     def _before_truncation(self, log: Log, offset: int) -> None:
-        assert isinstance(log.log_dir, DataDirectory)
+        assert isinstance(log.log_dir, ManagedLogDirectory)
         log.log_dir.lower_checkpoints(log, offset)
         if not log.directory.endswith(FUTURE):
             self._cleaner.on_truncated(log.topic, log.partition, offset)
@@ -200,14 +200,14 @@ class LogManager:
             self._futures.truncate(log.topic, log.partition, offset)
 
     def _before_create(self, log: Log) -> None:
-        assert isinstance(log.log_dir, DataDirectory)
+        assert isinstance(log.log_dir, ManagedLogDirectory)
         self._remove_from_checkpoints((log.topic, log.partition), log.log_dir)
 
-    def _remove_from_checkpoints(self, key: TopicPartition, log_dir: DataDirectory) -> None:
+    def _remove_from_checkpoints(self, key: TopicPartition, log_dir: ManagedLogDirectory) -> None:
         log_dir.remove_from_checkpoints(key, lambda: self._keys(log_dir))
 
-    def _directory(self, path: str, count: int) -> DataDirectory:
-        directory = DataDirectory(
+    def _directory(self, path: str, count: int) -> ManagedLogDirectory:
+        directory = ManagedLogDirectory(
             path.rstrip("/"),
             self._disk,
             self._clock,
@@ -321,7 +321,7 @@ class LogManager:
         if log is None or log not in self._unconfigured:
             return
         log_dir = log.log_dir
-        assert isinstance(log_dir, DataDirectory)
+        assert isinstance(log_dir, ManagedLogDirectory)
         max_bytes = _VERIFIED_BYTES * log.size // max(self._found_bytes, 1)
         is_compacted = self._log_configs.of(overrides).compact
         maybe_compacted = log.log_end_offset if is_compacted else 0
@@ -368,7 +368,7 @@ class LogManager:
             if key in log_dir.damaged:
                 self.set_aside(stored, "the log is damaged and the partition continues without its records")
 
-    def _open_intact_part(self, log_dir: DataDirectory, key: TopicPartition) -> None:
+    def _open_intact_part(self, log_dir: ManagedLogDirectory, key: TopicPartition) -> None:
         try:
             log = open_intact_part(log_dir, key, log_dir.damaged[key], self._log_configs.default)
             self._set_aside_longer_future(log)  # Do this first: the lowered checkpoints no longer show the loss.
@@ -419,7 +419,7 @@ class LogManager:
                 return directory.checkpointed_end(key)
         return -1
 
-    def _create_log(self, key: TopicPartition, topic_id: bytes, config: LogConfig, log_dir: DataDirectory) -> Log:
+    def _create_log(self, key: TopicPartition, topic_id: bytes, config: LogConfig, log_dir: ManagedLogDirectory) -> Log:
         path = f"{log_dir.path}/{key[0]}-{key[1]}"
         if self.ignores_case:
             self._reserve_name(key)
@@ -498,7 +498,9 @@ class LogManager:
                     f"{log.log_dir.path}"
                 )
 
-    def _choose_directory(self, key: TopicPartition, directory_id: bytes | None, holds_data: bool) -> DataDirectory:
+    def _choose_directory(
+        self, key: TopicPartition, directory_id: bytes | None, holds_data: bool
+    ) -> ManagedLogDirectory:
         online = self._online()
         assigned = directory_id is not None and int.from_bytes(directory_id, "big") >= _RESERVED_IDS
         for directory in self.directories:
@@ -540,7 +542,7 @@ class LogManager:
         """Return the IDs of the online directories that are cordoned."""
         return [directory.id for directory in self._online() if self.is_cordoned(directory)]
 
-    def is_cordoned(self, directory: DataDirectory) -> bool:
+    def is_cordoned(self, directory: ManagedLogDirectory) -> bool:
         """Return whether a directory is cordoned, which means that it receives no new logs (KIP-1066)."""
         cordoned = self._config.list("cordoned.log.dirs")
         return directory.path in cordoned or ALL_DIRECTORIES in cordoned
@@ -564,7 +566,7 @@ class LogManager:
                 found.append(StoredLog(*key, topic_id, -1, directory.id, None))
         return found
 
-    def _log_dir_of(self, stored: StoredLog) -> DataDirectory:
+    def _log_dir_of(self, stored: StoredLog) -> ManagedLogDirectory:
         return next(directory for directory in self.directories if directory.id == stored.directory_id)
 
     def delete(self, topic: str, partition: int) -> None:
@@ -646,7 +648,7 @@ class LogManager:
     def update_config(self, config: Config, overrides: Callable[[str], Mapping[str, str]]) -> None:
         """Apply a changed broker configuration to all logs. `overrides(topic)` returns a topic's own configs."""
         self._config = config
-        self._log_configs = LogConfigs(config, self._log_configs)
+        self._log_configs = LogConfigCache(config, self._log_configs)
         self._cleaner.update_config(config)
         for log in self._logs.values():
             log.update_config(self._log_configs.of(overrides(log.topic)))
@@ -669,14 +671,14 @@ class LogManager:
     def _extra_logs(self) -> Iterable[Log]:
         return () if self._futures is None else self._futures.all()
 
-    def prefer(self, topic: str, partition: int, directory: DataDirectory) -> None:
+    def prefer(self, topic: str, partition: int, directory: ManagedLogDirectory) -> None:
         """Set the preferred log directory for a partition whose log has not been created yet."""
         self._preferred.pop((topic, partition), None)
         self._preferred[topic, partition] = directory
         if len(self._preferred) > _MAX_PREFERRED:
             del self._preferred[next(iter(self._preferred))]
 
-    def create_future(self, log: Log, directory: DataDirectory) -> Log:
+    def create_future(self, log: Log, directory: ManagedLogDirectory) -> Log:
         """Create an empty future log for `log` in another directory. Raises OSError."""
         key = (log.topic, log.partition)
         path = f"{directory.path}/{self.futures.name(*key, self._entropy.uuid().hex())}"
@@ -705,7 +707,7 @@ class LogManager:
         return log
 
     # Log directories
-    def _online(self) -> list[DataDirectory]:
+    def _online(self) -> list[ManagedLogDirectory]:
         return [directory for directory in self.directories if directory.error is None]
 
     def directory_ids(self) -> list[bytes]:
@@ -766,10 +768,10 @@ class LogManager:
                     directory.dirty[log] = now_ms
                     self._commit.request(log, log.log_end_offset)
 
-    def _logs_in(self, directory: DataDirectory) -> list[Log]:
+    def _logs_in(self, directory: ManagedLogDirectory) -> list[Log]:
         return [log for log in (*self._logs.values(), *self._extra_logs()) if log.log_dir is directory]
 
-    def _keys(self, directory: DataDirectory) -> list[TopicPartition]:
+    def _keys(self, directory: ManagedLogDirectory) -> list[TopicPartition]:
         """Return the partitions that have a log on disk in `directory`."""
         return [(log.topic, log.partition) for log in self._logs_in(directory) if log.is_on_disk]
 
@@ -786,7 +788,7 @@ class LogManager:
             self._collect_and_write_checkpoints(directory, directory.checkpoint_recovery)
 
     def _collect_and_write_checkpoints(
-        self, directory: DataDirectory, collect: Callable[[list[Log]], Checkpoints]
+        self, directory: ManagedLogDirectory, collect: Callable[[list[Log]], Checkpoints]
     ) -> None:
         """Collect the checkpoint offsets of a directory's logs, and then write the checkpoint files.
 
@@ -808,7 +810,7 @@ class LogManager:
 
         collect_batch()
 
-    def _write(self, directory: DataDirectory, checkpoints: Checkpoints, as_of: int) -> None:
+    def _write(self, directory: ManagedLogDirectory, checkpoints: Checkpoints, as_of: int) -> None:
         for name, offsets in checkpoints:
             # Large checkpoints are compared in the worker thread.
             if len(offsets) > budgets.CHECKPOINT_LOGS or directory.written[name] != offsets:
@@ -982,7 +984,9 @@ def _memory_bound(config: Config, disk: Disk) -> MemoryBound | None:
     return MemoryBound(max_bytes, lambda: disk.used_bytes)
 
 
-def _write_checkpoint(directory: DataDirectory, name: str, offsets: dict[TopicPartition, int], as_of: int) -> None:
+def _write_checkpoint(
+    directory: ManagedLogDirectory, name: str, offsets: dict[TopicPartition, int], as_of: int
+) -> None:
     try:
         directory.write_checkpoint(name, offsets, as_of)
     except OSError as error:

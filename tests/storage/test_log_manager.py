@@ -18,7 +18,7 @@ from blumfeld.env.disk import Disk
 from blumfeld.env.entropy import SeededEntropy
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.storage.directories.data_directory import DataDirectory
+from blumfeld.storage.directories.managed_log_directory import ManagedLogDirectory
 from blumfeld.storage.errors import CorruptLog, StorageError
 from blumfeld.storage.log.unified_log import Log
 from blumfeld.storage.log_manager import LogManager
@@ -300,8 +300,8 @@ def test_unchanged_high_watermarks_are_not_checkpointed(
     fill(log, 5, clock=office.clock)
     office.advance(5_000)
     looked = []
-    look = DataDirectory.checkpoint_high_watermarks
-    monkeypatch.setattr(DataDirectory, "checkpoint_high_watermarks", lambda *a: looked.append(1) or look(*a))
+    look = ManagedLogDirectory.checkpoint_high_watermarks
+    monkeypatch.setattr(ManagedLogDirectory, "checkpoint_high_watermarks", lambda *a: looked.append(1) or look(*a))
     office.advance(5_000)
     assert not looked
     log.update_high_watermark(3)

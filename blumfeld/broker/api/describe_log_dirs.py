@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Generator
 
     from blumfeld.broker.context import Broker, Context, Reply
-    from blumfeld.storage.directories.data_directory import DataDirectory
+    from blumfeld.storage.directories.managed_log_directory import ManagedLogDirectory
     from blumfeld.storage.log.unified_log import Log
 
 _Result = DescribeLogDirsResponse.Result
@@ -48,7 +48,7 @@ def _describe_all(broker: Broker, request: DescribeLogDirsRequest) -> Generator[
 
 
 def _describe(
-    broker: Broker, directory: DataDirectory, logs: list[tuple[Log, bool]]
+    broker: Broker, directory: ManagedLogDirectory, logs: list[tuple[Log, bool]]
 ) -> Generator[None, None, DescribeLogDirsResponse.Result]:
     by_topic: dict[str, list[_Result.Topic.Partition]] = {}
     for log, is_future in logs:

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from blumfeld.cluster.replica.partition import Partition
     from blumfeld.cluster.replica.replica_manager import ReplicaManager
     from blumfeld.env.clock import Clock
-    from blumfeld.storage.directories.data_directory import DataDirectory
+    from blumfeld.storage.directories.managed_log_directory import ManagedLogDirectory
     from blumfeld.storage.log.unified_log import Log
 
 _log = logging.getLogger("blumfeld.cluster.moves")
@@ -59,7 +59,7 @@ class _RunningMove:
     def __init__(self, move: LogDirMove) -> None:
         self.move = move
         self.wakeup = asyncio.Event()
-        self.next_destination: DataDirectory | None = None
+        self.next_destination: ManagedLogDirectory | None = None
         """The directory to which the replica must be moved after the current move ends, or None."""
 
     def on_append(self, partition: Partition) -> None:
@@ -104,7 +104,7 @@ class LogDirMover:
     def __len__(self) -> int:
         return len(self._running)
 
-    def start_move(self, partition: Partition, directory: DataDirectory) -> None:
+    def start_move(self, partition: Partition, directory: ManagedLogDirectory) -> None:
         """Start moving a replica to the log directory `directory`.
 
         If the replica is already being moved to a different directory, that move is cancelled. If that move has already

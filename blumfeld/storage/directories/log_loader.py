@@ -24,7 +24,7 @@ from blumfeld.storage.log.unified_log import FUTURE, Log, parse_name
 
 if TYPE_CHECKING:
     from blumfeld.env.threads import Threads
-    from blumfeld.storage.directories.data_directory import DataDirectory
+    from blumfeld.storage.directories.managed_log_directory import ManagedLogDirectory
     from blumfeld.storage.log.log_config import LogConfig
 
 _logger = logging.getLogger("blumfeld.storage.loading")
@@ -61,7 +61,7 @@ def deleted_name(topic: str, partition: int, unique: str) -> str:
     return topic[: _MAX_NAME_LENGTH - len(suffix)] + suffix
 
 
-def load_directory(directory: DataDirectory, config: LogConfig, threads: Threads, count: int) -> list[Log]:
+def load_directory(directory: ManagedLogDirectory, config: LogConfig, threads: Threads, count: int) -> list[Log]:
     """Open every log in `directory`, using up to `count` threads.
 
     A disk error takes the directory offline. Damaged logs are recorded in `directory.damaged`.
@@ -79,7 +79,7 @@ def load_directory(directory: DataDirectory, config: LogConfig, threads: Threads
         return []
 
 
-def _partitions(directory: DataDirectory) -> list[str]:
+def _partitions(directory: ManagedLogDirectory) -> list[str]:
     names = []
     now_ms = directory.clock.time_ms()
     for name in directory.disk.list(directory.path):
@@ -93,7 +93,7 @@ def _partitions(directory: DataDirectory) -> list[str]:
     return names
 
 
-def _handle_other_entry(directory: DataDirectory, name: str, now_ms: int) -> None:
+def _handle_other_entry(directory: ManagedLogDirectory, name: str, now_ms: int) -> None:
     """Handle an entry of a log directory that is not named like a partition.
 
     The directory of a deleted log is scheduled for removal. Any other directory causes a warning, and a file is
@@ -111,14 +111,14 @@ def _handle_other_entry(directory: DataDirectory, name: str, now_ms: int) -> Non
         _logger.warning("Ignoring %s because it is not a partition directory", path)
 
 
-def _stray(directory: DataDirectory, name: str) -> strays.StrayLog | None:
+def _stray(directory: ManagedLogDirectory, name: str) -> strays.StrayLog | None:
     try:
         return strays.describe(directory.disk, directory.path, name)
     except OSError:  # an unreadable stray must not take the log directory offline
         return None
 
 
-def mark_missing_logs(directories: list[DataDirectory], logs: list[Log]) -> None:
+def mark_missing_logs(directories: list[ManagedLogDirectory], logs: list[Log]) -> None:
     """Mark a partition as damaged if its directory is missing although a checkpoint shows that it had records."""
     present = {(log.topic, log.partition) for log in logs if not log.directory.endswith(FUTURE)}
     present.update(key for directory in directories for key in directory.damaged)
@@ -132,7 +132,9 @@ def mark_missing_logs(directories: list[DataDirectory], logs: list[Log]) -> None
                 )
 
 
-def open_intact_part(directory: DataDirectory, key: tuple[str, int], damage: CorruptLog, config: LogConfig) -> Log:
+def open_intact_part(
+    directory: ManagedLogDirectory, key: tuple[str, int], damage: CorruptLog, config: LogConfig
+) -> Log:
     """Open a damaged log up to its first bad batch. The rest is saved as a stray log.
 
     Raises `CorruptLog` if the intact part cannot be opened either, and OSError if the disk fails.
@@ -149,7 +151,7 @@ def open_intact_part(directory: DataDirectory, key: tuple[str, int], damage: Cor
     )
 
 
-def _start_offset(directory: DataDirectory, key: tuple[str, int]) -> int:
+def _start_offset(directory: ManagedLogDirectory, key: tuple[str, int]) -> int:
     """Return the checkpointed log start offset of a partition, or 0 if the value is missing or corrupt.
 
     After a clean shutdown, a value beyond the checkpointed log end counts as corrupt. Using it would empty the
@@ -165,7 +167,7 @@ def _start_offset(directory: DataDirectory, key: tuple[str, int]) -> int:
     return start
 
 
-def _open(directory: DataDirectory, name: str, config: LogConfig) -> Log:
+def _open(directory: ManagedLogDirectory, name: str, config: LogConfig) -> Log:
     key = parse_name(name)
     written = directory.written
     path = f"{directory.path}/{name}"
@@ -191,7 +193,7 @@ def _open(directory: DataDirectory, name: str, config: LogConfig) -> Log:
         return Log.open(path, config, directory.disk, directory.clock, log_dir=directory)
 
 
-def _load_sequentially(directory: DataDirectory, names: list[str], config: LogConfig) -> list[Log]:
+def _load_sequentially(directory: ManagedLogDirectory, names: list[str], config: LogConfig) -> list[Log]:
     logs: list[Log] = []
     for name in names:
         try:
@@ -204,7 +206,9 @@ def _load_sequentially(directory: DataDirectory, names: list[str], config: LogCo
     return logs
 
 
-def _recover(directory: DataDirectory, names: list[str], config: LogConfig, threads: Threads, count: int) -> list[Log]:
+def _recover(
+    directory: ManagedLogDirectory, names: list[str], config: LogConfig, threads: Threads, count: int
+) -> list[Log]:
     logs: list[Log] = []
     if not names:
         return logs
@@ -224,7 +228,7 @@ def _recover(directory: DataDirectory, names: list[str], config: LogConfig, thre
 
 
 def _recover_batches(
-    directory: DataDirectory, names: list[str], config: LogConfig, threads: Threads, count: int
+    directory: ManagedLogDirectory, names: list[str], config: LogConfig, threads: Threads, count: int
 ) -> Iterator[tuple[int, list[Log]]]:
     """Open and recover the named logs, one at a time at first and in a thread pool if that turns out to be slow.
 

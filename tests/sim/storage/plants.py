@@ -13,7 +13,7 @@ from blumfeld.protocol.batch import RecordBatch
 from blumfeld.storage.cleaner import batch_filter, compaction
 from blumfeld.storage.cleaner.cleaned_transactions import CleanedTransactions
 from blumfeld.storage.cleaner.offset_map import OffsetMap
-from blumfeld.storage.directories.data_directory import DataDirectory
+from blumfeld.storage.directories.managed_log_directory import ManagedLogDirectory
 from blumfeld.storage.log import removal
 from blumfeld.storage.segment.index import OffsetIndex, TimeIndex
 from blumfeld.storage.segment.log_segment import Segment
@@ -90,7 +90,7 @@ def leaked_file_handle() -> AbstractContextManager[None]:
 
 def checkpoint_not_lowered() -> AbstractContextManager[None]:
     """Do not lower the checkpointed recovery point after a truncation."""
-    return _patched(DataDirectory, "lower_checkpoints", lambda self, log, offset: None)
+    return _patched(ManagedLogDirectory, "lower_checkpoints", lambda self, log, offset: None)
 
 
 PLANTS: dict[str, Callable[[], AbstractContextManager[None]]] = {

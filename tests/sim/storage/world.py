@@ -27,7 +27,7 @@ from blumfeld.storage.cleaner.compaction import (
     find_cleanable_range,
 )
 from blumfeld.storage.directories import checkpoint
-from blumfeld.storage.directories.data_directory import DataDirectory
+from blumfeld.storage.directories.managed_log_directory import ManagedLogDirectory
 from blumfeld.storage.log import retention
 from blumfeld.storage.log.log_config import LogConfig
 from blumfeld.storage.log.log_validator import Origin
@@ -101,7 +101,7 @@ class World:
         """Whether a recovery or truncation may have dropped the state of producers whose records are deleted."""
         self.cold: list[tuple[Callable[[], ReadResult], int, Line]] = []
         self.cold_look_ups: list[tuple[Callable[[], LookupResult], str, set[int | None]]] = []
-        self.home: DataDirectory
+        self.home: ManagedLogDirectory
         self.log: Log
 
     def _draw_config(self) -> LogConfig:
@@ -164,7 +164,9 @@ class World:
     # Startup, shutdown and crashes
     def open(self) -> None:
         """Open the log directory and the log, as the log manager does."""
-        self.home = DataDirectory(DIRECTORY, self.disk, self.clock, max_open_files=_MAX_OPEN_FILES, max_index_bytes=400)
+        self.home = ManagedLogDirectory(
+            DIRECTORY, self.disk, self.clock, max_open_files=_MAX_OPEN_FILES, max_index_bytes=400
+        )
         self.home.open("cluster", 1, SeededEntropy(self.seed))
         self.home.before_create = lambda _: self.home.remove_from_checkpoints(KEY, list)
         directory = f"{DIRECTORY}/{NAME}"

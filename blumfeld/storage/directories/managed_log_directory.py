@@ -44,7 +44,7 @@ _CHECKPOINTS = (
 )
 
 
-class DataDirectory(LogDirectory):
+class ManagedLogDirectory(LogDirectory):
     """A log directory with its top-level files. `written` holds the contents of the checkpoints on disk."""
 
     _lock: Lock | None = None

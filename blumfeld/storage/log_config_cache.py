@@ -25,14 +25,14 @@ BROKER_WIDE = (
 )
 
 
-class LogConfigs:
+class LogConfigCache:
     """A cache of log configurations for one broker configuration.
 
     A new instance is created when the broker's configuration changes. `before` is the previous instance. If the change
     does not affect one of its `LogConfig` objects, that object is reused, so that the logs that use it need no update.
     """
 
-    def __init__(self, config: Config, before: LogConfigs | None = None) -> None:
+    def __init__(self, config: Config, before: LogConfigCache | None = None) -> None:
         self._config = config
         self._cache: dict[tuple[tuple[str, str], ...], LogConfig] = {}
         self._before = {} if before is None else before._cache

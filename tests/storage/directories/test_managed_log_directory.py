@@ -16,8 +16,8 @@ from blumfeld.env.entropy import SeededEntropy
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.env.threads import RealThreads
 from blumfeld.storage.directories import checkpoint, log_loader
-from blumfeld.storage.directories.data_directory import DataDirectory
 from blumfeld.storage.directories.log_loader import load_directory
+from blumfeld.storage.directories.managed_log_directory import ManagedLogDirectory
 from blumfeld.storage.errors import StorageError
 from blumfeld.storage.log.log_config import LogConfig
 from tests.storage.manager_harness import CLUSTER, ID_A, ID_B, LogManagerHarness, all_offsets, fill
@@ -202,7 +202,7 @@ def test_parallel_loading_works_with_more_threads_than_open_files(
     for partition in range(8):
         fill(office.manager.create("t", partition, ID_A), clock=clock)
     office.release()
-    home = DataDirectory(f"{tmp_path}/a", SlowDisk(RealDisk()), SystemClock(), max_open_files=2)
+    home = ManagedLogDirectory(f"{tmp_path}/a", SlowDisk(RealDisk()), SystemClock(), max_open_files=2)
     home.open(CLUSTER, 1, SeededEntropy(1))
     logs = load_directory(home, LogConfig(), RealThreads(), 8)
     assert [log.log_end_offset for log in logs] == [3] * 8
@@ -215,8 +215,8 @@ def test_checkpoint_read_at_startup_survives_a_power_loss(clock: ManualClock, se
     """One process fails to sync the checkpoint's directory entry, the next one reads the file, then the power fails."""
     disk = FaultyDisk(seed)
 
-    def start() -> DataDirectory:
-        home = DataDirectory("/a", disk, clock)
+    def start() -> ManagedLogDirectory:
+        home = ManagedLogDirectory("/a", disk, clock)
         home.open(CLUSTER, 1, SeededEntropy(seed))
         return home
 
