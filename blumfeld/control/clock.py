@@ -58,5 +58,5 @@ def _clock(node: Node) -> AdjustableClock:
 def _after_change(node: Node) -> dict[str, Any]:
     if node.clock_moved is not None:
         node.clock_moved()
-        node.logs.poll(node.member.env.clock.time_ms())
+        node.logs.maintenance.poll(node.member.env.clock.time_ms())
     return show(node)

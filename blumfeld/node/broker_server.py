@@ -164,7 +164,7 @@ class BrokerRole:
 
     def _cordoned_directories(self) -> list[bytes] | None:
         is_supported = self.broker.image.features.has_cordoned_directories
-        return self._logs.cordoned_directory_ids() if is_supported else None
+        return self._logs.placement.cordoned_directory_ids() if is_supported else None
 
     def _open_transactions(self) -> TransactionCoordinator:
         """Return the transaction coordinator, importing and creating it on first use."""

@@ -233,7 +233,7 @@ class Node:
             await self._open_control_port(config.int("blumfeld.control.port"))
         if metrics is not None:
             await self._open_metrics_port(*metrics)
-        self._logs.wake = asyncio.get_running_loop().call_soon_threadsafe
+        self._logs.maintenance.wake = asyncio.get_running_loop().call_soon_threadsafe
         self._is_up = True
 
     async def _access(self) -> tuple[ClientSecurityProvider, ClientSecurityProvider]:
@@ -376,7 +376,8 @@ class Node:
             )
         settings = ControllerSettings.from_config(self._config, node_id=self.node_id, cluster_id=self.cluster_id)
         settings = settings._replace(
-            first_records=bootstrap_records(self._config, self._env), disk_ignores_case=self._logs.ignores_case
+            first_records=bootstrap_records(self._config, self._env),
+            disk_ignores_case=self._logs.placement.ignores_case,
         )
         return QuorumController(
             self._env, settings, raft, self._loader, registration=self._registration, on_fault=self._on_fault
@@ -445,7 +446,7 @@ class Node:
         self._next_tick = asyncio.get_running_loop().call_later(TICK_INTERVAL_S, self._tick)
         self._wait_logger.poll()
         if self._is_up:
-            self._logs.poll(self._env.clock.time_ms())
+            self._logs.maintenance.poll(self._env.clock.time_ms())
 
     def _describe_wait(self) -> str | None:
         """Return a description of what this node is waiting for, or None if it is not waiting.
@@ -506,6 +507,6 @@ class Node:
     async def _close_logs(self) -> None:
         if self._next_tick is not None:
             self._next_tick.cancel()
-        self._logs.wake = None
+        self._logs.maintenance.wake = None
         epoch = self._logs.clean_shutdown_broker_epoch if self.broker is None else self.broker.last_epoch
         await run_in_thread(self._logs.close, epoch)

@@ -72,6 +72,22 @@ def batch(*values: str, **options: Any) -> bytearray:
     return bytearray(build_batch(records, **options))
 
 
+class FakeDamagedLogs(set[tuple[str, int]]):
+    """The partitions whose logs cannot be opened."""
+
+    def verify(self, topic: str, partition: int, overrides: Mapping[str, str], **state: int) -> None:
+        pass
+
+    def damage_of(self, topic: str, partition: int) -> None:
+        return None
+
+    def accept_loss(self, topic: str, partition: int) -> None:
+        self.discard((topic, partition))
+
+    def lost_end_offset(self, topic: str, partition: int) -> int:
+        return -1
+
+
 class FakeLogManager:
     """A fake log manager on one disk."""
 
@@ -82,7 +98,8 @@ class FakeLogManager:
         self.clock = clock
         self.by_name: dict[tuple[str, int], Log] = {}
         self.high_watermarks: dict[tuple[str, int], int] = {}
-        self.damaged: set[tuple[str, int]] = set()
+        self.damaged = FakeDamagedLogs()
+        self.maintenance = self
         self.flushes: list[tuple[Log, Future[int]]] = []
 
     def create(
@@ -140,18 +157,6 @@ class FakeLogManager:
     def set_aside(self, stored: StoredLog, reason: str) -> None:
         """Delete the log, as the log manager does on a memory disk."""
         self.discard(stored)
-
-    def verify(self, topic: str, partition: int, overrides: Mapping[str, str], **state: int) -> None:
-        pass
-
-    def damage_of(self, topic: str, partition: int) -> None:
-        return None
-
-    def accept_loss(self, topic: str, partition: int) -> None:
-        self.damaged.discard((topic, partition))
-
-    def lost_end_offset(self, topic: str, partition: int) -> int:
-        return -1
 
     def update_config(self, config: Config, overrides: Any) -> None:
         self.config = config

@@ -14,17 +14,17 @@ from blumfeld.node import server as launch
 from blumfeld.node.plan import Plan
 from blumfeld.node.server import Node
 from blumfeld.storage.directories.checkpoint import CLEAN_SHUTDOWN, decode_clean_shutdown
-from blumfeld.storage.log_manager import LogManager
+from blumfeld.storage.maintenance import Maintenance
 
 
 async def test_log_maintenance_continues_after_a_failed_run(monkeypatch: pytest.MonkeyPatch) -> None:
     turns: list[int] = []
 
-    def turn(self: LogManager, now_ms: int) -> None:
+    def turn(self: Maintenance, now_ms: int) -> None:
         turns.append(now_ms)
         assert len(turns) != 2, "injected failure"
 
-    monkeypatch.setattr(LogManager, "poll", turn)
+    monkeypatch.setattr(Maintenance, "poll", turn)
     monkeypatch.setattr(launch, "TICK_INTERVAL_S", 0.01)
     plan = Plan.create(profile="test")
     node = Node(plan, 1, load(profile="test", planned=plan.properties(1)), lambda what: None)

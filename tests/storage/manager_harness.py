@@ -88,7 +88,7 @@ class LogManagerHarness:
 
     def advance(self, ms: int = 0) -> None:
         self.clock.advance(ms=ms)
-        self.manager.poll(self.clock.time_ms())
+        self.manager.maintenance.poll(self.clock.time_ms())
 
     def file(self, name: str, root: int = 0) -> str:
         return self.disk.read_file(f"{self.roots[root]}/{name}").decode()

@@ -56,8 +56,8 @@ def test_manager_works_with_its_default_executor(disk: Disk, clock: ManualClock,
         manager.open(CLUSTER, 1)
         log = manager.create("t", 0, ID_A)
         fill(log, 4, clock=clock, size=400_000)
-        assert manager.request_flush(log, log.log_end_offset).result(10) == log.log_end_offset
-        manager.poll(clock.time_ms())
+        assert manager.maintenance.request_flush(log, log.log_end_offset).result(10) == log.log_end_offset
+        manager.maintenance.poll(clock.time_ms())
         manager.close()
 
 
@@ -486,7 +486,7 @@ def test_waiting_for_a_flush(office: LogManagerHarness) -> None:
     log = office.manager.create("t", 0, ID_A, {"flush.messages": "1"})
     result = log.append_as_leader(batch(), 1, now_ms=office.clock.time_ms())
     assert result.must_flush
-    assert office.manager.request_flush(log, result.last_offset + 1).result(0) == 1
+    assert office.manager.maintenance.request_flush(log, result.last_offset + 1).result(0) == 1
 
 
 def test_retention_runs_at_its_interval(office: LogManagerHarness) -> None:
@@ -506,7 +506,7 @@ def test_retention_deletes_many_segments_in_steps(office: LogManagerHarness) -> 
     fill(log, 20, clock=office.clock, size=600_000)
     log.update_high_watermark(20)
     woken: list[Callable[[], None]] = []
-    office.manager.wake = woken.append
+    office.manager.maintenance.wake = woken.append
     office.advance(300_000)
     counts = [len(log.segments)]
     office.advance(1_000)
@@ -609,7 +609,7 @@ def test_retention_waits_for_the_configuration_of_a_log_whose_loss_was_accepted(
         fill(log, 3, clock=office.clock)
     office.manager.close(1)
     office.disk.remove(log.active.data.path)
-    office.open().accept_loss("t", 0)
+    office.open().damaged.accept_loss("t", 0)
     intact = office.manager.get("t", 0)
     intact.update_high_watermark(3)
     office.advance(10 * MINUTE_MS)

@@ -56,7 +56,7 @@ def test_finished_step_wakes_the_event_loop(office: LogManagerHarness) -> None:
     log = compacted(office)
     before = log.size
     woken: list[Callable[[], None]] = []
-    office.manager.wake = woken.append
+    office.manager.maintenance.wake = woken.append
     office.advance(100)
     while woken:
         woken.pop(0)()
@@ -67,11 +67,11 @@ def test_step_finished_just_before_shutdown_starts_no_further_step(office: LogMa
     office.executor = late = ManualExecutor()
     compacted(office)
     woken: list[Callable[[], None]] = []
-    office.manager.wake = woken.append
+    office.manager.maintenance.wake = woken.append
     late.run()
     office.advance(100)
     late.run()
-    office.manager.wake = None
+    office.manager.maintenance.wake = None
     woken.pop()()
     given = list(late.queued)
     late.run()

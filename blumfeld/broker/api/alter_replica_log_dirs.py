@@ -61,13 +61,13 @@ def _move(broker: Broker, topic: str, index: int, path: str) -> ErrorCode:
         return ErrorCode.LOG_DIR_NOT_FOUND
     if directory.offline:
         return ErrorCode.KAFKA_STORAGE_ERROR
-    if replicas.logs.is_cordoned(directory):
+    if replicas.logs.placement.is_cordoned(directory):
         return ErrorCode.INVALID_REPLICA_ASSIGNMENT
     partition = replicas.find_by_name(topic, index)
     if partition is None:
         error = replicas.missing_partition_error(topic, index)
         if error is ErrorCode.NOT_LEADER_OR_FOLLOWER:
-            replicas.logs.prefer(topic, index, directory)
+            replicas.logs.placement.prefer(topic, index, directory)
             return ErrorCode.REPLICA_NOT_AVAILABLE
         return error
     if partition.log.log_dir.error is not None:

@@ -67,7 +67,8 @@ def _describe(
         topics=[_Result.Topic(name=name, partitions=partitions) for name, partitions in by_topic.items()],
         total_bytes=directory.disk.total_bytes(directory.path),
         usable_bytes=directory.disk.free_bytes(directory.path),
-        is_cordoned=broker.image.features.has_cordoned_directories and broker.replicas.logs.is_cordoned(directory),
+        is_cordoned=broker.image.features.has_cordoned_directories
+        and broker.replicas.logs.placement.is_cordoned(directory),
     )
 
 

@@ -248,7 +248,7 @@ def _track_append(
         operation.appended.append(partition)
     end = result.last_offset + 1
     if result.must_flush:
-        flush = broker.replicas.logs.request_flush(partition.log, end)
+        flush = broker.replicas.logs.maintenance.request_flush(partition.log, end)
         if acks != NO_ACKS:
             operation.flushes.append((flush, partition_response))
     if acks == ALL_ACKS:

@@ -65,7 +65,7 @@ class DataPlane:
             self.membership,
             listener,
             self._notify_waiters,
-            lambda partition, offset: logs.request_flush(partition.log, offset),
+            lambda partition, offset: logs.maintenance.request_flush(partition.log, offset),
         )
         self._directories = DirectoryAssignments(channel, self.membership)
         self.replicas = ReplicaManager(

@@ -83,14 +83,14 @@ class ReplicaLogs:
         logs, directory = self._logs, registration.directory(self._node_id)
         self._remove_other_logs(topic, topic_id, index, registration)
         if len(registration.replicas) > 1:
-            logs.verify(
+            logs.damaged.verify(
                 topic, index, overrides, leader_epoch=registration.leader_epoch, was_lost=directory == LOST_DIRECTORY
             )
         if self.is_loss_accepted(registration):
-            logs.accept_loss(topic, index)
+            logs.damaged.accept_loss(topic, index)
             log = logs.create(topic, index, topic_id, overrides, directory_id=directory)
             if not log.is_on_disk:
-                logs.mark_recreated(log, registration.leader_epoch)
+                logs.damaged.mark_recreated(log, registration.leader_epoch)
             return log
         self._handle_loss(topic, index, registration)
         holds_data = self._holds_data(registration)
@@ -116,7 +116,7 @@ class ReplicaLogs:
         """
         logs, node_id = self._logs, self._node_id
         is_replicated = len(registration.replicas) > 1
-        damage = logs.damage_of(topic, index)
+        damage = logs.damaged.damage_of(topic, index)
         if damage is None:
             was_lost = registration.directory(node_id) == LOST_DIRECTORY and logs.get(topic, index) is None
             if was_lost and is_replicated and not registration.has_leader:
@@ -133,7 +133,7 @@ class ReplicaLogs:
                 index,
                 damage,
             )
-            logs.accept_loss(topic, index)
+            logs.damaged.accept_loss(topic, index)
 
     def _holds_data(self, registration: PartitionRegistration) -> bool:
         """Return whether this replica's existing log may hold records that the partition still needs.
@@ -161,7 +161,9 @@ class ReplicaLogs:
                 # The id itself may be corrupt. An empty log must not lead in place of the records that were set aside.
                 is_in_doubt = not self._removals.allows_deletion(stored) and stored.directory_id == directory
                 if is_in_doubt and len(registration.replicas) > 1 and self._may_lead(registration):
-                    logs.mark_lost(stored, f"the log of {topic}-{index} had the wrong topic ID and is now a stray log")
+                    logs.damaged.mark_lost(
+                        stored, f"the log of {topic}-{index} had the wrong topic ID and is now a stray log"
+                    )
             elif stored.directory_id != directory and self._removals.was_abandoned(stored):
                 logs.set_aside(
                     stored,

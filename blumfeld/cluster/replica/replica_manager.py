@@ -183,7 +183,7 @@ class ReplicaManager:
 
         The offset was recorded at the last clean shutdown. Return -1 if it is unknown.
         """
-        return self.logs.lost_end_offset(topic, index)
+        return self.logs.damaged.lost_end_offset(topic, index)
 
     # Notifications
 

@@ -104,7 +104,7 @@ class MarkerWriter:
         self._replicas.notify_waiters(partition)
         end = result.last_offset + 1
         if result.must_flush:
-            writes.flushes[topic_partition] = self._replicas.logs.request_flush(partition.log, end)
+            writes.flushes[topic_partition] = self._replicas.logs.maintenance.request_flush(partition.log, end)
         state = partition.commit_state(end)
         if state is None:
             writes.uncommitted[topic_partition] = (partition, end)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
@@ -36,7 +37,7 @@ def test_partition_sizes_are_reported_per_directory(world: FakeCluster) -> None:
     failed = Directory(world[1].disk)
     failed.path, failed.offline = "/broken", True
     logs.directories = [directory, failed]
-    logs.is_cordoned = lambda each: each is directory
+    logs.placement = SimpleNamespace(is_cordoned=lambda each: each is directory)
     for log in world[1].logs.logs():
         log.log_dir = cast(Any, directory)
     broker = world[1].broker

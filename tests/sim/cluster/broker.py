@@ -386,7 +386,7 @@ class SimBroker:
         self.replicas.shrink_isrs()
 
     def _turn_logs(self) -> None:
-        self.logs.poll(self.clock.time_ms())
+        self.logs.maintenance.poll(self.clock.time_ms())
 
     # Replica fetching
 

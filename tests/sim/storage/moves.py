@@ -270,7 +270,7 @@ class World:
 
     def turn(self) -> None:
         self.clock.advance(ms=self.random.randrange(2_000))
-        self.manager.poll(self.clock.time_ms())
+        self.manager.maintenance.poll(self.clock.time_ms())
 
     # Directory moves
 

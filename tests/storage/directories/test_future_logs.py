@@ -137,7 +137,7 @@ def test_a_log_of_an_earlier_topic_of_that_name_becomes_a_stray(two: LogManagerH
     two.manager.close(1)
     two.disk.rename(f"{two.roots[0]}/t-0", f"{two.roots[0]}/aside")
     two.open()
-    two.manager.accept_loss("t", 0)
+    two.manager.damaged.accept_loss("t", 0)
     fill(two.manager.create("t", 0, ID_A, directory_id=second.id), 2, clock=two.clock)
     two.manager.close(1)
     two.disk.rename(f"{two.roots[0]}/aside", f"{two.roots[0]}/t-0")
@@ -180,7 +180,7 @@ def test_deleting_a_partition_deletes_its_future_log(two: LogManagerHarness) -> 
 
 def test_new_logs_use_the_preferred_directory_and_avoid_cordoned_ones(two: LogManagerHarness) -> None:
     first, second = two.manager.directories
-    two.manager.prefer("t", 0, second)
+    two.manager.placement.prefer("t", 0, second)
     assert two.manager.create("t", 0, ID_A, directory_id=bytes(16)).log_dir is second
     two.properties["cordoned.log.dirs"] = first.path
     first, second = two.restart().directories
@@ -200,7 +200,7 @@ def test_future_log_with_records_that_the_source_lost_becomes_a_stray(two: LogMa
         future_logs.append_from(future, log, log.read(3, 1 << 20).records)
     two.manager.close(1)
     two.disk.remove(log.active.data.path)
-    two.open().accept_loss("t", 0)
+    two.open().damaged.accept_loss("t", 0)
     assert all_offsets(two.manager.create("t", 0, ID_A, holds_data=True)) == [0, 1, 2]
     assert (two.manager.futures.get("t", 0) is None) is (copied == 6)
     kept = [stray.size_bytes for stray in list_strays(two.disk, two.roots[1])]

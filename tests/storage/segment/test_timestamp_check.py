@@ -71,7 +71,7 @@ def test_segment_expires_as_soon_as_the_worker_has_checked_it(harness: LogManage
     harness.executor = executor = ManualExecutor()
     log = reopened(harness, path, bytes if index == "intact" else lambda _: b"garbage")
     calls: list[Callable[[], None]] = []
-    harness.manager.wake = calls.append
+    harness.manager.maintenance.wake = calls.append
     run_retention(harness)
     assert log.log_start_offset == 0
     executor.run()

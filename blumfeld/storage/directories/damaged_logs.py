@@ -1,0 +1,172 @@
+"""Detects and tracks the logs that have lost records, and reopens them when the loss is accepted.
+
+Invariant: a log with damaged flushed data is neither opened nor recreated. `LogManager.create` raises `CorruptLog`
+until the caller accepts the loss or removes the log.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from blumfeld.storage.directories import strays
+from blumfeld.storage.directories.log_loader import open_intact_part
+from blumfeld.storage.directories.managed_log_directory import ManagedLogDirectory
+from blumfeld.storage.directories.stored_logs import StoredLog
+from blumfeld.storage.errors import CorruptLog, IncompleteLog
+from blumfeld.storage.log import new_logs, verification
+
+if TYPE_CHECKING:
+    from blumfeld.env.disk import Disk
+    from blumfeld.storage.directories.checkpoint import TopicPartition
+    from blumfeld.storage.log.unified_log import Log
+    from blumfeld.storage.log_manager import LogManager
+
+_logger = logging.getLogger("blumfeld.storage.manager")
+
+_VERIFIED_BYTES = 32 << 20
+"""The approximate number of bytes that the startup check for damaged batches may read.
+
+The limit applies to all logs together, and keeps the check from delaying the start.
+"""
+
+
+class DamagedLogs:
+    """The damaged logs of one log manager. Each directory lists its own in `ManagedLogDirectory.damaged`."""
+
+    def __init__(self, manager: LogManager, disk: Disk) -> None:
+        self._manager = manager
+        self._disk = disk
+        self.found_bytes = 0
+        """The total size of the logs that were found at startup."""
+
+    def damage_of(self, topic: str, partition: int) -> CorruptLog | None:
+        """Return the error that prevented opening a partition's log, or None if the log is not damaged."""
+        for directory in self._manager.directories:
+            if (topic, partition) in directory.damaged:
+                return directory.damaged[topic, partition]
+        return None
+
+    def verify(
+        self, topic: str, partition: int, overrides: Mapping[str, str], *, leader_epoch: int, was_lost: bool
+    ) -> None:
+        """Check a log found at startup for missing segments and damaged batches.
+
+        A damaged log is closed. `leader_epoch` is the partition's current leader epoch. `was_lost` is true if the
+        broker already reported at an earlier startup that this replica had lost records. Raises OSError.
+        """
+        key, log = (topic, partition), self._manager.get(topic, partition)
+        if log is None or not self._manager.is_unconfigured(log):
+            return
+        log_dir = log.log_dir
+        assert isinstance(log_dir, ManagedLogDirectory)
+        max_bytes = _VERIFIED_BYTES * log.size // max(self.found_bytes, 1)
+        is_compacted = self._manager.log_configs.of(overrides).compact
+        maybe_compacted = log.log_end_offset if is_compacted else 0
+        try:
+            if log_dir.clean_epoch is not None or was_lost:
+                verification.check_start(log)
+            verification.check_batches(log, max_bytes)
+            verification.check_last_batch(log, leader_epoch, is_compacted=is_compacted)
+            verification.check_continuity(
+                log, self._manager.maintenance.cleaner.checkpoints.get(key, maybe_compacted), max_bytes
+            )
+        except CorruptLog as damage:
+            self._manager.detach(log)
+            log.abandon()
+            log_dir.damaged[key] = damage
+        except OSError as error:
+            log_dir.fail(error, f"verifying {log.topic_partition}")
+            raise
+
+    def mark_lost(self, stored: StoredLog, message: str) -> None:
+        """Mark a partition as damaged because its log was renamed to a stray log.
+
+        `LogManager.create` then raises `CorruptLog` instead of replacing the missing records with an empty log.
+        """
+        self._manager.log_dir_of(stored).damaged[stored.topic, stored.partition] = IncompleteLog(message)
+
+    def accept_loss(self, topic: str, partition: int) -> None:
+        """Accept the loss of records in a log that is damaged or offline, so that the log can be created again.
+
+        The intact part of a damaged log is opened, and the rest is saved as a stray log. A future log that ends beyond
+        the intact part also becomes a stray log. Raises OSError.
+        """
+        key = (topic, partition)
+        for stored in self._manager.stored_logs(key):
+            if stored.log is not None and stored.log.offline:
+                self._manager.detach(stored.log)
+                stored.log.abandon()
+        for stored in self.stored(key):
+            log_dir = self._manager.log_dir_of(stored)
+            if (
+                not self._manager.has_log(key)
+                and not log_dir.offline
+                and self._disk.exists(f"{log_dir.path}/{topic}-{partition}")
+            ):
+                self._open_intact_part(log_dir, key)
+            if key in log_dir.damaged:
+                self._manager.set_aside(stored, "the log is damaged and the partition continues without its records")
+
+    def _open_intact_part(self, log_dir: ManagedLogDirectory, key: TopicPartition) -> None:
+        try:
+            log = open_intact_part(log_dir, key, log_dir.damaged[key], self._manager.log_configs.default)
+            self._set_aside_longer_future(log)  # Do this first: the lowered checkpoints no longer show the loss.
+            self._manager.before_truncation(log, log.log_end_offset)
+        except CorruptLog as error:
+            _logger.warning("Cannot recover any part of the damaged log of %s-%d: %s", *key, error)
+        except OSError as error:
+            log_dir.fail(error, f"recovering {key[0]}-{key[1]}")
+            raise
+        else:
+            del log_dir.damaged[key]
+            self._manager.attach(log)
+
+    def _set_aside_longer_future(self, log: Log) -> None:
+        """Keep a future log that ends beyond `log` as a stray log, because resuming the move would truncate it."""
+        future = self._manager.futures.get(log.topic, log.partition) if self._manager.has_futures else None
+        if future is None or not future.size or future.log_end_offset <= log.log_end_offset:
+            return
+        self._manager.set_aside(StoredLog.of(future), f"it has records that {log.directory} has lost")
+        try:
+            self._disk.sync_directory(future.log_dir.path)
+        except OSError as error:
+            future.log_dir.fail(error, f"renaming the future log of {log.topic_partition}")
+
+    def mark_recreated(self, log: Log, leader_epoch: int) -> None:
+        """Create the files of an empty log that replaces a lost one, and record its leader epoch.
+
+        If the lost log reappears, the recorded epoch makes the broker prefer the new log. The new log is flushed in the
+        background.
+        """
+        log.assign_epoch(leader_epoch, log.log_end_offset)
+        try:
+            new_logs.create_on_disk(log)
+        except OSError as error:
+            log.log_dir.fail(error, f"creating {log.topic_partition}")
+            raise
+        self._manager.maintenance.flush_in_background(log, log.log_end_offset)
+
+    def lost_end_offset(self, topic: str, partition: int) -> int:
+        """Return the end offset that a damaged log had at the last clean shutdown.
+
+        Return -1 if the offset is unknown.
+        """
+        key = (topic, partition)
+        for directory in self._manager.online_directories():
+            if key in directory.damaged and directory.clean_epoch is not None:
+                return directory.checkpointed_end(key)
+        return -1
+
+    def stored(self, only: TopicPartition | None) -> list[StoredLog]:
+        """Return the damaged logs of one partition, or of all partitions."""
+        found = []
+        for directory in self._manager.directories:
+            for key in directory.damaged if only is None else directory.damaged.keys() & {only}:
+                topic_id = None
+                with suppress(OSError):  # a log without a topic id is never deleted
+                    topic_id = strays.read_topic_id(self._disk, f"{directory.path}/{key[0]}-{key[1]}")
+                found.append(StoredLog(*key, topic_id, -1, directory.id, None))
+        return found

@@ -1,0 +1,260 @@
+"""Runs the background work on a broker's logs: flushes, checkpoints, retention, compaction and file deletion.
+
+The work is scheduled on the event loop, in time slices. Whatever blocks runs in an executor.
+
+Invariant: retention and compaction skip a log found at startup until it has been given its topic's configuration.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from typing import TYPE_CHECKING, TypeAlias
+
+from blumfeld.concurrency import budgets
+from blumfeld.storage.cleaner.log_cleaner import LogCleaner
+from blumfeld.storage.directories import checkpoint
+from blumfeld.storage.directories.checkpoint import TopicPartition
+from blumfeld.storage.log import retention
+from blumfeld.storage.log.flush import GroupCommit
+from blumfeld.storage.schedule import Schedule
+from blumfeld.storage.segment.timestamp_check import TimestampChecker
+
+if TYPE_CHECKING:
+    from concurrent.futures import Executor, Future
+
+    from blumfeld.config.kafka_config import Config
+    from blumfeld.env.clock import Clock
+    from blumfeld.storage.directories.managed_log_directory import ManagedLogDirectory
+    from blumfeld.storage.log.unified_log import Log
+    from blumfeld.storage.log_manager import LogManager
+
+Checkpoints: TypeAlias = Iterable[tuple[str, dict[TopicPartition, int]]]
+"""The offsets to write to each checkpoint file, as pairs of a file name and the offsets by partition."""
+
+
+class Maintenance:
+    """The background work on the logs of one log manager."""
+
+    def __init__(self, manager: LogManager, config: Config, clock: Clock, executor: Executor) -> None:
+        self._manager = manager
+        self._clock = clock
+        self._executor = executor
+        self._commit = GroupCommit(executor)
+        self._retention_queue: list[Log] = []
+        self._timestamp_checker = TimestampChecker(executor, self._continue_retention)
+        self.cleaner = LogCleaner(config, clock, executor.submit)
+        self.wake: Callable[[Callable[[], None]], object] | None = None
+        """A function that schedules a call on the event loop from any thread.
+
+        It lets compaction, retention and checkpointing continue without waiting for the next call of `poll`.
+        """
+        self._removals: dict[Log, None] = {}
+        """The logs that have segments below their log start offset."""
+        self._schedule = Schedule(
+            clock,
+            [
+                (1_000, self._flush_due),
+                (config.int("replica.high.watermark.checkpoint.interval.ms"), self._checkpoint_high_watermarks),
+                (config.int("log.flush.offset.checkpoint.interval.ms"), self._checkpoint_recovery),
+                (config.int("log.retention.check.interval.ms"), self._begin_retention),
+                (config.int("producer.id.expiration.check.interval.ms"), self._expire_producers),
+            ],
+        )
+
+    def poll(self, now_ms: int) -> None:
+        """Start the flushes, checkpoints, retention, compaction and deletions that are due, without blocking."""
+        self._schedule.run(now_ms)
+        self._run_retention()
+        self._clean(now_ms)
+        for directory in self._manager.online_directories():
+            due_ms = directory.next_due_ms()
+            if due_ms is not None and due_ms <= now_ms:
+                self._executor.submit(directory.delete_due_files, now_ms)
+
+    # Flushing
+    def request_flush(self, log: Log, offset: int) -> Future[int]:
+        """Flush a log up to `offset` in a worker thread, and return a future for the recovery point.
+
+        Concurrent requests for one log share an fsync. If the log directory is offline or fails, the future raises the
+        OSError that took it offline.
+        """
+        return self._commit.request(log, offset)
+
+    def flush_in_background(self, log: Log, up_to: int) -> None:
+        """Flush a log up to an offset in a worker thread, without waiting for the result."""
+        self._executor.submit(_flush, log, up_to)
+
+    def _flush_due(self, now_ms: int) -> None:
+        for directory in self._manager.online_directories():
+            for log, since_ms in list(directory.dirty.items()):
+                if log.recovery_point >= log.log_end_offset:
+                    log.unflushed = False
+                    del directory.dirty[log]
+                elif now_ms - since_ms >= log.config.flush_ms:
+                    directory.dirty[log] = now_ms
+                    self._commit.request(log, log.log_end_offset)
+
+    # Checkpoints
+    def _checkpoint_high_watermarks(self, now_ms: int) -> None:
+        del now_ms
+        for directory in self._manager.online_directories():
+            if directory.high_watermarks_moved:
+                directory.high_watermarks_moved = False
+                self._collect_and_write_checkpoints(directory, directory.checkpoint_high_watermarks)
+
+    def _checkpoint_recovery(self, now_ms: int) -> None:
+        del now_ms
+        for directory in self._manager.online_directories():
+            self._collect_and_write_checkpoints(directory, directory.checkpoint_recovery)
+
+    def _collect_and_write_checkpoints(
+        self, directory: ManagedLogDirectory, collect: Callable[[list[Log]], Checkpoints]
+    ) -> None:
+        """Collect the checkpoint offsets of a directory's logs, and then write the checkpoint files.
+
+        The logs are processed in groups, and the event loop runs between the groups. If a log is truncated during the
+        collection, the write is skipped.
+        """
+        logs, as_of = self._manager.logs_in(directory), directory.next_version()
+        collected: dict[str, dict[TopicPartition, int]] = {}
+
+        def collect_batch() -> None:
+            batch_size = len(logs) if self.wake is None else budgets.CHECKPOINT_LOGS
+            for name, offsets in collect(logs[-batch_size:]):
+                collected.setdefault(name, {}).update(offsets)
+            del logs[-batch_size:]
+            if logs and self.wake is not None:
+                self.wake(lambda: None if self.wake is None else collect_batch())
+            else:
+                self._write(directory, collected.items(), as_of)
+
+        collect_batch()
+
+    def _write(self, directory: ManagedLogDirectory, checkpoints: Checkpoints, as_of: int) -> None:
+        for name, offsets in checkpoints:
+            # Large checkpoints are compared in the worker thread.
+            if len(offsets) > budgets.CHECKPOINT_LOGS or directory.written[name] != offsets:
+                self._executor.submit(_write_checkpoint, directory, name, offsets, as_of)
+
+    # Compaction
+    def _clean(self, now_ms: int) -> None:
+        """Start or continue log compaction, and write the cleaner's checkpoints if they have changed."""
+        cleaner = self.cleaner
+        if not cleaner.needs_poll(now_ms):
+            return
+        logs = self._configured_logs()
+        if self._manager.has_futures:
+            futures = self._manager.futures
+            logs = (log for log in logs if (log.topic, log.partition) not in futures)
+        cleaner.poll(logs, now_ms, self._step_done if self.wake is not None else None)
+        if cleaner.changed:
+            cleaner.changed = False
+            for directory in self._manager.online_directories():
+                offsets = {
+                    key: cleaner.checkpoints[key]
+                    for key in self._manager.partitions_in(directory)
+                    if key in cleaner.checkpoints
+                }
+                self._write(directory, [(checkpoint.CLEANER_OFFSETS, offsets)], directory.next_version())
+
+    def _step_done(self) -> None:
+        """Schedule the compaction to continue on the event loop. This is called in the cleaner thread."""
+        wake = self.wake
+        if wake is not None:
+            wake(self._continue_cleaning)
+
+    def _continue_cleaning(self) -> None:
+        if self.wake is not None:  # Otherwise the manager is closing, possibly in another thread.
+            self._clean(self._clock.time_ms())
+
+    # Retention
+    def _begin_retention(self, now_ms: int) -> None:
+        del now_ms
+        self._retention_queue = list(self._configured_logs())
+
+    def _configured_logs(self) -> Iterator[Log]:
+        return (log for log in self._manager.logs() if not self._manager.is_unconfigured(log))
+
+    def _run_retention(self) -> None:
+        """Run retention and segment deletion for one time slice, and schedule another slice if work remains."""
+        now_ms, deadline = self._clock.time_ms(), self._clock.monotonic() + budgets.DEFAULT_SLICE_S
+        checked = self._timestamp_checker.collect()
+        self._retention_queue += [log for log in checked if self._manager.get(log.topic, log.partition) is log]
+        has_more = self._apply_retention(now_ms, deadline) or self._remove_segments(deadline)
+        if not self._retention_queue:
+            self._timestamp_checker.start()
+        if has_more:
+            self._continue_retention()
+
+    def _continue_retention(self) -> None:
+        """Schedule another time slice of retention on the event loop. This is thread-safe."""
+        wake = self.wake
+        if wake is not None:
+            wake(lambda: None if self.wake is None else self._run_retention())
+
+    def _apply_retention(self, now_ms: int, deadline: float) -> bool:
+        """Apply retention to the logs in the retention queue, stopping when `deadline` has passed.
+
+        Return whether the queue still contains logs.
+        """
+        if not self._retention_queue:
+            return False
+        while self._retention_queue and self._clock.monotonic() <= deadline:
+            log = self._retention_queue.pop()
+            if not log.deleted and log.log_dir.error is None:
+                try:
+                    retention.apply(log, now_ms, self._timestamp_checker.add)
+                except OSError as error:
+                    log.log_dir.fail(error, f"applying retention to {log.topic_partition}")
+                if retention.has_pending_deletions(log) and log not in self._removals:
+                    self._removals[log] = None
+        if not self._retention_queue and self._removals:
+            self._checkpoint_recovery(now_ms)
+        return bool(self._retention_queue)
+
+    def _remove_segments(self, deadline: float) -> bool:
+        """Delete the segments below each log's checkpointed log start offset, stopping when `deadline` has passed.
+
+        Return True if some segments were deleted and more are waiting.
+        """
+        deleted_count = 0
+        for log in list(self._removals):
+            if self._clock.monotonic() > deadline:
+                break
+            if self._may_remove(log):
+                try:
+                    deleted_count += retention.remove(log)
+                except OSError as error:
+                    log.log_dir.fail(error, f"deleting segments of {log.topic_partition}")
+            if not self._may_remove(log):
+                del self._removals[log]
+        return deleted_count > 0 and bool(self._removals)
+
+    def _may_remove(self, log: Log) -> bool:
+        return not log.deleted and log.log_dir.error is None and retention.has_pending_deletions(log)
+
+    def _expire_producers(self, now_ms: int) -> None:
+        for log in self._manager.logs():
+            if log.producers.by_id or log.producers.verifications:
+                log.expire_producers(now_ms)
+
+    def close(self) -> None:
+        """Stop compaction and the timestamp checks. This blocks."""
+        self.wake = None
+        self._timestamp_checker.close()
+        self.cleaner.close()
+
+
+def _flush(log: Log, up_to: int) -> None:
+    with suppress(OSError):  # The error has taken the log directory offline.
+        log.flush(up_to)
+
+
+def _write_checkpoint(
+    directory: ManagedLogDirectory, name: str, offsets: dict[TopicPartition, int], as_of: int
+) -> None:
+    try:
+        directory.write_checkpoint(name, offsets, as_of)
+    except OSError as error:
+        directory.fail(error, f"writing {name}")
