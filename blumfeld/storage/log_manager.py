@@ -32,6 +32,7 @@ from blumfeld.storage.directories.memory_bound import MemoryBound
 from blumfeld.storage.directories.placement import Placement
 from blumfeld.storage.directories.stored_logs import StoredLog
 from blumfeld.storage.errors import StorageError
+from blumfeld.storage.log.flush import mark_names_changed
 from blumfeld.storage.log.unified_log import FUTURE, Log
 from blumfeld.storage.log_config_cache import LogConfigCache
 from blumfeld.storage.maintenance import Maintenance
@@ -259,7 +260,7 @@ class LogManager:
             )
         if log.topic_id is None:
             log.topic_id = topic_id
-            log.names_changed = True
+            mark_names_changed(log)
         log.update_config(config)
         self._unconfigured.discard(log)
         for stored in self.damaged.stored(key):

@@ -16,7 +16,7 @@ from blumfeld.storage.cleaner.log_cleaner import LogCleaner
 from blumfeld.storage.directories import checkpoint
 from blumfeld.storage.directories.checkpoint import TopicPartition
 from blumfeld.storage.log import retention
-from blumfeld.storage.log.flush import GroupCommit
+from blumfeld.storage.log.flush import GroupCommit, mark_flushed
 from blumfeld.storage.schedule import Schedule
 from blumfeld.storage.segment.timestamp_check import TimestampChecker
 
@@ -89,8 +89,7 @@ class Maintenance:
         for directory in self._manager.online_directories():
             for log, since_ms in list(directory.dirty.items()):
                 if log.recovery_point >= log.log_end_offset:
-                    log.unflushed = False
-                    del directory.dirty[log]
+                    mark_flushed(log)
                 elif now_ms - since_ms >= log.config.flush_ms:
                     directory.dirty[log] = now_ms
                     self._commit.request(log, log.log_end_offset)

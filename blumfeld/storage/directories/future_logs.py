@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING
 from blumfeld.protocol.batch import RecordBatch
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.errors import CorruptLog, StorageError
+from blumfeld.storage.log.flush import mark_names_changed
 from blumfeld.storage.log.leader_epoch_cache import LeaderEpochs
 from blumfeld.storage.log.unified_log import FUTURE
 from blumfeld.storage.log.verification import check_continuity, check_start
@@ -152,7 +153,7 @@ def _transfer_state(future: Log, current: Log) -> None:
     future.producers.snapshot_offset = snapshot_offset
     future.epochs, future.epochs_written = LeaderEpochs(current.epochs.entries), -1
     future.epochs_changed()
-    future.names_changed = True  # Make the next flush write the leader epochs.
+    mark_names_changed(future)  # Make the next flush write the leader epochs.
     future.log_start_offset = current.log_start_offset
     future.high_watermark = current.high_watermark
     future.update_config(current.config)
@@ -164,7 +165,8 @@ def _set_topic_id(log: Log, topic_id: bytes) -> None:
     Without a topic ID, the log would become a stray log, which is kept on disk but not served.
     """
     if log.topic_id is None:
-        log.topic_id, log.names_changed = topic_id, True
+        log.topic_id = topic_id
+        mark_names_changed(log)
 
 
 def _newest_epoch(log: Log) -> int:

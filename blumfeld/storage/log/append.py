@@ -28,7 +28,7 @@ from blumfeld.protocol.batch import (
 )
 from blumfeld.protocol.checksum import crc32c
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.storage.log import log_validator, max_timestamps, new_logs
+from blumfeld.storage.log import flush, log_validator, max_timestamps, new_logs
 from blumfeld.storage.log.log_validator import AppendRejected, Origin
 from blumfeld.storage.log.results import AbortedTransaction, AppendResult, Buffer
 from blumfeld.storage.producer_state.batch_recovery import recover_batches
@@ -305,7 +305,8 @@ def _update_producer_state(log: Log, segment: Segment, batches: list[RecordBatch
             segment.txn_index.append(
                 AbortedTransaction(completed.producer_id, completed.first_offset, completed.last_offset, stable)
             )
-            log.names_changed = log.names_changed or is_new
+            if is_new:
+                flush.mark_names_changed(log)
         states.complete(completed)
     if states.verifications:
         for batch in batches:
@@ -464,15 +465,10 @@ def roll(log: Log, base_offset: int) -> Segment:
         return previous
     new_logs.create_on_disk(log)
     previous.seal()
-    if log.has_unsynced_truncation:  # A crash must not bring back truncated batches that overlap the new segment.
-        with previous.data.pinned() as file:
-            file.sync()
-        log.has_unsynced_truncation = False
-    if log.names_changed:  # A crash must not keep the new segment but lose an earlier one.
-        log.log_dir.disk.sync_directory(log.directory)
+    flush.sync_before_roll(log)
     segment = Segment(log.log_dir, log.directory, base_offset, log.config)
     segment.create()
-    log.names_changed = True
+    flush.mark_names_changed(log)
     log.segments.append(segment)
     log.producers.end_offset = base_offset
     log.snapshots.write(log.producers)

@@ -5,6 +5,7 @@ indexes of sealed (no longer written) segments, the producer snapshots, the log'
 flush can run in any thread, but only one flush runs per log at a time.
 
 Invariants:
+- Only this module sets the flags of `Log` that say what is not durable yet. Other code calls the `mark_` functions.
 - The recovery point advances only after all of these steps have succeeded, and not if the log was truncated meanwhile.
 - `Log.sealed_to` is the base offset below which all segments are durable, including their indexes. Flushing the active
   segment can move the recovery point beyond `sealed_to`, but recovery must still scan from `sealed_to`. The checkpoint
@@ -21,10 +22,56 @@ from typing import TYPE_CHECKING
 
 from blumfeld.storage.directories.checkpoint import PARTITION_METADATA, encode_partition_metadata
 from blumfeld.storage.log import leader_epoch_cache as epoch_file
+from blumfeld.storage.log.log_config import FOREVER
 
 if TYPE_CHECKING:
     from blumfeld.storage.log.unified_log import Log
     from blumfeld.storage.segment.log_segment import Segment
+
+
+def mark_unflushed(log: Log, now_ms: int) -> None:
+    """Record that the active segment has unflushed changes as of `now_ms`."""
+    log.unflushed = log.unsealed = True
+    if log.config.flush_ms != FOREVER:
+        log.log_dir.dirty[log] = now_ms
+
+
+def mark_flushed(log: Log) -> None:
+    """Record that a log has no unflushed records, so that flush.ms no longer applies to it."""
+    log.unflushed = False
+    log.log_dir.dirty.pop(log, None)
+
+
+def mark_names_changed(log: Log) -> None:
+    """Make the next flush write any outdated metadata files and sync the log's directory."""
+    log.names_changed = True
+
+
+def mark_directory_created(log: Log) -> None:
+    """Make the next flush sync the log's directory and its parent."""
+    log.names_changed = log.parent_changed = True
+
+
+def mark_truncated(log: Log) -> None:
+    """Record that the active segment was truncated, which a crash could undo until the segment is synced."""
+    log.has_unsynced_truncation = True
+
+
+def mark_recovered(log: Log) -> None:
+    """Record that recovery has rewritten a log's indexes, and that the previous process may have synced nothing."""
+    log.unsealed = True
+    mark_directory_created(log)
+    mark_truncated(log)
+
+
+def sync_before_roll(log: Log) -> None:
+    """Sync the changes that must be durable before a new segment is created. May raise OSError."""
+    if log.has_unsynced_truncation:  # A crash must not bring back truncated batches that overlap the new segment.
+        with log.active.data.pinned() as file:
+            file.sync()
+        log.has_unsynced_truncation = False
+    if log.names_changed:  # A crash must not keep the new segment but lose an earlier one.
+        log.log_dir.disk.sync_directory(log.directory)
 
 
 def flush(log: Log, up_to: int | None = None) -> int:
@@ -175,8 +222,7 @@ def close(log: Log) -> None:
                 log.names_changed = True
         if log.log_end_offset > 0:  # A log that never had a record needs no flush.
             flush(log)
-        log.log_dir.dirty.pop(log, None)
-        log.unflushed = False
+        mark_flushed(log)
     except OSError as error:
         log.log_dir.fail(error, f"closing {log.topic_partition}")
         raise

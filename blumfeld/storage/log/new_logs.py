@@ -14,6 +14,7 @@ import errno
 from typing import TYPE_CHECKING
 
 from blumfeld.storage.directories.checkpoint import PARTITION_METADATA, encode_partition_metadata
+from blumfeld.storage.log import flush
 from blumfeld.storage.segment.log_segment import Segment
 
 if TYPE_CHECKING:
@@ -42,7 +43,8 @@ def _create_directory(log: Log) -> None:
     if log.log_dir.before_create is not None:
         log.log_dir.before_create(log)
     disk.make_directories(log.directory)
-    log.names_changed = log.parent_changed = log.is_on_disk = True
+    flush.mark_directory_created(log)
+    log.is_on_disk = True
     if log.topic_id is not None:
         file = log.log_dir.open_files.open_other(f"{log.directory}/{PARTITION_METADATA}")
         try:

@@ -35,8 +35,8 @@ from blumfeld.storage.directories.checkpoint import (
 )
 from blumfeld.storage.directories.strays import SavedTail
 from blumfeld.storage.errors import CorruptLog, IncompleteLog
+from blumfeld.storage.log import flush, max_timestamps
 from blumfeld.storage.log import leader_epoch_cache as epoch_file
-from blumfeld.storage.log import max_timestamps
 from blumfeld.storage.log.leader_epoch_cache import LeaderEpochs, MalformedCheckpoint
 from blumfeld.storage.log.results import AbortedTransaction
 from blumfeld.storage.log.verification import find_intact_batch
@@ -88,7 +88,7 @@ def _open(log: Log, clean: bool, recovery_point: int, log_start_offset: int, hig
     except FileNotFoundError:
         names = []
         disk.make_directories(log.directory)
-        log.parent_changed = True
+        flush.mark_directory_created(log)
     else:
         names = _finish_interrupted(log, names)
     _load_topic_id(log, names)
@@ -167,7 +167,7 @@ def _finish_interrupted(log: Log, names: list[str]) -> list[str]:
     disk.sync_directory(directory)
     for name in sorted(swaps, key=lambda name: not name.endswith(LOG_SUFFIX + SWAP)):
         disk.rename(f"{directory}/{name}", f"{directory}/{name.removesuffix(SWAP)}")
-    log.names_changed = True
+    flush.mark_names_changed(log)
     return disk.list(directory)
 
 
@@ -314,7 +314,7 @@ def _remove_below_start(log: Log, segments: list[Segment], start_offset: int) ->
         for path in segment.paths():
             if log.log_dir.disk.exists(path):
                 log.log_dir.disk.remove(path)
-        log.names_changed = True
+        flush.mark_names_changed(log)
 
 
 def _load_clean_end_offset(log: Log, expected_end: int) -> None:
@@ -389,9 +389,7 @@ def _recover(log: Log, first: int, recovery_point: int, log_start_offset: int, h
             intact_offset=log.active.base_offset,
         )
     log.log_end_offset = end_offset
-    log.unsealed = True  # The index files were rewritten but not synced.
-    log.names_changed = log.parent_changed = True  # The previous process may not have synced the directories.
-    log.has_unsynced_truncation = True  # The previous process may not have synced a truncation.
+    flush.mark_recovered(log)
 
 
 class _Progress:
@@ -594,7 +592,7 @@ def _set_offsets(log: Log, clean: bool, log_start_offset: int) -> None:
         segment.create()
         log.segments.append(segment)
         log.log_end_offset = log_start_offset
-        log.names_changed = True
+        flush.mark_names_changed(log)
     log.log_start_offset = max(log_start_offset, log.segments[0].base_offset)
     if log.recovery_point > log.log_end_offset and log.log_dir.before_truncation is not None:
         log.log_dir.before_truncation(log, log.log_end_offset)  # The log was reset, so lower its checkpoints.

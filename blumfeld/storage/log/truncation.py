@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 from blumfeld.protocol.batch import BASE_OFFSET
 from blumfeld.storage.directories.strays import SavedTail
-from blumfeld.storage.log import new_logs
+from blumfeld.storage.log import flush, new_logs
 from blumfeld.storage.log.recovery import DELETED, rebuild_producers
 from blumfeld.storage.segment.log_segment import Segment
 from blumfeld.storage.segment.scan import BadBatch
@@ -77,7 +77,7 @@ def truncate_to(log: Log, offset: int, saved: SavedTail | None = None) -> bool:
                 drop_segment(log, len(log.segments) - 1, saved)
                 log.log_dir.disk.sync_directory(log.directory)  # Make each deletion durable before the next one.
             log.log_end_offset = log.segments[-1].truncate_to(offset)
-            log.has_unsynced_truncation = True
+            flush.mark_truncated(log)
             _finish_truncation(log)
     except (OSError, BadBatch) as error:
         failure = error if isinstance(error, OSError) else OSError(str(error))
@@ -102,7 +102,7 @@ def truncate_and_start_at(log: Log, offset: int, saved: SavedTail | None = None)
                 log.log_dir.disk.sync_directory(log.directory)
             if log.segments:
                 log.segments[0].truncate_to(offset)
-                log.has_unsynced_truncation = True
+                flush.mark_truncated(log)
                 assert not log.segments[0].size, f"{log.segments[0]} should be empty"
             else:
                 segment = Segment(log.log_dir, log.directory, offset, log.config)
@@ -172,7 +172,7 @@ def drop_segment(log: Log, index: int, saved: SavedTail | None = None) -> None:
     else:  # The data file must never have the suffix `.deleted`, because recovery would delete it after a crash.
         paths = segment.rename("", DELETED, data_path=saved.segment_path(segment.base_offset))[1:]
         log.log_dir.disk.sync_directory(saved.path)
-    log.names_changed = True
+    flush.mark_names_changed(log)
     if segment.base_offset in log.snapshots.offsets and index:
         log.snapshots.remove(segment.base_offset)
     due_ms = log.log_dir.clock.time_ms() + log.config.file_delete_delay_ms

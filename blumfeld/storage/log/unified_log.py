@@ -429,10 +429,7 @@ class Log:
 
     def mark_unflushed(self, now_ms: int) -> None:
         """Record that the log has unflushed changes as of `now_ms`."""
-        self.unflushed = True
-        self.unsealed = True
-        if self.config.flush_ms != FOREVER:
-            self.log_dir.dirty[self] = now_ms
+        flushing.mark_unflushed(self, now_ms)
 
     # Reads
     def read(
