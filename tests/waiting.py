@@ -10,7 +10,11 @@ import time
 DEFAULT_TIMEOUT_S = 60.0
 
 
-def wait_until(condition, what=None, *, timeout_s=DEFAULT_TIMEOUT_S, interval_s=0.01, details=None):
+class WaitFailed(AssertionError):
+    """A condition did not become true."""
+
+
+def wait_until(condition, what=None, *, timeout_s=DEFAULT_TIMEOUT_S, interval_s=0.01, details=None, processes=()):
     """Call `condition` until it returns a true value, and return that value.
 
     Args:
@@ -19,9 +23,10 @@ def wait_until(condition, what=None, *, timeout_s=DEFAULT_TIMEOUT_S, interval_s=
         timeout_s: How long to wait.
         interval_s: The pause between two calls.
         details: A function whose result is added to the failure, such as the log of a process.
+        processes: `Popen` objects that must keep running. The wait fails as soon as one of them exits.
 
     Raises:
-        AssertionError: If the condition is still false after the timeout.
+        WaitFailed: If the condition is still false after the timeout, or a process has exited.
     """
     __tracebackhide__ = True
     deadline = time.monotonic() + timeout_s
@@ -29,8 +34,11 @@ def wait_until(condition, what=None, *, timeout_s=DEFAULT_TIMEOUT_S, interval_s=
         is_last_call = time.monotonic() >= deadline  # Read first, so that a stall cannot fail a stale result.
         if value := condition():
             return value
+        for process in processes:
+            if (code := process.poll()) is not None:
+                raise _failure(f"A process exited with code {code} while", condition, what, value, details)
         if is_last_call:
-            raise _timed_out(condition, what, timeout_s, value, details)
+            raise _failure(f"Timed out after {timeout_s:g} s", condition, what, value, details)
         time.sleep(interval_s)
 
 
@@ -38,7 +46,7 @@ async def until(condition, what=None, *, timeout_s=DEFAULT_TIMEOUT_S, interval_s
     """Wait like `wait_until`, on the clock of the running loop, which is virtual in a simulation.
 
     `condition` may be a coroutine function. With `interval_s=0`, it is called in every turn of the loop, which a test
-    needs in order to observe a short-lived state. Virtual time does not advance during such a wait.
+    needs in order to observe a short-lived state.
     """
     __tracebackhide__ = True
     loop = asyncio.get_running_loop()
@@ -51,13 +59,13 @@ async def until(condition, what=None, *, timeout_s=DEFAULT_TIMEOUT_S, interval_s
         if value:
             return value
         if is_last_call:
-            raise _timed_out(condition, what, timeout_s, value, details)
+            raise _failure(f"Timed out after {timeout_s:g} s", condition, what, value, details)
         await asyncio.sleep(interval_s)
 
 
-def _timed_out(condition, what, timeout_s, value, details):
-    message = f"Timed out after {timeout_s:g} s waiting until {what or _source_of(condition)}. Last value: {value!r}"
-    return AssertionError(f"{message}\n{details()}" if details else message)
+def _failure(cause, condition, what, value, details):
+    message = f"{cause} waiting until {what or _source_of(condition)}. Last value: {value!r}"
+    return WaitFailed(f"{message}\n{details()}" if details else message)
 
 
 def _source_of(condition):

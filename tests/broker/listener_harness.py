@@ -23,6 +23,7 @@ from blumfeld.protocol.messages.list_groups import ListGroupsRequest, ListGroups
 from blumfeld.protocol.messages.metadata import MetadataResponse
 from blumfeld.protocol.messages.produce import ProduceRequest, ProduceResponse
 from blumfeld.protocol.schema import Request
+from tests.waiting import until
 
 TIMEOUT_S = 60
 """The timeout for every wait, generous enough for a loaded machine."""
@@ -98,16 +99,11 @@ class ListenerHarness:
         self.writers.append(writer)
         return reader, writer
 
-    async def until(self, condition: Callable[[], bool]) -> None:
-        async with asyncio.timeout(TIMEOUT_S):
-            while not condition():
-                await asyncio.sleep(0.005)
-
     async def close(self) -> None:
         for writer in self.writers:
             writer.close()
         await self.listener.stop(0)
-        await self.until(lambda: self.listener.connections == 0)
+        await until(lambda: self.listener.connections == 0)
 
 
 def framed(request: Request, version: int, correlation_id: int) -> bytes:

@@ -26,6 +26,7 @@ from tests.broker.listener_harness import (
     list_groups,
     produce,
 )
+from tests.waiting import until
 
 
 @pytest.fixture
@@ -53,7 +54,7 @@ async def test_frame_one_byte_over_the_maximum_closes_the_connection(scenes: lis
     scene = await opened(scenes, socket_request_max_bytes=str(largest))
     reader, writer = await scene.connect()
     writer.write(produce(1, padding=200_000))
-    await scene.until(lambda: scene.started == [1])
+    await until(lambda: scene.started == [1])
     scene.respond(0)
     assert await correlation_ids(reader, 1) == [1]
     writer.write(struct.pack(">i", largest + 1))  # only the size prefix
@@ -81,7 +82,7 @@ async def test_connection_over_the_limit_is_closed_immediately(
     config = configured(**settings)
     scene = await opened(scenes, ConnectionLimits(config))
     kept = [await scene.connect() for _ in range(2)]
-    await scene.until(lambda: scene.listener.connections == 2)
+    await until(lambda: scene.listener.connections == 2)
     reader, _ = await scene.connect()
     assert await is_closed(reader)
     assert next(iter(settings)).replace("_", ".") in caplog.text
@@ -89,7 +90,7 @@ async def test_connection_over_the_limit_is_closed_immediately(
         writer.write(list_groups(number))
         assert await correlation_ids(reader, 1) == [number]
     kept[0][1].close()
-    await scene.until(lambda: scene.listener.connections == 1)
+    await until(lambda: scene.listener.connections == 1)
     reader, writer = await scene.connect()
     writer.write(list_groups(7))
     assert await correlation_ids(reader, 1) == [7]
@@ -100,7 +101,7 @@ async def test_connection_limit_spans_all_listeners(scenes: list[ListenerHarness
     first, second = await opened(scenes, admission, "A"), await opened(scenes, admission, "B")
     await first.connect()
     await second.connect()
-    await first.until(lambda: len(admission) == 2)
+    await until(lambda: len(admission) == 2)
     for scene in (first, second):
         reader, _ = await scene.connect()
         assert await is_closed(reader)
@@ -110,9 +111,9 @@ async def test_inter_broker_connection_evicts_the_least_recently_used_client(sce
     admission = ConnectionLimits(configured(max_connections="2"), protected="BROKERS")
     clients, brokers = await opened(scenes, admission, "CLIENTS"), await opened(scenes, admission, "BROKERS")
     quiet, _ = await clients.connect()
-    await clients.until(lambda: len(admission) == 1)
+    await until(lambda: len(admission) == 1)
     busy, writer = await clients.connect()
-    await clients.until(lambda: len(admission) == 2)
+    await until(lambda: len(admission) == 2)
     writer.write(list_groups(1))
     assert await correlation_ids(busy, 1) == [1]
     broker, broker_writer = await brokers.connect()
@@ -130,7 +131,7 @@ async def test_override_replaces_the_per_ip_limit(scenes: list[ListenerHarness],
     scene = await opened(scenes, admission)
     for _ in range(3):
         await scene.connect()
-    await scene.until(lambda: len(admission) == 3)
+    await until(lambda: len(admission) == 3)
     reader, _ = await scene.connect()
     assert await is_closed(reader)
 
@@ -151,10 +152,10 @@ async def test_connection_limits_can_be_changed_at_runtime(scenes: list[Listener
     admission = ConnectionLimits(configured(max_connections="1"))
     scene = await opened(scenes, admission)
     await scene.connect()
-    await scene.until(lambda: len(admission) == 1)
+    await until(lambda: len(admission) == 1)
     admission.reconfigure(configured(max_connections="2"))
     await scene.connect()
-    await scene.until(lambda: len(admission) == 2)
+    await until(lambda: len(admission) == 2)
     admission.reconfigure(configured(max_connections="5", max_connections_per_ip_overrides="nonsense"))
     reader, _ = await scene.connect()
     assert await is_closed(reader), "an invalid config changes nothing"
@@ -186,7 +187,7 @@ async def test_incomplete_frame_counts_as_idle(scenes: list[ListenerHarness]) ->
     reader, writer = await scene.connect()
     writer.write(struct.pack(">i", 1_000_000) + b"\x00" * 100)
     assert await is_closed(reader)
-    await scene.until(lambda: scene.listener.connections == 0)
+    await until(lambda: scene.listener.connections == 0)
 
 
 async def test_client_that_reads_no_responses_counts_as_idle(scenes: list[ListenerHarness]) -> None:
@@ -195,8 +196,8 @@ async def test_client_that_reads_no_responses_counts_as_idle(scenes: list[Listen
     _, writer = await scene.connect()
     writer.transport.pause_reading()  # type: ignore[attr-defined]  # a socket's transport reads and writes
     writer.write(b"".join(list_groups(n) for n in range(5000)))
-    await scene.until(lambda: scene.listener.connections == 1)
-    await scene.until(lambda: scene.listener.connections == 0)
+    await until(lambda: scene.listener.connections == 1)
+    await until(lambda: scene.listener.connections == 0)
 
 
 async def test_idle_timeout_also_applies_to_a_closing_connection(scenes: list[ListenerHarness]) -> None:
@@ -204,19 +205,19 @@ async def test_idle_timeout_also_applies_to_a_closing_connection(scenes: list[Li
     scene.groups = [ListGroupsResponse.Group(group_id="g" * 1000, protocol_type="consumer")] * 500
     _, writer = await scene.connect()
     writer.transport.pause_reading()  # type: ignore[attr-defined]  # a socket's transport reads and writes
-    await scene.until(lambda: scene.listener.connections == 1)
+    await until(lambda: scene.listener.connections == 1)
     connection = next(iter(scene.listener._connections))
     transport = connection._transport
     assert transport is not None
     transport.set_write_buffer_limits(high=1 << 30)
     for number in range(40):
         writer.write(list_groups(number))
-    await scene.until(lambda: transport.get_write_buffer_size() > 0)
+    await until(lambda: transport.get_write_buffer_size() > 0)
     writer.write(heartbeat(100))
-    await scene.until(lambda: len(scene.waiting) == 1)
+    await until(lambda: len(scene.waiting) == 1)
     writer.write(struct.pack(">i", -1))
-    await scene.until(lambda: connection.closing)
-    await scene.until(lambda: scene.listener.connections == 0)
+    await until(lambda: connection.closing)
+    await until(lambda: scene.listener.connections == 0)
     assert scene.waiting[0].cancelled()
 
 
@@ -230,16 +231,16 @@ async def test_frame_over_the_memory_budget_waits_for_another_to_finish(scenes: 
     assert budget is not None
     slow, slow_writer = await scene.connect()
     slow_writer.write(frame[:200_000])
-    await scene.until(lambda: budget.used_bytes == budget.max_bytes)
+    await until(lambda: budget.used_bytes == budget.max_bytes)
     late, late_writer = await scene.connect()
     late_writer.write(produce(2, padding=300_000))
     small, small_writer = await scene.connect()
-    await scene.until(lambda: len(budget) == 1)
+    await until(lambda: len(budget) == 1)
     small_writer.write(list_groups(3))  # A small request needs no buffer of its own.
     assert await correlation_ids(small, 1) == [3]
     assert scene.started == [3]
     slow_writer.write(frame[200_000:])
-    await scene.until(lambda: scene.started == [3, 1, 2])
+    await until(lambda: scene.started == [3, 1, 2])
     scene.respond(0)
     scene.respond(1)
     assert await correlation_ids(slow, 1) == [1]
@@ -255,7 +256,7 @@ async def test_one_free_byte_in_the_budget_admits_another_frame(scenes: list[Lis
     for _ in range(2):
         _, writer = await scene.connect()
         writer.write(frame[:200_000])
-    await scene.until(lambda: budget.used_bytes == 2 * (len(frame) - 4))
+    await until(lambda: budget.used_bytes == 2 * (len(frame) - 4))
     assert len(budget) == 0
 
 
@@ -266,17 +267,17 @@ async def test_aborted_connections_release_their_budget(scenes: list[ListenerHar
     assert budget is not None
     _, first = await scene.connect()
     first.write(frame[:200_000])
-    await scene.until(lambda: budget.used_bytes == len(frame) - 4)
+    await until(lambda: budget.used_bytes == len(frame) - 4)
     _, second = await scene.connect()
     second.write(frame[:200_000])
     reader, third = await scene.connect()
-    await scene.until(lambda: len(budget) == 1)
+    await until(lambda: len(budget) == 1)
     third.write(frame)
-    await scene.until(lambda: len(budget) == 2)
+    await until(lambda: len(budget) == 2)
     first.transport.abort()
-    await scene.until(lambda: len(budget) == 1)
+    await until(lambda: len(budget) == 1)
     second.transport.abort()
-    await scene.until(lambda: scene.started == [1])
+    await until(lambda: scene.started == [1])
     scene.respond(0)
     assert await correlation_ids(reader, 1) == [1]
     assert budget.used_bytes == 0
@@ -288,7 +289,7 @@ async def test_queued_requests_count_toward_the_budget(scenes: list[ListenerHarn
     assert budget is not None
     reader, writer = await scene.connect()
     writer.write(heartbeat(1) + list_groups(2) + list_groups(3))
-    await scene.until(lambda: scene.started == [1])
+    await until(lambda: scene.started == [1])
     assert budget.used_bytes == 2 * (len(list_groups(2)) - 4)
     scene.respond(0)
     assert await correlation_ids(reader, 3) == [1, 2, 3]
@@ -323,11 +324,11 @@ async def test_read_ahead_is_bounded_while_a_request_waits(scenes: list[Listener
     scene = await opened(scenes)
     reader, writer = await scene.connect()
     writer.write(heartbeat(1))
-    await scene.until(lambda: scene.started == [1])
+    await until(lambda: scene.started == [1])
     behind = [list_groups(n) if not size else produce(n, padding=size) for n in range(2, 20)] * (1 if size else 1000)
     writer.write(b"".join(behind))
     connection = next(iter(scene.listener._connections))
-    await scene.until(lambda: not connection._reading)
+    await until(lambda: not connection._reading)
     assert sum(map(len, connection._arrived)) <= most
     scene.respond(0)
     assert (await correlation_ids(reader, 1)) == [1]
@@ -340,10 +341,10 @@ async def test_disconnect_is_detected_while_a_request_waits(scenes: list[Listene
     for _ in range(5):
         _, writer = await scene.connect()
         writer.write(heartbeat(1) + list_groups(2) + b"\0\0")
-    await scene.until(lambda: len(scene.waiting) == 5)
+    await until(lambda: len(scene.waiting) == 5)
     for writer in scene.writers:
         writer.close()
-    await scene.until(lambda: scene.listener.connections == 0)
+    await until(lambda: scene.listener.connections == 0)
     assert all(future.cancelled() for future in scene.waiting)
 
 
@@ -351,8 +352,8 @@ async def test_connection_with_paused_reading_counts_as_idle(scenes: list[Listen
     scene = await opened(scenes, connections_max_idle_ms="500")
     _, writer = await scene.connect()
     writer.write(heartbeat(1) + b"".join(list_groups(n) for n in range(5000)))
-    await scene.until(lambda: scene.started == [1])
-    await scene.until(lambda: scene.listener.connections == 0)
+    await until(lambda: scene.started == [1])
+    await until(lambda: scene.listener.connections == 0)
 
 
 async def test_pipelined_produce_requests_are_limited(
@@ -362,14 +363,14 @@ async def test_pipelined_produce_requests_are_limited(
     scene = await opened(scenes)
     reader, writer = await scene.connect()
     writer.write(b"".join(produce(number) for number in range(1, 6)))
-    await scene.until(lambda: scene.started == [1, 2, 3])
+    await until(lambda: scene.started == [1, 2, 3])
     await asyncio.sleep(0.02)
     assert scene.started == [1, 2, 3]
     scene.respond(0)
-    await scene.until(lambda: scene.started == [1, 2, 3, 4])
+    await until(lambda: scene.started == [1, 2, 3, 4])
     for position in (1, 2, 3):
         scene.respond(position)
-    await scene.until(lambda: len(scene.waiting) == 5)
+    await until(lambda: len(scene.waiting) == 5)
     scene.respond(4)
     assert await correlation_ids(reader, 5) == [1, 2, 3, 4, 5]
 
@@ -392,6 +393,6 @@ async def test_handler_exception_closes_the_connection_with_rate_limited_logging
         assert await is_closed(reader)
     assert len([record for record in caplog.records if record.exc_info]) == BURST
     other_writer.write(heartbeat(1))
-    await scene.until(lambda: len(scene.waiting) == 1)
+    await until(lambda: len(scene.waiting) == 1)
     scene.respond(0)
     assert await correlation_ids(other, 1) == [1]

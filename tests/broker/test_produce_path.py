@@ -20,6 +20,7 @@ from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 from blumfeld.protocol.messages.produce import ProduceRequest, ProduceResponse
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.protocol.schema import Request
+from tests.waiting import until
 
 HOPS = (
     "broker.network.connection",
@@ -83,8 +84,7 @@ async def test_acks_0_and_1_create_no_task(node: Node, acks: int) -> None:
             await call(reader, writer, produce(acks), VERSION)
         else:
             writer.writelines(encode_request(ApiKey.PRODUCE, VERSION, 1, "t", produce(acks)))
-    while log.log_end_offset < before + 10:
-        await asyncio.sleep(0.001)
+    await until(lambda: log.log_end_offset >= before + 10)
     asyncio.get_running_loop().set_task_factory(None)
     assert made == []
     writer.close()

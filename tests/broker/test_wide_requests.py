@@ -24,6 +24,7 @@ from blumfeld.protocol.messages.produce import ProduceRequest, ProduceResponse
 from tests.broker.listener_harness import ListenerHarness, is_closed
 from tests.broker.listener_harness import produce as frame
 from tests.cluster.fake_cluster import FakeCluster, batch, context
+from tests.waiting import until
 
 PARTITIONS = 300
 TIMEOUT_S = 60
@@ -125,9 +126,7 @@ async def test_wide_fetch_respects_max_bytes(world: FakeCluster) -> None:
 async def test_a_wide_fetch_waits_for_records(world: FakeCluster) -> None:
     world[1].with_purgatory()
     waiting = asyncio.ensure_future(fetched(world, fetching(max_wait_ms=1000)))
-    async with asyncio.timeout(TIMEOUT_S):
-        while not len(world[1].broker.purgatory):
-            await asyncio.sleep(0)
+    await until(lambda: len(world[1].broker.purgatory), interval_s=0)
     world[1].produce("news", index=PARTITIONS - 1)
     response = await waiting
     assert [a.partition_index for a in response.responses[0].partitions if a.records] == [PARTITIONS - 1]
@@ -148,9 +147,7 @@ async def test_append_during_a_sliced_fetch_is_not_missed(world: FakeCluster, se
 async def test_wide_fetch_returns_after_max_wait(world: FakeCluster) -> None:
     purgatory = world[1].with_purgatory()
     waiting = asyncio.ensure_future(fetched(world, fetching(max_wait_ms=100)))
-    async with asyncio.timeout(TIMEOUT_S):
-        while not len(purgatory):
-            await asyncio.sleep(0)
+    await until(lambda: len(purgatory), interval_s=0)
     world.clock.advance(0.2)
     purgatory.expire()
     response = await waiting
@@ -181,9 +178,7 @@ async def test_log_start_change_during_a_sliced_fetch_is_in_the_next_response(wo
     request.replica_id, request.topics[0].topic = 2, "copied"
     request.topics[0].partitions[1:] = fetching().topics[0].partitions[1:]
     waiting = asyncio.ensure_future(fetched(world, request))
-    async with asyncio.timeout(TIMEOUT_S):
-        while partition.high_watermark < 1:
-            await asyncio.sleep(0)
+    await until(lambda: partition.high_watermark >= 1, interval_s=0)
     partition.delete_records(1)
     world[1].replicas.notify_waiters(partition)
     first = await waiting
@@ -250,9 +245,7 @@ async def test_wide_produce_allows_pipelining_if_it_is_appended_within_one_slice
 async def test_sliced_produce_completes_after_a_disconnect(world: FakeCluster) -> None:
     answer = asyncio.ensure_future(call_produce(world, producing(*range(PARTITIONS), acks=0)).response)
     answer.cancel()
-    async with asyncio.timeout(TIMEOUT_S):
-        while not world[1].partition(PARTITIONS - 1).log_end_offset:
-            await asyncio.sleep(0)
+    await until(lambda: world[1].partition(PARTITIONS - 1).log_end_offset, interval_s=0)
 
 
 async def test_acks_0_failure_closes_the_connection_after_the_other_appends(world: FakeCluster) -> None:
@@ -267,9 +260,7 @@ async def test_wide_acks_all_waits_for_every_partition(world: FakeCluster) -> No
     request = producing(*range(PARTITIONS), acks=-1)
     request.topic_data[0].name = "copied"
     waiting = asyncio.ensure_future(call_produce(world, request).response)
-    async with asyncio.timeout(TIMEOUT_S):
-        while len(purgatory) < PARTITIONS // budgets.PRODUCE_PARTITIONS:
-            await asyncio.sleep(0)
+    await until(lambda: len(purgatory) >= PARTITIONS // budgets.PRODUCE_PARTITIONS, interval_s=0)
     assert not waiting.done()
     world.clock.advance(2)
     purgatory.expire()

@@ -7,7 +7,6 @@ import os
 import re
 import subprocess
 import sys
-import time
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
@@ -18,6 +17,7 @@ from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest
 from blumfeld.testing import Cluster
 from tests.cli.forked import run
 from tests.raw import Raw
+from tests.waiting import wait_until
 
 TIMEOUT_S = 60.0
 
@@ -64,15 +64,10 @@ def commit(cluster: str, group: str, topic: str, offset: int) -> None:
     """Commit an offset of partition 0 without joining the group."""
     partition = OffsetCommitRequest.Topic.Partition(partition_index=0, committed_offset=offset, committed_metadata="")
     topics = [OffsetCommitRequest.Topic(name=topic, partitions=[partition])]
-    deadline = time.monotonic() + TIMEOUT_S
+    request = OffsetCommitRequest(group_id=group, member_id="", topics=topics)
     with Raw(cluster) as raw:
         raw.ask(FindCoordinatorRequest(key=group), 1)  # creates the offsets topic
-        while True:
-            response = raw.ask(OffsetCommitRequest(group_id=group, member_id="", topics=topics), 8)
-            if response.topics[0].partitions[0].error_code == ErrorCode.NONE:
-                return
-            assert time.monotonic() < deadline
-            time.sleep(0.02)
+        wait_until(lambda: raw.ask(request, 8).topics[0].partitions[0].error_code == ErrorCode.NONE)
 
 
 class Terminal:
@@ -114,13 +109,14 @@ class Terminal:
 
     def read_until(self, condition: Callable[[], bool]) -> None:
         """Read output until `condition` holds."""
-        deadline = time.monotonic() + TIMEOUT_S
         os.set_blocking(self._master, False)
-        while not condition():
-            assert time.monotonic() < deadline, self.text
+
+        def read_and_check() -> bool:
             with suppress(OSError):  # no output is available, or the process has closed the terminal
                 self._seen += os.read(self._master, 1 << 16)
-            time.sleep(0.01)
+            return condition()
+
+        wait_until(read_and_check, "the terminal shows the expected output", details=lambda: self.text)
 
     def wait(self) -> int:
         """Wait for the process to exit, read its remaining output, and return the exit code."""

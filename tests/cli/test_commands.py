@@ -8,7 +8,6 @@ import signal
 import socket
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -20,6 +19,7 @@ from blumfeld.testing import Cluster, Kafka
 from blumfeld.testing.kafka import unique_name
 from tests.cli.shell import TIMEOUT_S, Shell, blumfeld, commit
 from tests.interop.clients.shares import Confluent, set_group_config, take
+from tests.waiting import wait_until
 
 
 def test_topics_are_created_listed_described_and_deleted(shell: Shell) -> None:
@@ -272,10 +272,7 @@ def test_up_serves_until_interrupted(tmp_path: Path) -> None:
         stdout=subprocess.PIPE,
         text=True,
     ) as up:
-        deadline = time.monotonic() + TIMEOUT_S
-        while not ready.exists():
-            assert time.monotonic() < deadline
-            time.sleep(0.01)
+        wait_until(ready.exists)
         found = json.loads(ready.read_text())
         assert found["brokers"][0]["pid"] == up.pid
         assert blumfeld("topics", "-b", found["bootstrap_servers"]).returncode == 0

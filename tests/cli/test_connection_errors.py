@@ -6,7 +6,6 @@ import socket
 import subprocess
 import sys
 import threading
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -15,7 +14,8 @@ import pytest
 
 from blumfeld.node.ports import free_port
 from blumfeld.testing import Kafka
-from tests.cli.shell import TIMEOUT_S, Shell, blumfeld, in_terminal
+from tests.cli.shell import Shell, blumfeld, in_terminal
+from tests.waiting import wait_until
 
 
 @contextmanager
@@ -67,11 +67,7 @@ def test_unreachable_advertised_address_is_reported(tmp_path: Path) -> None:
     ]
     with subprocess.Popen([sys.executable, "-m", "blumfeld", *up], stdout=subprocess.DEVNULL) as broker:
         try:
-            deadline = time.monotonic() + TIMEOUT_S
-            while not ready.exists():
-                assert broker.poll() is None
-                assert time.monotonic() < deadline
-                time.sleep(0.01)
+            wait_until(ready.exists, "the broker is ready", processes=[broker])
             message = blumfeld("produce", "topic", "value", "-b", f"127.0.0.1:{port}").stderr
         finally:
             broker.terminate()

@@ -7,7 +7,6 @@ import os
 import re
 import shlex
 import subprocess
-import time
 from collections.abc import Callable, Iterator
 from contextlib import redirect_stderr, redirect_stdout
 from pathlib import Path
@@ -23,6 +22,7 @@ from blumfeld.testing import Cluster, Kafka
 from blumfeld.testing.kafka import unique_name
 from tests.cli.shell import TIMEOUT_S, commit, in_terminal
 from tests.interop.java_tools import JavaTools
+from tests.waiting import wait_until
 
 
 class Result(NamedTuple):
@@ -60,11 +60,14 @@ class Admin:
 
     def expires_at(self, line: str, condition: Callable[[str], object]) -> str:
         """Repeat a command until the broker has applied an earlier change."""
-        deadline = time.monotonic() + TIMEOUT_S
-        while not condition(output := self(line)):
-            assert time.monotonic() < deadline, output
-            time.sleep(0.02)
-        return output
+        outputs = []
+
+        def matches() -> object:
+            outputs.append(self(line))
+            return condition(outputs[-1])
+
+        wait_until(matches, f"`{line}` prints the expected output", details=outputs.pop)
+        return outputs[-1]
 
 
 @pytest.fixture(scope="module")

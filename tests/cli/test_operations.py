@@ -7,8 +7,7 @@ import os
 import re
 import shlex
 import shutil
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +15,8 @@ import pytest
 
 from blumfeld.node.ports import free_port
 from blumfeld.testing import Cluster
-from tests.cli.shell import TIMEOUT_S, Shell, blumfeld, in_terminal
+from tests.cli.shell import Shell, blumfeld, in_terminal
+from tests.waiting import wait_until
 
 SETTINGS = {"auto.leader.rebalance.enable": False, "offsets.topic.num.partitions": 3}
 VALUES = [f"order-{number}" for number in range(20)]
@@ -26,13 +26,6 @@ VALUES = [f"order-{number}" for number in range(20)]
 def three() -> Iterator[Shell]:
     with Cluster(brokers=3, config=SETTINGS) as cluster:
         yield Shell(cluster)
-
-
-def until(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + TIMEOUT_S
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
 
 
 def partitions(shell: Shell, topic: str) -> list[dict[str, Any]]:
@@ -45,7 +38,7 @@ def replicas(shell: Shell, topic: str) -> list[list[int]]:
 
 def create(shell: Shell, topic: str, on: str, count: int = 1) -> None:
     shell("topics", "create", topic, "-p", str(count), "-r", "1")
-    until(
+    wait_until(
         lambda: (
             blumfeld("reassign", "-t", topic, "--replicas", on, "--execute", bootstrap=shell.servers).returncode == 0
         )
@@ -72,7 +65,7 @@ def wait_for_problems(shell: Shell, *checks: str) -> dict[str, dict[str, Any]]:
         found.update(problems(shell))
         return found.keys() == set(checks)
 
-    until(match)
+    wait_until(match)
     return found
 
 
@@ -99,7 +92,7 @@ def test_the_replication_factor_goes_up_and_down(three: Shell) -> None:
     plan = three.json("reassign", "-t", "factor", "--replication-factor", "3", "--execute")
     assert sum(item["bytes_to_copy"] for item in plan) > 0
     assert all(sorted(item["isr"]) == [1, 2, 3] for item in partitions(three, "factor"))
-    until(lambda: sorted(item["leader"] for item in partitions(three, "factor")) == [1, 2, 3])
+    wait_until(lambda: sorted(item["leader"] for item in partitions(three, "factor")) == [1, 2, 3])
     three("reassign", "-t", "factor", "-r", "1", "--brokers", "3", "--execute")
     assert replicas(three, "factor") == [[3]] * 3
     assert consumed(three, "factor") == sorted(VALUES)
@@ -122,7 +115,7 @@ def test_a_throttled_reassignment_is_listed_cancelled_and_resumed(three: Shell) 
     three("reassign", "--cancel")
     assert replicas(three, "slow") == [[1]]
     assert three.json("reassign", "--list") == []
-    until(lambda: not throttles())
+    wait_until(lambda: not throttles())
 
     with in_terminal(*move, bootstrap=three.servers) as terminal:
         terminal.read_until(lambda: "reassigning" in terminal.text)
@@ -131,12 +124,12 @@ def test_a_throttled_reassignment_is_listed_cancelled_and_resumed(three: Shell) 
         assert "Interrupted. The reassignment continues" in terminal.text
     three("reassign", "--wait", "--throttle", "1G")
     assert replicas(three, "slow") == [[2]]
-    until(lambda: not throttles())
+    wait_until(lambda: not throttles())
 
 
 def test_the_preferred_leader_is_elected(three: Shell) -> None:
     create(three, "led", "1,2")
-    until(lambda: partitions(three, "led")[0]["leader"] == 1)
+    wait_until(lambda: partitions(three, "led")[0]["leader"] == 1)
     three("reassign", "-t", "led", "--replicas", "2,1", "--execute", "--no-wait")
     (result,) = three.json("elect-leaders", "--topic", "led", "--partition", "0")
     assert result == {"topic": "led", "partition": 0, "old_leader": 1, "leader": 2, "error": None}
@@ -170,9 +163,9 @@ def test_broker_configs_are_altered(three: Shell) -> None:
     assert (
         three("brokers", "alter", "2", "-c", "message.max.bytes=4000000") == "broker 2: set message.max.bytes=4000000\n"
     )
-    until(lambda: (config("1"), config("2")) == (("3000000", "cluster"), ("4000000", "broker")))
+    wait_until(lambda: (config("1"), config("2")) == (("3000000", "cluster"), ("4000000", "broker")))
     three("brokers", "alter", "2", "--delete-config", "message.max.bytes")
-    until(lambda: config("2") == ("3000000", "cluster"))
+    wait_until(lambda: config("2") == ("3000000", "cluster"))
     misspelled = blumfeld("brokers", "alter", "2", "--delete-config", "message.max.byte", bootstrap=three.servers)
     assert "Did you mean message.max.bytes?" in misspelled.stderr
 
@@ -229,7 +222,7 @@ def test_the_commands_that_doctor_suggests_repair_a_cluster() -> None:
         assert consumed(shell, "single") == []
 
         cluster.brokers[2].kill()
-        until(lambda: "quorum" in problems(shell))
+        wait_until(lambda: "quorum" in problems(shell))
 
 
 def test_an_unclean_election_recreates_a_partition_whose_disk_was_replaced(tmp_path: Path) -> None:
@@ -259,7 +252,7 @@ def test_static_voters_become_dynamic() -> None:
         change = [{"feature": "kraft.version", "level": 0, "new_level": 1}]
         assert shell.json("features", "--dynamic-quorum") == change
         assert shell.json("features", "--dynamic-quorum", "--execute") == change
-        until(lambda: shell.json("features", "--dynamic-quorum") == [])
+        wait_until(lambda: shell.json("features", "--dynamic-quorum") == [])
         assert "No other running broker" in shell.fails("decommission", "1")
 
 

@@ -16,6 +16,7 @@ from blumfeld.client.producer.idempotence import DeliveryStatus
 from blumfeld.client.producer.transactional import TransactionalProducer
 from blumfeld.client.producing import IdempotentProducer, Message, Outcome, Producer
 from blumfeld.testing.simulation import SimulatedCluster, Universe
+from tests.waiting import until
 
 COUNT = 300
 TIMEOUT_S = 200.0
@@ -50,9 +51,7 @@ class Harness:
         await producer.flush()
         self.outcomes = [wait.result() for wait in waits]
         await breaking
-        async with asyncio.timeout(TIMEOUT_S):
-            while len({record.value for record in self.read}) < COUNT:
-                await asyncio.sleep(0.1)
+        await until(lambda: len({record.value for record in self.read}) >= COUNT, timeout_s=TIMEOUT_S, interval_s=0.1)
         self.is_over = True
         await asyncio.gather(*members)
         await client.close()

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from functools import partial
 
 from bench.steady import SteadyProducer
@@ -17,19 +16,12 @@ from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.rpc.node_client import LinkError, NodeClient
 from blumfeld.testing import Cluster, Kafka
 from tests.raw import Raw
+from tests.waiting import wait_until
 
 METADATA_TOPIC = "__cluster_metadata"
 ALL_BROKERS = [1, 2, 3]
 REJOIN_TIMEOUT_S = 60.0
 """The time allowed for a broker to rejoin every ISR on a busy machine."""
-
-
-def wait_until(condition: Callable[[], bool], description: str, timeout_s: float = REJOIN_TIMEOUT_S) -> None:
-    """Poll until `condition` holds."""
-    deadline = time.monotonic() + timeout_s
-    while not condition():
-        assert time.monotonic() < deadline, f"Timed out after {timeout_s:g} s waiting until {description}"
-        time.sleep(0.01)
 
 
 async def _quorum(cluster: Cluster) -> DescribeQuorumResponse:

@@ -4,14 +4,8 @@ from __future__ import annotations
 
 from bench.steady import SteadyProducer
 from blumfeld.testing import Cluster
-from tests.cluster_e2e.helpers import (
-    assert_exact,
-    elect_preferred_leaders,
-    leader,
-    put_leader_on,
-    wait_for_isr,
-    wait_until,
-)
+from tests.cluster_e2e.helpers import assert_exact, elect_preferred_leaders, leader, put_leader_on, wait_for_isr
+from tests.waiting import wait_until
 
 
 def test_preferred_election_restores_the_preferred_leader(cluster: Cluster) -> None:

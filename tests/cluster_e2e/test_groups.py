@@ -13,7 +13,8 @@ from kafka.errors import KafkaConnectionError
 from bench.steady import SteadyProducer
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import unique_name
-from tests.cluster_e2e.helpers import assert_exact, wait_for_isr, wait_until
+from tests.cluster_e2e.helpers import assert_exact, wait_for_isr
+from tests.waiting import wait_until
 
 
 class ConfluentMember:

@@ -20,10 +20,10 @@ from tests.cluster_e2e.helpers import (
     put_leader_on,
     wait_for_configs,
     wait_for_isr,
-    wait_until,
     wait_until_all_in_sync,
 )
 from tests.interop.java_tools import JavaTools
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.java
 

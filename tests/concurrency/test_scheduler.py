@@ -15,6 +15,7 @@ from blumfeld.concurrency.scheduler import (
     Scheduler,
 )
 from blumfeld.env.clock import ManualClock
+from tests.waiting import until
 
 
 class Worker:
@@ -48,9 +49,7 @@ class Harness:
         return worker
 
     async def until_called(self, times: int) -> None:
-        async with asyncio.timeout(60):
-            while len(self.called) < times:
-                await asyncio.sleep(0)
+        await until(lambda: len(self.called) >= times, interval_s=0)
 
 
 async def test_one_pass_handles_all_workers_of_a_queue_before_it_ends_their_turns() -> None:
@@ -125,9 +124,7 @@ async def test_event_loop_stall_is_recorded_with_its_duration() -> None:
     stalls = LoopLagHistogram(clock.monotonic)
     stalls.watch(clock.monotonic())
     clock.advance(SAMPLE_INTERVAL_S + 0.007)
-    async with asyncio.timeout(60):
-        while not sum(stalls.counts):
-            await asyncio.sleep(0.001)
+    await until(lambda: sum(stalls.counts))
     assert str(stalls) == "< 10 ms: 1"
 
 
@@ -138,6 +135,5 @@ async def test_frequent_stalls_are_reported_once() -> None:
         for times in range(1, FREQUENT_LAG_COUNT + 3):
             stalls.watch(clock.monotonic())
             clock.advance(SAMPLE_INTERVAL_S + 0.003)
-            while sum(stalls.counts) < times:
-                await asyncio.sleep(0.001)
+            await until(lambda times=times: sum(stalls.counts) >= times)
     assert said == [FREQUENT_LAG_COUNT]

@@ -10,6 +10,7 @@ import pytest
 from blumfeld.concurrency import budgets
 from blumfeld.concurrency.time_slicing import TimeSlicer
 from blumfeld.env.clock import ManualClock
+from tests.waiting import until
 
 
 class Harness:
@@ -25,9 +26,7 @@ class Harness:
             yield
 
     async def until_done(self, count: int) -> None:
-        async with asyncio.timeout(60):
-            while len(self.done) < count:
-                await asyncio.sleep(0)
+        await until(lambda: len(self.done) >= count, interval_s=0)
 
 
 async def test_short_work_completes_synchronously() -> None:

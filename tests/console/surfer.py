@@ -20,6 +20,7 @@ from blumfeld.console.console import Console
 from blumfeld.env.environment import Env
 from blumfeld.security.client_security import PLAINTEXT_SECURITY, client_security_from_properties
 from blumfeld.testing import unique_name
+from tests.waiting import until
 
 ORIGIN = "http://127.0.0.1:9080"
 
@@ -129,10 +130,14 @@ class Surfer:
 
     async def until(self, url: str, holds: Callable[[Page], object]) -> Page:
         """Reload a page until the predicate holds."""
-        async with asyncio.timeout(60):
-            while not holds(page := await self.get(url)):
-                await asyncio.sleep(0.05)
-        return page
+        pages: list[Page] = []
+
+        async def reload_and_check() -> object:
+            pages[:] = [await self.get(url)]
+            return holds(pages[0])
+
+        await until(reload_and_check, f"{url} has the expected content", interval_s=0.05, details=lambda: pages[0].text)
+        return pages[0]
 
 
 @asynccontextmanager

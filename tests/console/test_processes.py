@@ -17,8 +17,8 @@ import pytest
 
 from blumfeld.testing import Cluster
 from tests.cli.shell import TIMEOUT_S, blumfeld, environment
-from tests.cluster_e2e.helpers import wait_until
 from tests.launch.brokers import running
+from tests.waiting import wait_until
 
 
 def get(url: str, path: str = "/topics") -> tuple[int, str]:
@@ -65,14 +65,14 @@ def test_console_starts_restarts_on_the_same_port_and_stops_with_the_broker(tmp_
         url = json.loads((tmp_path / "ready").read_text())["console"]
         assert f"console  {url}" in broker.output
         topic = broker.kafka.topic()
-        wait_until(lambda: topic in get(url)[1], "the new topic is listed", TIMEOUT_S)
+        wait_until(lambda: topic in get(url)[1], "the new topic is listed")
         (console,) = consoles(broker.process.pid)
         os.kill(console, signal.SIGKILL)
         assert get(url)[0] == 200  # the connection waits for the restarted console
-        wait_until(lambda: topic in get(url)[1], "the restarted console lists the topic", TIMEOUT_S)
+        wait_until(lambda: topic in get(url)[1], "the restarted console lists the topic")
         (again,) = consoles(broker.process.pid)
         assert again != console
-    wait_until(lambda: not Path(f"/proc/{again}").exists(), "the console process has exited", TIMEOUT_S)
+    wait_until(lambda: not Path(f"/proc/{again}").exists(), "the console process has exited")
     with pytest.raises(ConnectionRefusedError):
         get(url)
 

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
 
@@ -12,6 +11,7 @@ import pytest
 
 from blumfeld.testing import Cluster, unique_name
 from blumfeld.testing.control_client import Control
+from tests.waiting import until, wait_until
 
 TIMEOUT_S = 90.0
 LOST_RESPONSE, LEADER_MOVE, REBALANCE = 0, 1, 0
@@ -39,13 +39,6 @@ def chaos(cluster: Cluster, seed: int) -> Iterator[list[str]]:
         yield faults
     finally:
         faults += [fault["fault"] for fault in port.call("chaos/stop")["faults"]]
-
-
-def until(condition: Callable[[], object]) -> Iterator[None]:
-    deadline = time.monotonic() + TIMEOUT_S
-    while not condition():
-        assert time.monotonic() < deadline
-        yield
 
 
 def produce_confluent(settings: dict[str, Any], topic: str) -> None:
@@ -140,11 +133,15 @@ def test_a_confluent_consumer_rejoins_after_a_rebalance(cluster: Cluster, settin
     with chaos(cluster, seed) as faults:
         consumer = Consumer({**cluster.clients.confluent, **manual, **settings})
         consumer.subscribe([topic])
-        for _ in until(lambda: cluster.kafka.committed(group)):
+
+        def poll_and_commit() -> object:
             if (message := consumer.poll(0.05)) is not None and not message.error():
                 seen.append(message.value())
                 with suppress(KafkaException):
                     consumer.commit(message, asynchronous=False)
+            return cluster.kafka.committed(group)
+
+        wait_until(poll_and_commit, "an offset is committed", timeout_s=TIMEOUT_S)
         consumer.close()
     assert len(seen) == 1 + faults.count("rebalance")
     assert "rebalance" in faults or seed != REBALANCE
@@ -160,11 +157,15 @@ async def test_an_aiokafka_consumer_rejoins_after_a_rebalance(cluster: Cluster, 
     manual = {"group_id": group, "auto_offset_reset": "earliest", "enable_auto_commit": False}
     with chaos(cluster, seed) as faults:
         async with AIOKafkaConsumer(topic, **cluster.clients.aiokafka, **manual) as consumer:
-            for _ in until(lambda: cluster.kafka.committed(group)):
+
+            async def poll_and_commit() -> object:
                 if records := await consumer.getmany(timeout_ms=50):
-                    seen += records
+                    seen.extend(records)
                     with suppress(CommitFailedError):
                         await consumer.commit()
+                return cluster.kafka.committed(group)
+
+            await until(poll_and_commit, "an offset is committed", timeout_s=TIMEOUT_S)
     assert len(seen) == 1 + faults.count("rebalance")
 
 
@@ -178,10 +179,14 @@ def test_a_kafka_python_consumer_rejoins_after_a_rebalance(cluster: Cluster, see
     manual = {"group_id": group, "auto_offset_reset": "earliest", "enable_auto_commit": False}
     with chaos(cluster, seed) as faults:
         consumer = KafkaConsumer(topic, **cluster.clients.kafka_python, **manual)
-        for _ in until(lambda: cluster.kafka.committed(group)):
+
+        def poll_and_commit() -> object:
             if consumer.poll(timeout_ms=50):
                 with suppress(CommitFailedError):
                     consumer.commit()
+            return cluster.kafka.committed(group)
+
+        wait_until(poll_and_commit, "an offset is committed", timeout_s=TIMEOUT_S)
         consumer.close()
     assert "rebalance" in faults or seed != REBALANCE
 
@@ -198,9 +203,11 @@ def test_an_exactly_once_processor_writes_each_result_once(cluster: Cluster, see
         producer.init_transactions(TIMEOUT_S)
         consumer = Consumer({**cluster.clients.confluent, **manual})
         consumer.subscribe([source])
-        for _ in until(lambda: cluster.kafka.committed(group) == {(source, 0): 2}):
+
+        def process_next() -> None:
+            nonlocal consumer
             if (message := consumer.poll(0.05)) is None or message.error():
-                continue
+                return
             producer.begin_transaction()
             producer.produce(results, message.value())
             try:
@@ -214,6 +221,12 @@ def test_an_exactly_once_processor_writes_each_result_once(cluster: Cluster, see
                 consumer.close()  # start again from the committed offset
                 consumer = Consumer({**cluster.clients.confluent, **manual})
                 consumer.subscribe([source])
+
+        wait_until(
+            lambda: cluster.kafka.committed(group) == {(source, 0): 2} or process_next(),
+            "the offsets are committed",
+            timeout_s=TIMEOUT_S,
+        )
         consumer.close()
     cluster.kafka.assert_produced(results, "b", read_committed=True, timeout=TIMEOUT_S)
     assert [record.value for record in cluster.kafka.consume(results, read_committed=True)] == [b"a", b"b"]

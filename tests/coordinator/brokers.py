@@ -29,6 +29,7 @@ from blumfeld.protocol.messages.join_group import JoinGroupRequest, JoinGroupRes
 from blumfeld.protocol.messages.sync_group import SyncGroupRequest, SyncGroupResponse
 from blumfeld.protocol.schema import Request, Response
 from tests.cluster.fake_cluster import FakeBroker, FakeCluster
+from tests.waiting import until
 
 PARTITIONS = 3
 SETTINGS = {
@@ -162,9 +163,7 @@ class Brokers:
 
     async def loaded(self, node_id: int) -> None:
         """Wait until the broker has loaded its coordinator partitions."""
-        async with asyncio.timeout(60):
-            while self.groups[node_id].runtime.is_loading:
-                await asyncio.sleep(0)
+        await until(lambda: not self.groups[node_id].runtime.is_loading, interval_s=0)
 
     async def joined(
         self, group_id: str = "g", *, node_id: int = 1, instance_id: str | None = None, connection_id: int = 1

@@ -19,6 +19,7 @@ from blumfeld.protocol.messages.init_producer_id import InitProducerIdRequest
 from blumfeld.protocol.messages.list_transactions import ListTransactionsRequest
 from tests.cluster.fake_cluster import TOPIC
 from tests.coordinator.brokers import Brokers
+from tests.waiting import until
 
 Make = Callable[..., Brokers]
 
@@ -171,9 +172,7 @@ async def test_transactions_fail_over_to_another_broker(make_brokers: Make) -> N
     brokers.world.change(index, TRANSACTIONS_TOPIC, replicas=[1, 2], leader=1, isr=[1])
     brokers.replicate()
     brokers.world.change(index, TRANSACTIONS_TOPIC, replicas=[1, 2], leader=2, isr=[1, 2])
-    async with asyncio.timeout(60):
-        while brokers.transactions[2].runtime.is_loading:
-            await asyncio.sleep(0)
+    await until(lambda: not brokers.transactions[2].runtime.is_loading, interval_s=0)
     assert (await state(brokers, 1)).error_code == ErrorCode.NOT_COORDINATOR
     found = await state(brokers, 2)
     assert (found.transaction_state, found.producer_id) == ("Ongoing", producer.producer_id)

@@ -33,6 +33,7 @@ from blumfeld.storage.directories.checkpoint import META_PROPERTIES, decode_prop
 from tests.crash.history import Fault, History
 from tests.crash.links import HOST
 from tests.crash.proxied import Node, ProxiedCluster
+from tests.waiting import WaitFailed, wait_until
 
 KINDS = (
     "kill",
@@ -105,7 +106,7 @@ class Nemesis:
                 node.wait_ready()
             except StartFailed as error:
                 self._history.broken.append(f"broker {node.id}: {error}")
-        if not self._wait_for(self._all_vote, JOINED_S):
+        if not self._holds_within(self._all_vote, JOINED_S):
             self._history.broken.append(
                 f"not all nodes are voters after {JOINED_S:g} s; the voters are {sorted(self._voters())}"
             )
@@ -261,7 +262,7 @@ class Nemesis:
     def _is_calm(self, kind: str, condition: Callable[[], bool]) -> bool:
         """Heal all faults and wait for `condition`. If it stays false, postpone this fault type and return False."""
         self._undo(float("inf"))
-        is_calm = self._wait_for(condition, CALM_S)
+        is_calm = self._holds_within(condition, CALM_S)
         self._injected_at = time.monotonic()
         if not is_calm:
             self._remaining_kinds.insert(0, kind)
@@ -290,13 +291,11 @@ class Nemesis:
         quorum = self._describe_quorum()
         return {} if quorum is None else {v.replica_id: v.replica_directory_id for v in quorum.current_voters}
 
-    def _wait_for(self, condition: Callable[[], bool], within_s: float) -> bool:
-        deadline = time.monotonic() + within_s
-        while not condition():
-            if time.monotonic() > deadline:
-                return False
-            time.sleep(0.1)
-        return True
+    def _holds_within(self, condition: Callable[[], bool], within_s: float) -> bool:
+        try:
+            return wait_until(condition, timeout_s=within_s, interval_s=0.1)
+        except WaitFailed:
+            return False
 
     def _all_vote(self) -> bool:
         """Return whether every node is a voter with its current directory ID."""

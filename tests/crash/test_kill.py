@@ -16,6 +16,7 @@ import pytest
 from confluent_kafka import Consumer, KafkaException, Producer
 
 from blumfeld.testing import Cluster
+from tests.waiting import wait_until
 
 KILLS = int(os.environ.get("KILLS", "8"))
 LOAD_S = 0.35
@@ -139,12 +140,12 @@ def test_acknowledged_records_and_offsets_survive_sigkill_under_load(tmp_path: P
             thread.start()
         for _ in range(KILLS):
             acknowledged, commits = [len(p.acknowledged) for p in producers], member.commits
-            _wait_until(
+            wait_until(
                 lambda before=acknowledged: _all_beyond(producers, before), "producers receive new acknowledgements"
             )
-            _wait_until(lambda before=commits: member.commits > before, "the group commits new offsets")
+            wait_until(lambda before=commits: member.commits > before, "the group commits new offsets")
             time.sleep(LOAD_S)
-            _wait_until(lambda: all(p.in_flight for p in producers), "requests are in flight")
+            wait_until(lambda: all(p.in_flight for p in producers), "requests are in flight")
             cluster.broker.kill()
             known = dict(member.committed)
             cluster.broker.restart()
@@ -154,7 +155,7 @@ def test_acknowledged_records_and_offsets_survive_sigkill_under_load(tmp_path: P
             producer.finish()
             assert not producer.failed, producer.failed[:5]
         ends = cluster.kafka.offsets(exact)
-        _wait_until(
+        wait_until(
             lambda: all(member.committed.get(p, 0) == end for p, end in ends.items()),
             "the group has committed the end offsets",
         )
@@ -169,10 +170,3 @@ def test_acknowledged_records_and_offsets_survive_sigkill_under_load(tmp_path: P
 
 def _all_beyond(producers: list[NumberedProducer], counts: list[int]) -> bool:
     return all(len(p.acknowledged) > count for p, count in zip(producers, counts, strict=True))
-
-
-def _wait_until(condition: Any, what: str, timeout_s: float = 60) -> None:
-    deadline = time.monotonic() + timeout_s
-    while not condition():
-        assert time.monotonic() < deadline, f"Timed out waiting until {what}"
-        time.sleep(0.01)

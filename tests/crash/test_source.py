@@ -8,9 +8,9 @@ from contextlib import closing
 from confluent_kafka import Consumer, KafkaException, TopicPartition
 
 from blumfeld.testing import Cluster
-from tests.cluster_e2e.helpers import wait_until
 from tests.cluster_e2e.test_groups import coordinator
 from tests.crash.transformers.source import Source
+from tests.waiting import wait_until
 
 GROUP = "processor"
 CONFIG = {"offsets.topic.num.partitions": "1", "offsets.commit.timeout.ms": "1000"}

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -11,6 +10,7 @@ import pytest
 from tests.crash import transforming
 from tests.crash.history import History, Transaction
 from tests.crash.transforming import Transformers
+from tests.waiting import wait_until
 
 FAKE_PROCESSOR = """
 import time
@@ -40,10 +40,7 @@ def test_processor_output_is_recorded_and_a_silent_processor_is_restarted(
     history = History()
     transformer = Transformers(history, tmp_path / "log", "aiokafka", 2, "servers", "source", "target", 3)
     transformer.start()
-    deadline = time.monotonic() + 60
-    while len(begun) < 2:
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
+    wait_until(lambda: len(begun) >= 2)
     transformer.finish()
     found, other = history.transformers
     assert found.transactions == [

@@ -6,7 +6,6 @@ The node formats its own directory, or starts on the data directory of a stopped
 from __future__ import annotations
 
 import subprocess
-import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
@@ -14,6 +13,7 @@ from blumfeld.node.plan import PLAN_FILE, Plan
 from blumfeld.node.ports import free_port
 from tests.interop.java import class_path
 from tests.interop.java_classes import class_archive_options
+from tests.waiting import wait_until
 
 CLUSTER_ID = "AAAAAAAAQAC5AAAAAAAAAA"
 START_TIMEOUT_S = 300
@@ -76,11 +76,14 @@ class KafkaServer:
         self._process.wait()
 
     def _wait_until_started(self, process: subprocess.Popen[bytes]) -> None:
-        deadline = time.monotonic() + START_TIMEOUT_S
-        while STARTED not in self._log.read_text():
-            if process.poll() is not None or time.monotonic() > deadline:
-                raise RuntimeError(f"Apache Kafka did not start:\n{self._log.read_text()[-2000:]}")
-            time.sleep(0.05)
+        wait_until(
+            lambda: STARTED in self._log.read_text(),
+            "Apache Kafka has started",
+            timeout_s=START_TIMEOUT_S,
+            interval_s=0.05,
+            processes=[process],
+            details=lambda: self._log.read_text()[-2000:],
+        )
 
 
 class ApacheKafka:

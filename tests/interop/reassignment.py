@@ -5,8 +5,8 @@ from __future__ import annotations
 from blumfeld.protocol.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest
 from blumfeld.protocol.messages.elect_leaders import ElectLeadersRequest
 from blumfeld.protocol.messages.metadata import MetadataRequest
-from tests.cluster_e2e.helpers import wait_until
 from tests.raw import Raw
+from tests.waiting import wait_until
 
 TIMEOUT_S = 60.0
 
@@ -19,7 +19,7 @@ def reassign_topic(address: str, topic: str, replicas: list[int]) -> None:
             request = MetadataRequest(topics=[MetadataRequest.Topic(name=topic)])
             return {found.partition_index: found.leader_id for found in raw.ask(request, 9).topics[0].partitions}
 
-        wait_until(lambda: bool(leaders()), f"topic {topic} exists", TIMEOUT_S)
+        wait_until(lambda: bool(leaders()), f"topic {topic} exists")
         indexes = sorted(leaders())
         wanted = AlterPartitionReassignmentsRequest.Topic
         places = [wanted.Partition(partition_index=index, replicas=replicas) for index in indexes]
@@ -33,4 +33,4 @@ def reassign_topic(address: str, topic: str, replicas: list[int]) -> None:
             raw.ask(election, 2)
             return set(leaders().values()) == {replicas[0]}
 
-        wait_until(elect_and_check, f"broker {replicas[0]} leads {topic}", TIMEOUT_S)
+        wait_until(elect_and_check, f"broker {replicas[0]} leads {topic}")

@@ -7,7 +7,7 @@ import pytest
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import unique_name
 from tests.interop.clients.interface import Client
-from tests.interop.test_groups import wait_for
+from tests.waiting import wait_until
 
 
 def test_create_describe_list_and_delete_topic(client: Client) -> None:
@@ -20,7 +20,7 @@ def test_create_describe_list_and_delete_topic(client: Client) -> None:
     assert config["cleanup.policy"] == "compact"
     assert config["max.message.bytes"] == "1048588"
     client.delete_topic(name)
-    wait_for(lambda: name not in client.list_topics(), "the topic is deleted")
+    wait_until(lambda: name not in client.list_topics(), "the topic is deleted")
 
 
 def test_creating_an_existing_topic_fails(client: Client) -> None:
@@ -43,7 +43,7 @@ def test_describe_cluster(client: Client) -> None:
 def test_list_and_describe_groups(client: Client, durable_broker: Cluster) -> None:
     topic, group = durable_broker.kafka.topic(), unique_name("seen")
     member = client.join(group, topic)
-    wait_for(lambda: bool(member.assignment()), "the member has its assignment")
+    wait_until(lambda: bool(member.assignment()), "the member has its assignment")
     assert group in client.groups()
     assert client.group_members(group) == 1
     member.close()

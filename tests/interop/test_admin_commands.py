@@ -9,18 +9,10 @@ from typing import Any, cast
 import pytest
 
 from tests.cli.shell import Shell
-from tests.cli.test_operations import (
-    VALUES,
-    consumed,
-    create,
-    partitions,
-    replicas,
-    run_suggestion,
-    until,
-    wait_for_problems,
-)
+from tests.cli.test_operations import VALUES, consumed, create, partitions, replicas, run_suggestion, wait_for_problems
 from tests.interop.java import require_java
 from tests.interop.kafka import SHORT_SESSION, ApacheKafka, free_ports
+from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.java, pytest.mark.full]
 
@@ -40,17 +32,17 @@ def test_admin_commands_reassign_reconfigure_and_repair_apache_kafka(tmp_path: P
         second = ApacheKafka(tmp_path / "2", jars, ports=(port, unused), properties=broker_only, standalone=False)
         with second:
             shell = Shell(cast("Any", SimpleNamespace(bootstrap_servers=first.bootstrap_servers)))
-            until(lambda: len(shell.json("brokers")) == 2)
+            wait_until(lambda: len(shell.json("brokers")) == 2)
             create(shell, "orders", "1", 2)
             create(shell, "single", "2")
             shell("consume", "orders", "--group", "kitchen", "--from-start", "-n", "1")
             run_suggestion(wait_for_problems(shell, "internal-topics")["internal-topics"])
             shell("reassign", "-t", "orders", "-r", "2", "--throttle", "10M", "--execute")
             assert sorted(replicas(shell, "orders")) == [[1, 2], [2, 1]]
-            until(lambda: shell.json("describe", "orders")["configs"] == {})
+            wait_until(lambda: shell.json("describe", "orders")["configs"] == {})
             shell("reassign", "-t", "orders", "--replicas", "2,1", "--execute", "--no-wait")
             shell("elect-leaders", "--all")
-            until(lambda: [each["leader"] for each in partitions(shell, "orders")] == [2, 2])
+            wait_until(lambda: [each["leader"] for each in partitions(shell, "orders")] == [2, 2])
             altered = shell.json("topics", "alter", "orders", "-c", "retention.ms=3600000", "-p", "3")
             assert altered == {"topic": "orders", "partitions": 3, "configs": {"retention.ms": "3600000"}}
             for broker in ("2", "--all"):

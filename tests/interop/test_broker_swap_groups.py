@@ -17,7 +17,7 @@ from tests.interop.clients.interface import TIMEOUT_S, Member, ProducerRecord
 from tests.interop.java import require_java
 from tests.interop.kafka import ApacheKafka
 from tests.interop.test_broker_swap import blumfeld_broker, unexpected_errors
-from tests.interop.test_groups import wait_for
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.java
 
@@ -34,9 +34,9 @@ class Scenario:
         with Kafka(servers, timeout_s=TIMEOUT_S) as kafka:
             kafka.topic(TOPIC, partitions=6)
         self.members = [self.client.join(GROUP, TOPIC, instance="one" if n == 0 else None) for n in range(3)]
-        wait_for(lambda: self._is_shared(2), "three members have partitions")
+        wait_until(lambda: self._is_shared(2), "three members have partitions")
         self.client.produce(TOPIC, [ProducerRecord(b"%d" % n, partition=n % 6) for n in range(12)])
-        wait_for(lambda: self._count() == 12, "12 records are consumed")
+        wait_until(lambda: self._count() == 12, "12 records are consumed")
         for member in self.members:
             member.commit(wait=True)
         self.had = [member.assignment() for member in self.members]
@@ -51,15 +51,15 @@ class Scenario:
     def verify_after_swap(self) -> None:
         """Check on the new broker that assignments are unchanged, nothing is reread, and rebalances work."""
         self.client.produce(TOPIC, [ProducerRecord(b"%d" % n, partition=n % 6) for n in range(12, 24)])
-        wait_for(lambda: self._count() == 24, "24 records are consumed")
+        wait_until(lambda: self._count() == 24, "24 records are consumed")
         time.sleep(2)
         assert [member.assignment() for member in self.members] == self.had
         assert self._count() == 24, "records were consumed twice"
         newcomer: Member = self.client.join(GROUP, TOPIC)
         self.members.append(newcomer)
-        wait_for(lambda: self._is_shared(1), "four members have partitions")
+        wait_until(lambda: self._is_shared(1), "four members have partitions")
         self.members.pop(1).close()
-        wait_for(lambda: self._is_shared(1), "the remaining three members have all partitions")
+        wait_until(lambda: self._is_shared(1), "the remaining three members have all partitions")
         assert self.client.committed(GROUP, TOPIC).keys() == set(range(6))
         for member in self.members:
             member.close()

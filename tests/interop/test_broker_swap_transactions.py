@@ -11,13 +11,13 @@ import pytest
 
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import Kafka
-from tests.cluster_e2e.helpers import wait_until
 from tests.interop.clients.interface import TIMEOUT_S
 from tests.interop.clients.transactions import ConfluentTransactions, Fenced, read_with_confluent
 from tests.interop.java import require_java
 from tests.interop.kafka import ApacheKafka
 from tests.interop.test_broker_swap import blumfeld_broker
 from tests.interop.test_java_tools import DUMP, tool
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.java
 
@@ -64,7 +64,7 @@ class Scenario:
 
     def _assert_committed(self, values: list[bytes]) -> None:
         """Wait for the transaction markers, which a broker writes after its EndTxn response, and compare the values."""
-        wait_until(lambda: len(self._seen()) >= len(values), f"{len(values)} records are committed", TIMEOUT_S)
+        wait_until(lambda: len(self._seen()) >= len(values), f"{len(values)} records are committed")
         assert self._seen() == values
 
     def _seen(self) -> list[bytes]:

@@ -8,8 +8,9 @@ from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import unique_name
 from tests.interop.clients.confluent import ConfluentConsumerProtocol
 from tests.interop.clients.interface import TIMEOUT_S, ProducerRecord
-from tests.interop.test_groups import PARTITIONS, owned_once, wait_for
+from tests.interop.test_groups import PARTITIONS, owned_once
 from tests.interop.test_transactions import coordinator_of
+from tests.waiting import wait_until
 
 
 def test_members_keep_consuming_after_coordinator_is_killed() -> None:
@@ -17,19 +18,19 @@ def test_members_keep_consuming_after_coordinator_is_killed() -> None:
         topic, group = cluster.kafka.topic(partitions=PARTITIONS), unique_name("group")
         client = ConfluentConsumerProtocol(cluster.bootstrap_servers)
         members = [client.join(group, topic) for _ in range(2)]
-        wait_for(
+        wait_until(
             lambda: owned_once(members, topic) and all(m.assignment() for m in members), "both members have partitions"
         )
         client.produce(topic, [ProducerRecord(b"%d" % n, partition=n % PARTITIONS) for n in range(30)])
-        wait_for(lambda: sum(len(m.received()) for m in members) == 30, "30 records are consumed")
+        wait_until(lambda: sum(len(m.received()) for m in members) == 30, "30 records are consumed")
         for member in members:
             member.commit(wait=True)
         had = [member.assignment() for member in members]
         cluster.brokers[coordinator_of(cluster.kafka, group, 0)].kill()
         client.produce(topic, [ProducerRecord(b"%d" % n, partition=n % PARTITIONS) for n in range(30, 60)])
-        wait_for(lambda: sum(len(m.received()) for m in members) == 60, "60 records are consumed")
+        wait_until(lambda: sum(len(m.received()) for m in members) == 60, "60 records are consumed")
         members.append(client.join(group, topic))
-        wait_for(
+        wait_until(
             lambda: owned_once(members, topic) and all(m.assignment() for m in members),
             "each of three members has one partition",
         )

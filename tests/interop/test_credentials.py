@@ -8,7 +8,6 @@ from __future__ import annotations
 import ssl
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import cached_property
@@ -36,6 +35,7 @@ from tests.certificates import LOCAL_HOSTS
 from tests.interop.clients.interface import TIMEOUT_S
 from tests.interop.java_tools import JavaTools, ToolFailed
 from tests.secured_broker import PASSWORD, USER, SecuredBroker, jaas
+from tests.waiting import wait_until
 
 
 class Broker(SecuredBroker):
@@ -69,11 +69,12 @@ def authentication_error(settings: dict[str, Any]) -> str:
     client = AdminClient({**settings, "error_cb": errors.append})
     with pytest.raises(KafkaException):
         client.list_topics(timeout=1)
-    deadline = time.monotonic() + TIMEOUT_S
-    while not (failures := [error for error in errors if error.code() == KafkaError._AUTHENTICATION]):
-        assert time.monotonic() < deadline, errors
+
+    def failures() -> list[KafkaError]:
         client.poll(0.1)
-    return failures[0].str()
+        return [error for error in errors if error.code() == KafkaError._AUTHENTICATION]
+
+    return wait_until(failures, "authentication fails", details=lambda: errors)[0].str()
 
 
 def test_password_change_affects_only_new_connections(guarded: Broker) -> None:

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
@@ -14,16 +13,10 @@ from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import unique_name
 from tests.interop.clients.all import GROUP_CLIENTS
 from tests.interop.clients.interface import TIMEOUT_S, Client, Member, ProducerRecord
+from tests.waiting import wait_until
 
 ROOT = Path(__file__).parents[2]
 PARTITIONS = 3
-
-
-def wait_for(condition: Callable[[], bool], what: str, timeout_s: float = TIMEOUT_S) -> None:
-    deadline = time.monotonic() + timeout_s
-    while not condition():
-        assert time.monotonic() < deadline, f"timed out waiting until {what}"
-        time.sleep(0.03)
 
 
 def owned_once(members: Sequence[Member], topic: str) -> bool:
@@ -58,12 +51,12 @@ def test_each_partition_is_owned_by_exactly_one_member(
         durable_broker.kafka.wait_for_assignment(group, members=size, timeout=TIMEOUT_S)
         assert client.group_members(group) == size
         idle = max(0, size - PARTITIONS)
-        wait_for(
+        wait_until(
             lambda: owned_once(members, topic) and sum(not m.assignment() for m in members) == idle,
             f"each partition is owned once, {idle} members are idle",
         )
         client.produce(topic, [ProducerRecord(str(n).encode(), partition=n % PARTITIONS) for n in range(30)])
-        wait_for(
+        wait_until(
             lambda: sorted(int(r.value or b"-1") for m in members for r in m.received()) == list(range(30)),
             "every record is consumed exactly once",
         )
@@ -74,23 +67,23 @@ def test_each_partition_is_owned_by_exactly_one_member(
 
 def test_joining_and_leaving_rebalance_partitions(client: Client, topic: str, group: str) -> None:
     first = client.join(group, topic)
-    wait_for(lambda: owned_once([first], topic), "the first member owns all partitions")
+    wait_until(lambda: owned_once([first], topic), "the first member owns all partitions")
     second = client.join(group, topic)
-    wait_for(
+    wait_until(
         lambda: owned_once([first, second], topic) and bool(first.assignment() and second.assignment()),
         "both members have partitions",
     )
     second.close()
-    wait_for(lambda: owned_once([first], topic), "the first member owns all partitions again")
+    wait_until(lambda: owned_once([first], topic), "the first member owns all partitions again")
     first.close()
-    wait_for(lambda: client.group_members(group) == 0, "the group is empty")
+    wait_until(lambda: client.group_members(group) == 0, "the group is empty")
 
 
 def test_partitions_of_a_killed_member_are_reassigned(
     client: Client, durable_broker: Cluster, topic: str, group: str
 ) -> None:
     survivor = client.join(group, topic)
-    wait_for(lambda: owned_once([survivor], topic), "the first member owns all partitions")
+    wait_until(lambda: owned_once([survivor], topic), "the first member owns all partitions")
     arguments = [client.name, durable_broker.bootstrap_servers, group, topic, "6000"]
     with subprocess.Popen(
         [sys.executable, "-m", "tests.interop.clients.victim", *arguments],
@@ -100,7 +93,7 @@ def test_partitions_of_a_killed_member_are_reassigned(
         assert victim.stdout is not None
         assert victim.stdout.readline() == b"assigned\n"
         victim.kill()
-    wait_for(lambda: owned_once([survivor], topic), "the surviving member owns all partitions")
+    wait_until(lambda: owned_once([survivor], topic), "the surviving member owns all partitions")
     survivor.close()
 
 
@@ -108,13 +101,13 @@ def test_partitions_of_a_killed_member_are_reassigned(
 def test_group_without_offsets_follows_auto_offset_reset(client: Client, topic: str, group: str, reset: str) -> None:
     client.produce(topic, [ProducerRecord(b"old", partition=0) for _ in range(3)])
     member = client.join(group, topic, reset=reset)
-    wait_for(lambda: bool(member.assignment()), "the member has its assignment")
+    wait_until(lambda: bool(member.assignment()), "the member has its assignment")
 
     def hears_of_new_ones() -> bool:
         client.produce(topic, [ProducerRecord(b"new", partition=0)])
         return any(record.value == b"new" for record in member.received())
 
-    wait_for(hears_of_new_ones, "a new record is consumed")
+    wait_until(hears_of_new_ones, "a new record is consumed")
     old = [record.offset for record in member.received() if record.value == b"old"]
     assert old == ([0, 1, 2] if reset == "earliest" else [])
     member.close()
@@ -122,7 +115,7 @@ def test_group_without_offsets_follows_auto_offset_reset(client: Client, topic: 
 
 def test_static_member_regains_its_assignment_after_restart(client: Client, topic: str, group: str) -> None:
     first, second = (client.join(group, topic, instance=name) for name in ("one", "two"))
-    wait_for(
+    wait_until(
         lambda: owned_once([first, second], topic) and bool(first.assignment() and second.assignment()),
         "both members have partitions",
     )
@@ -130,8 +123,8 @@ def test_static_member_regains_its_assignment_after_restart(client: Client, topi
     second.close()
     assert client.group_members(group) == 2  # a static member stays in the group until its session expires
     again = client.join(group, topic, instance="two")
-    wait_for(lambda: again.assignment() == had, "the restarted member has its previous partitions")
-    wait_for(lambda: owned_once([first, again], topic), "the other member has kept its partitions")
+    wait_until(lambda: again.assignment() == had, "the restarted member has its previous partitions")
+    wait_until(lambda: owned_once([first, again], topic), "the other member has kept its partitions")
     again.close()
     first.close()
 
@@ -142,16 +135,16 @@ def test_cooperative_rebalance_on_join_and_leave(
 ) -> None:
     client = kind(durable_broker.bootstrap_servers)
     first = client.join(group, topic, cooperates=True)
-    wait_for(lambda: owned_once([first], topic), "the first member owns all partitions")
+    wait_until(lambda: owned_once([first], topic), "the first member owns all partitions")
     others = [client.join(group, topic, cooperates=True) for _ in range(2)]
     members = [first, *others]
-    wait_for(
+    wait_until(
         lambda: owned_once(members, topic) and all(len(m.assignment()) == 1 for m in members),
         "each member owns one partition",
     )
     others[0].close()
     members.remove(others[0])
-    wait_for(lambda: owned_once(members, topic), "the remaining members own all partitions")
+    wait_until(lambda: owned_once(members, topic), "the remaining members own all partitions")
     for member in members:
         member.close()
 
@@ -160,13 +153,13 @@ def test_cooperative_rebalance_on_join_and_leave(
 def test_new_member_resumes_from_committed_offset(client: Client, topic: str, group: str, wait: bool) -> None:
     client.produce(topic, [ProducerRecord(str(n).encode(), partition=0) for n in range(10)])
     first = client.join(group, topic)
-    wait_for(lambda: len(first.received()) == 10, "10 records are consumed")
+    wait_until(lambda: len(first.received()) == 10, "10 records are consumed")
     first.commit(wait=wait)
-    wait_for(lambda: client.committed(group, topic).get(0) == 10, "the offset is committed")
+    wait_until(lambda: client.committed(group, topic).get(0) == 10, "the offset is committed")
     first.close()
     client.produce(topic, [ProducerRecord(str(n).encode(), partition=0) for n in range(10, 15)])
     second = client.join(group, topic)
-    wait_for(lambda: len(second.received()) >= 5, "the next 5 records are consumed")
+    wait_until(lambda: len(second.received()) >= 5, "the next 5 records are consumed")
     assert [record.value for record in second.received()] == [str(n).encode() for n in range(10, 15)]
     second.close()
 
@@ -178,17 +171,17 @@ def test_offsets_and_groups_survive_broker_restart(kind: type[Client], tmp_path:
         client = kind(cluster.bootstrap_servers)
         client.produce(topic, [ProducerRecord(str(n).encode(), partition=n % PARTITIONS) for n in range(30)])
         member = client.join(group, topic)
-        wait_for(lambda: len(member.received()) == 30, "30 records are consumed")
+        wait_until(lambda: len(member.received()) == 30, "30 records are consumed")
         member.commit(wait=True)
         cluster.broker.restart()
         client.produce(topic, [ProducerRecord(str(n).encode(), partition=n % PARTITIONS) for n in range(30, 45)])
-        wait_for(
+        wait_until(
             lambda: {int(r.value or b"-1") for r in member.received()} >= set(range(45)),
             "the member resumes after the restart",
         )
         assert client.committed(group, topic) == dict.fromkeys(range(PARTITIONS), 10)
         member.close()
         follower = client.join(group, topic)
-        wait_for(lambda: len(follower.received()) >= 15, "a new member resumes from the committed offsets")
+        wait_until(lambda: len(follower.received()) >= 15, "a new member resumes from the committed offsets")
         assert sorted(int(r.value or b"-1") for r in follower.received()) == list(range(30, 45))
         follower.close()

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterator
+from functools import partial
 
 import pytest
 
@@ -11,11 +11,11 @@ from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import unique_name
 from tests.interop.java_program import JavaProgram
 from tests.interop.java_tools import JavaTools
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.java
 
 GROUPS = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand"
-TIMEOUT_S = 60.0
 
 
 class JavaMembers:
@@ -41,10 +41,8 @@ class JavaMembers:
         return list(self._program.ask("failed"))
 
     def wait(self, condition: Callable[[dict[str, list[str]]], bool], what: str) -> None:
-        deadline = time.monotonic() + TIMEOUT_S
-        while not condition(owned := self._program.ask("owned")):
-            assert time.monotonic() < deadline, f"timed out waiting until {what}: {owned} {self.failures}"
-            time.sleep(0.05)
+        owned = partial(self._program.ask, "owned")
+        wait_until(lambda: condition(owned()), what, interval_s=0.05, details=lambda: f"{owned()} {self.failures}")
 
 
 def shared(topic: str, partitions: int) -> Callable[[dict[str, list[str]]], bool]:

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from blumfeld.testing import Kafka
-from tests.cluster_e2e.helpers import wait_until
 from tests.interop.java_tools import JavaTools
 from tests.interop.test_mixed_cluster import READY_S, Ports, ours
 from tests.interop.test_raft import HOST, NAME
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.java
 

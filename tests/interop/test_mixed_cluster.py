@@ -18,12 +18,13 @@ from blumfeld.launch.process import BrokerProcess
 from blumfeld.node.ports import free_port
 from blumfeld.testing import Kafka
 from tests.certificates import Certificates
-from tests.cluster_e2e.helpers import wait_for_markers, wait_until
+from tests.cluster_e2e.helpers import wait_for_markers
 from tests.interop.clients.transactions import read_with_kafka_python
 from tests.interop.java import java_command, require_java
 from tests.interop.test_java_tools import tool
 from tests.interop.test_raft import CLUSTER_ID, HOST, NAME, kafka_controller
 from tests.launch.trio import plain_users, voters_known_at
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.java
 
@@ -151,7 +152,7 @@ def test_apache_kafka_broker_joins_and_replicates_in_blumfeld_cluster(tmp_path: 
         kafka_broker(tmp_path, ports.properties(tmp_path, THEIRS)) as theirs,
         Kafka(f"{HOST}:{ports[OURS]}", timeout_s=READY_S) as kafka,
     ):
-        wait_until(lambda: nodes(kafka) == {OURS, THEIRS}, "Kafka's broker has joined", READY_S)
+        wait_until(lambda: nodes(kafka) == {OURS, THEIRS}, "Kafka's broker has joined")
         topic = kafka.topic(partitions=4)
         assert set(kafka.leaders(topic).values()) == {OURS, THEIRS}
         for partition in range(4):
@@ -159,13 +160,10 @@ def test_apache_kafka_broker_joins_and_replicates_in_blumfeld_cluster(tmp_path: 
         wait_until(
             lambda: all(sorted(kafka.isr(topic, n)) == [OURS, THEIRS] for n in range(4)),
             "both replicas are in sync",
-            READY_S,
         )
         theirs.terminate()
         theirs.wait(READY_S)
-        wait_until(
-            lambda: set(kafka.leaders(topic).values()) == {OURS}, "the Blumfeld broker leads all partitions", READY_S
-        )
+        wait_until(lambda: set(kafka.leaders(topic).values()) == {OURS}, "the Blumfeld broker leads all partitions")
         assert sorted(record.value or b"" for record in kafka.consume(topic)) == [b"0", b"1", b"2", b"3"]
 
 
@@ -177,7 +175,7 @@ def test_open_transactions_fail_over_from_apache_kafka_broker(tmp_path: Path) ->
         kafka_broker(tmp_path, ports.properties(tmp_path, THEIRS)) as theirs,
         Kafka(f"{HOST}:{ports[OURS]}", timeout_s=READY_S) as kafka,
     ):
-        wait_until(lambda: nodes(kafka) == {OURS, THEIRS}, "Kafka's broker has joined", READY_S)
+        wait_until(lambda: nodes(kafka) == {OURS, THEIRS}, "Kafka's broker has joined")
         topic = kafka.topic(partitions=4)
         bootstrap = f"{HOST}:{ports[OURS]},{HOST}:{ports[THEIRS]}"
         producers = {name: Producer({"bootstrap.servers": bootstrap, "transactional.id": name}) for name in "abcdefgh"}
@@ -249,7 +247,6 @@ def test_mixed_cluster_authenticates_nodes_over_sasl_ssl(tmp_path: Path) -> None
         wait_until(
             lambda: set(admin.list_topics(timeout=READY_S).brokers) == {OURS, THEIRS},
             "both brokers are registered",
-            READY_S,
         )
         assert (
             create_topic_error(as_user(tmp_path, "guest", ports[THEIRS])).code()
@@ -302,7 +299,7 @@ def test_added_controller_listener_is_propagated_in_a_mixed_quorum(tmp_path: Pat
             process.start()
             try:
                 process.wait_ready(READY_S)
-                wait_until(partial(leader_knows_listeners, known, ports), "the leader knows the listeners", READY_S)
+                wait_until(partial(leader_knows_listeners, known, ports), "the leader knows the listeners")
             finally:
                 process.stop()
 

@@ -12,13 +12,13 @@ from blumfeld.launch.process import BrokerProcess
 from blumfeld.protocol.messages.add_raft_voter import AddRaftVoterRequest
 from blumfeld.protocol.messages.remove_raft_voter import RemoveRaftVoterRequest
 from blumfeld.storage.directories.checkpoint import META_PROPERTIES, decode_properties
-from tests.cluster_e2e.helpers import wait_until
 from tests.interop.test_java_tools import tool
 from tests.interop.test_mixed_cluster import CONTROLLER, OURS, READY_S, Ports
 from tests.interop.test_raft import CLUSTER_ID, HOST, NAME, kafka_controller
 from tests.launch.test_roles import formatted
 from tests.launch.trio import voters_known_at
 from tests.node.test_raft_manager import ask, voters
+from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.java, pytest.mark.full]
 
@@ -70,13 +70,13 @@ class Quorum:
             str(self.files[node]),
             "add-controller",
         )
-        wait_until(lambda: self.voters() == {CONTROLLER, OURS}, f"node {node} is a voter", READY_S)
+        wait_until(lambda: self.voters() == {CONTROLLER, OURS}, f"node {node} is a voter")
 
     def remove(self, node: int) -> None:
         directory_id = decode_properties((self.directories[node] / META_PROPERTIES).read_bytes())["directory.id"]
         which = ("--controller-id", str(node), "--controller-directory-id", directory_id)
         tool(QUORUM, "--bootstrap-controller", self.bootstrap, "remove-controller", *which)
-        wait_until(lambda: self.voters() == {CONTROLLER, OURS} - {node}, f"node {node} is no longer a voter", READY_S)
+        wait_until(lambda: self.voters() == {CONTROLLER, OURS} - {node}, f"node {node} is no longer a voter")
 
 
 def invalid_change_errors(port: int) -> list[int]:
@@ -109,9 +109,7 @@ def test_apache_kafka_and_blumfeld_controllers_replace_each_other(tmp_path: Path
     options = {"controller_quorum_bootstrap_servers": quorum.bootstrap}
     with kafka_controller(tmp_path / "kafka", quorum.ports[CONTROLLER], "--standalone", **options):
         with quorum.ours():
-            wait_until(
-                lambda: quorum.voters() == {CONTROLLER}, "the Apache Kafka controller is the only voter", READY_S
-            )
+            wait_until(lambda: quorum.voters() == {CONTROLLER}, "the Apache Kafka controller is the only voter")
             errors = invalid_change_errors(quorum.ports[CONTROLLER])
             quorum.add(OURS)
             quorum.remove(CONTROLLER)  # removing the leader makes the Blumfeld controller the leader
@@ -122,7 +120,6 @@ def test_apache_kafka_and_blumfeld_controllers_replace_each_other(tmp_path: Path
             wait_until(
                 lambda: quorum.voters() == {CONTROLLER, OURS},
                 "the Blumfeld controller has joined automatically",
-                READY_S,
             )
             quorum.remove(CONTROLLER)
     assert not quorum.voters() & {CONTROLLER}

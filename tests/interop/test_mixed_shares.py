@@ -11,11 +11,11 @@ from contextlib import ExitStack
 import pytest
 
 from blumfeld.testing import Kafka
-from tests.cluster_e2e.helpers import wait_until
 from tests.interop.clients.shares import Java, set_group_config, take
 from tests.interop.reassignment import reassign_topic
 from tests.interop.test_mixed_cluster import CONTROLLER, OURS, READY_S, THEIRS, Ports, kafka_broker, nodes, ours
 from tests.interop.test_raft import HOST
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.java
 
@@ -46,7 +46,7 @@ def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
         stack.enter_context(kafka_broker(home, {**ports.properties(home, THEIRS), **STATES}))
         found = f"{HOST}:{ports[OURS]},{HOST}:{ports[THEIRS]}"
         with Kafka(found, timeout_s=READY_S) as kafka:
-            wait_until(lambda: nodes(kafka) == {OURS, THEIRS}, "both brokers are registered", READY_S)
+            wait_until(lambda: nodes(kafka) == {OURS, THEIRS}, "both brokers are registered")
         yield found
 
 

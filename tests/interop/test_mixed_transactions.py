@@ -16,7 +16,7 @@ from blumfeld.client.admin.transactions import Transactions as TransactionsOf
 from blumfeld.launch.process import BrokerProcess
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 from blumfeld.testing import Kafka
-from tests.cluster_e2e.helpers import wait_for_markers, wait_until
+from tests.cluster_e2e.helpers import wait_for_markers
 from tests.interop.clients.transactions import ConfluentTransactions, Java, Transactions, read_with_confluent
 from tests.interop.reassignment import reassign_topic
 from tests.interop.test_mixed_cluster import (
@@ -31,6 +31,7 @@ from tests.interop.test_mixed_cluster import (
 )
 from tests.interop.test_raft import HOST
 from tests.raw import Raw
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.java
 
@@ -63,7 +64,7 @@ class MixedCluster:
         )
         with Raw(self.servers.split(",")[0], READY_S) as raw:
             assert raw.ask(CreateTopicsRequest(topics=[topic]), 5).topics[0].error_code == 0
-        wait_until(lambda: self.kafka.leaders(name) == {0: replicas[0]}, f"topic {name} has a leader", READY_S)
+        wait_until(lambda: self.kafka.leaders(name) == {0: replicas[0]}, f"topic {name} has a leader")
         return name
 
     def state_of(self, transactional_id: str) -> str:
@@ -82,7 +83,7 @@ def mixed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[MixedCluster]:
         stack.enter_context(kafka_broker(home, ports.properties(home, THEIRS)))
         servers = f"{HOST}:{ports[OURS]},{HOST}:{ports[THEIRS]}"
         kafka = stack.enter_context(Kafka(servers, timeout_s=READY_S))
-        wait_until(lambda: nodes(kafka) == {OURS, THEIRS, PAUSABLE}, "all brokers are registered", READY_S)
+        wait_until(lambda: nodes(kafka) == {OURS, THEIRS, PAUSABLE}, "all brokers are registered")
         ConfluentTransactions(servers, "creates-the-transaction-state-topic").close()
         yield MixedCluster(kafka, servers, process)
 
@@ -153,7 +154,6 @@ def test_prepared_transactions_are_completed_by_the_new_coordinator(
         wait_until(
             lambda end=end, state=state: mixed.state_of(f"{name}-{end}") == state,
             f"the {end} transaction is complete",
-            READY_S,
         )
     for topic in (here, away):
         assert read_with_confluent(mixed.servers, topic, committed=True) == [b"counts"]

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import socket
 import threading
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
 import pytest
 
 from tests.interop.proxy import KEPT_BYTES, RecordingProxy
+from tests.waiting import wait_until
 
 
 def frame(body: bytes) -> bytes:
@@ -49,14 +49,6 @@ def round_trip(port: int, *pieces: bytes) -> bytes:
         while len(response) < sum(map(len, pieces)):
             response += connection.recv(1 << 16)
         return response
-
-
-def wait_until(condition: Callable[[], bool]) -> None:
-    """Wait for `condition`, because the proxy records a frame only after forwarding it."""
-    deadline = time.monotonic() + 10
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.005)
 
 
 def test_fragmented_frames_are_recorded_in_order(echo: int) -> None:

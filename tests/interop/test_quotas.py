@@ -22,8 +22,8 @@ from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import unique_name
 from tests.interop.java_tools import JavaTools
 from tests.interop.node import run_node
-from tests.interop.test_groups import wait_for
 from tests.raw import Raw
+from tests.waiting import wait_until
 
 CONFIGS = "kafka.admin.ConfigCommand"
 PERFORMANCE = "org.apache.kafka.tools.ProducerPerformance"
@@ -154,11 +154,11 @@ def test_quotas_survive_restart_and_stop_applying_when_removed(tmp_path: Path) -
 
         assert throttle_ms() == 0
         alter(cluster, {"user": None}, {"request_percentage": 1e-6})
-        wait_for(lambda: throttle_ms() > 0, "requests are throttled")
+        wait_until(lambda: throttle_ms() > 0, "requests are throttled")
         cluster.restart()
         assert throttle_ms() > 0
         alter(cluster, {"user": None}, {"request_percentage": None})
-        wait_for(lambda: throttle_ms() == 0, "requests are no longer throttled")
+        wait_until(lambda: throttle_ms() == 0, "requests are no longer throttled")
 
 
 @pytest.mark.java

@@ -38,9 +38,10 @@ from blumfeld.protocol.messages.metadata_log import (
 from blumfeld.protocol.primitives import uuid_from_text
 from blumfeld.rpc.connection_pool import AddressPool
 from blumfeld.rpc.node_client import LinkError, NodeClient
-from tests.cluster.raft.drivers import Recorder, wait_for
+from tests.cluster.raft.drivers import Recorder
 from tests.interop.java import java_command, require_java
 from tests.interop.test_java_tools import DUMP, tool
+from tests.waiting import until
 
 pytestmark = pytest.mark.java
 
@@ -92,15 +93,16 @@ def kafka_controller(
 async def wait_for_port(env: Env, port: int) -> None:
     """Wait until the port accepts connections."""
     link = NodeClient(env, HOST, port, connect_timeout_ms=500)
-    deadline = env.clock.monotonic() + TIMEOUT_S
-    while env.clock.monotonic() < deadline:
+
+    async def connects() -> bool:
         try:
             await link.connect()
         except LinkError:
-            await asyncio.sleep(0.05)
-        else:
-            return link.close()
-    raise AssertionError("timed out waiting for the controller to start")
+            return False
+        return True
+
+    await until(connects, "the controller has started", timeout_s=TIMEOUT_S, interval_s=0.05)
+    link.close()
 
 
 class Replica:
@@ -163,7 +165,7 @@ async def test_observer_replicates_apache_kafka_controller_log(tmp_path: Path) -
     with kafka_controller(tmp_path / "kafka", port, "--standalone", **settings):
         await wait_for_port(Env.real(), port)
         async with our_replica(tmp_path / "ours", 7, free_port(HOST), bootstrap=[(HOST, port)]) as ours:
-            await wait_for(lambda: len(ours.recorder.records) > 5, timeout_s=60)
+            await until(lambda: len(ours.recorder.records) > 5)
             assert ours.driver.leader_id == 1
             assert ours.driver.voters.ids == {1}
             assert ours.driver.controller_endpoint(1) == (HOST, port)
@@ -204,7 +206,7 @@ async def test_two_voter_quorum_with_apache_kafka_controller(tmp_path: Path) -> 
     }
     async with our_replica(tmp_path / "ours", 2, own_port, patient, **options) as ours:
         with kafka_controller(kafka, port, **properties) as controller:
-            await wait_for(lambda: len(ours.recorder.records) > 3, timeout_s=TIMEOUT_S)
+            await until(lambda: len(ours.recorder.records) > 3, timeout_s=TIMEOUT_S)
             assert ours.driver.leader_id == 1
             assert (await _describe(ours.env, port)).leader_id == 1
             await _wait_for_commit(ours)
@@ -229,13 +231,13 @@ async def test_two_voter_quorum_with_apache_kafka_controller(tmp_path: Path) -> 
 
 async def _wait_for_commit(ours: Replica) -> None:
     committed = ours.driver.high_watermark
-    await wait_for(lambda: ours.driver.high_watermark > committed, timeout_s=TIMEOUT_S)
+    await until(lambda: ours.driver.high_watermark > committed, timeout_s=TIMEOUT_S)
 
 
 async def _resign(ours: Replica, controller: subprocess.Popen[bytes]) -> None:
     """Stop the Apache Kafka controller. It resigns and grants a vote within 5 s, which a busy machine may miss."""
     controller.terminate()
-    await wait_for(lambda: ours.driver.leader_id == 2 or controller.poll() is not None, timeout_s=TIMEOUT_S)
+    await until(lambda: ours.driver.leader_id == 2 or controller.poll() is not None, timeout_s=TIMEOUT_S)
     await asyncio.get_running_loop().run_in_executor(None, controller.wait)
 
 
@@ -253,7 +255,7 @@ async def test_dump_log_segments_reads_raft_log_and_snapshots(tmp_path: Path) ->
     for _ in range(2):
         async with our_replica(tmp_path, 1, 0, listeners=[own]) as ours:
             offset = ours.driver.append(records, ours.recorder.leaders[-1].epoch)
-            await wait_for(lambda: ours.driver.high_watermark > offset)  # noqa: B023
+            await until(lambda: ours.driver.high_watermark > offset)  # noqa: B023
             end = ours.recorder.end
             assert await ours.driver.write_snapshot(end, env.clock.time_ms(), records)
     files = ",".join(sorted(str(file) for file in directory.iterdir() if file.suffix in (".log", ".checkpoint")))

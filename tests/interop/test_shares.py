@@ -19,6 +19,7 @@ from tests.interop.clients.interface import TIMEOUT_S
 from tests.interop.clients.shares import SHARES, Confluent, Java, Member, set_group_config, take
 from tests.interop.clients.transactions import ConfluentTransactions
 from tests.interop.java_shares import DeliveredRecord
+from tests.waiting import wait_until
 
 Client: TypeAlias = Confluent | Java
 SESSION_S = 40
@@ -248,20 +249,21 @@ def test_broker_failure_neither_loses_nor_redelivers_accepted_records(client: Cl
             if first == 2_000:
                 cluster.brokers[1].start()
             time.sleep(0.1)
-        deadline = time.monotonic() + 2 * TIMEOUT_S
 
         def all_accepted() -> bool:
+            assert all(worker.is_alive() for worker in workers)
             # A record whose commit lost its response is not delivered again if the broker had stored the
             # acknowledgement. The group's lag tells whether it had.
             acknowledged = {value for worker in workers for value in (*worker.confirmed, *worker.in_doubt)}
             return len(acknowledged) == count and [summary.lag for summary in kafka.groups()] == [0]
 
-        while not all_accepted():
-            assert time.monotonic() < deadline, (
-                f"only {sum(len(worker.confirmed) for worker in workers)} of {count} records were accepted"
-            )
-            assert all(worker.is_alive() for worker in workers)
-            time.sleep(0.2)
+        wait_until(
+            all_accepted,
+            f"all {count} records are accepted",
+            timeout_s=2 * TIMEOUT_S,
+            interval_s=0.2,
+            details=lambda: f"Accepted: {sum(len(worker.confirmed) for worker in workers)}",
+        )
         is_done.set()
         for worker in workers:
             worker.join(TIMEOUT_S)

@@ -10,8 +10,8 @@ import os
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Iterator, Mapping
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -25,8 +25,8 @@ from blumfeld.protocol.messages.describe_cluster import DescribeClusterRequest
 from blumfeld.testing import Kafka
 from tests.launch.test_container import image_environment
 from tests.raw import Raw
+from tests.waiting import wait_until
 
-READY_S = 60.0
 STOP_S = 60.0
 TIMEOUT_S = 60.0
 COMMON = {
@@ -75,17 +75,15 @@ class Services:
         return (self._directory / f"{name}.log").read_text()
 
     def wait_ready(self) -> dict[str, Ready]:
-        deadline = time.monotonic() + READY_S
-        found: dict[str, Ready] = {}
-        while len(found) < len(self.children):
-            for name, child in self.children.items():
-                assert child.poll() is None, self.log(name)
-                assert time.monotonic() < deadline, self.log(name)
-                ready = Ready.read(str(self._ready_file(name)))
-                if ready is not None:
-                    found[name] = ready
-            time.sleep(0.02)
-        return found
+        return {
+            name: wait_until(
+                partial(Ready.read, str(self._ready_file(name))),
+                f"{name} is ready",
+                processes=self.children.values(),
+                details=lambda: "\n".join(map(self.log, self.children)),
+            )
+            for name in self.children
+        }
 
     def start_again(self, name: str) -> None:
         self.start(name, self._environments[name])

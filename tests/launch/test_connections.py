@@ -19,8 +19,8 @@ from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.protocol.messages.join_group import JoinGroupRequest
 from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.testing import Cluster, Kafka
-from tests.cluster_e2e.helpers import wait_until
 from tests.raw import Raw, framed
+from tests.waiting import wait_until
 
 CONCURRENT_CONNECTIONS = 1_000
 CONNECTIONS_PER_BATCH = 500
@@ -142,7 +142,7 @@ def test_connection_churn_leaks_no_memory_or_file_descriptors(serving: Serving, 
     for _ in range(ROUNDS):  # the allocator keeps the peak usage, but a leak would grow in every round
         memory = rss_bytes(pid)
         churn_connections(cluster, count)
-        wait_until(lambda: open_files(pid) <= serving.idle_files, "all connections are closed", TIMEOUT_S)
+        wait_until(lambda: open_files(pid) <= serving.idle_files, "all connections are closed", timeout_s=TIMEOUT_S)
         grown.append(rss_bytes(pid) - memory)
         if grown[-1] < most_bytes:
             break

@@ -11,7 +11,6 @@ import os
 import re
 import subprocess
 import sys
-import time
 from collections.abc import Iterator, Mapping
 from functools import partial
 from pathlib import Path
@@ -29,6 +28,7 @@ from blumfeld.node.ports import free_port
 from blumfeld.node.ready_file import Ready
 from blumfeld.testing import Kafka, SchemaRegistry
 from blumfeld.testing.polling import poll
+from tests.waiting import wait_until
 
 ROOT = Path(__file__).parents[2]
 NOT_KAFKA = {"CLUSTER_ID"}
@@ -138,12 +138,11 @@ def local(services: Mapping[str, Any], tmp_path: Path) -> Iterator[Local]:
                     stderr=log,
                 )
             )
-    deadline = time.monotonic() + READY_S
-    while not all(Ready.read(path) for path in ready.values()):
-        logs = "\n".join((tmp_path / f"{name}.log").read_text()[-1500:] for name in given)
-        assert time.monotonic() < deadline, logs
-        assert all(child.poll() is None for child in children), logs
-        time.sleep(0.05)
+
+    def logs() -> str:
+        return "\n".join((tmp_path / f"{name}.log").read_text()[-1500:] for name in given)
+
+    wait_until(lambda: all(map(Ready.read, ready.values())), "all nodes are ready", processes=children, details=logs)
     yield Local(ports, environment_of)
     for child in children:
         child.terminate()
@@ -227,11 +226,7 @@ def test_health_check_finds_the_port_through_the_ready_file(tmp_path: Path) -> N
     environment = {**os.environ, "BLUMFELD_READY_FILE": str(ready), "KAFKA_LISTENERS": "PLAINTEXT://127.0.0.1:1"}
     install(str(tmp_path))
     with subprocess.Popen([tmp_path / ENTRY_POINT, "--port", str(port)], env=environment) as broker:
-        deadline = time.monotonic() + READY_S
-        while not ready.exists():
-            assert broker.poll() is None
-            assert time.monotonic() < deadline
-            time.sleep(0.05)
+        wait_until(ready.exists, "the broker is ready", processes=[broker])
         health = [sys.executable, "-m", "blumfeld", "health"]
         assert subprocess.run(health, env=environment, capture_output=True, text=True, check=True).stdout == (
             f"127.0.0.1:{port} is healthy\n"

@@ -34,6 +34,7 @@ from blumfeld.protocol.records import Record, build_batch
 from blumfeld.testing import Kafka
 from blumfeld.testing.control_client import Control
 from tests.raw import Raw
+from tests.waiting import wait_until
 
 PARTITIONS, MEMBERS, GROUPS, BATCHES = 4000, 1000, 1000, 20_000
 MAX_BLOCKED_MS = 15
@@ -102,12 +103,12 @@ def produce(raw: Raw, partitions: int) -> None:
     batch = build_batch([Record(0, int(time.time() * 1000), None, b"value")])
     data = [ProduceRequest.Topic.Partition(index=index, records=batch) for index in range(partitions)]
     wanted = [ProduceRequest.Topic(name=TOPIC, partition_data=data)]
-    deadline = time.monotonic() + TIMEOUT_S
-    while True:
+
+    def is_accepted() -> bool:
         (response,) = raw.ask(ProduceRequest(acks=1, timeout_ms=1000, topic_data=wanted), 9).responses
-        if not any(partition.error_code for partition in response.partition_responses):
-            return
-        assert time.monotonic() < deadline, response.partition_responses[-1]  # the partition may have no leader yet
+        return not any(partition.error_code for partition in response.partition_responses)
+
+    wait_until(is_accepted, "every partition has a leader and accepts the record", timeout_s=TIMEOUT_S)
 
 
 def fetch(raw: Raw, partitions: int) -> None:
@@ -149,8 +150,7 @@ def list_offsets(raw: Raw, partitions: int) -> None:
 
 
 def find_coordinator(raw: Raw) -> None:
-    while raw.ask(FindCoordinatorRequest(key=GROUP), 2).error_code:
-        time.sleep(0.05)
+    wait_until(lambda: not raw.ask(FindCoordinatorRequest(key=GROUP), 2).error_code)
 
 
 async def test_requests_for_thousands_of_partitions_do_not_block_the_loop(node: Node, watch: CallbackMonitor) -> None:

@@ -9,13 +9,13 @@ import signal
 import socket
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
 
 from blumfeld.launch.forkserver import ForkedProcess, ForkServer, get_fork_server
 from blumfeld.launch.process import CAN_FORK, BrokerProcess, StartFailed
+from tests.waiting import wait_until
 
 TIMEOUT_S = 60.0
 OWNER = """
@@ -117,10 +117,7 @@ def test_brokers_and_their_files_are_cleaned_up_when_the_owner_is_killed(has_mas
         assert all(Path(scratch).is_dir() for _, _, scratch in found)
         owner.kill()
         owner.wait()
-        deadline = time.monotonic() + TIMEOUT_S
-        while any(has_leftovers(*each) for each in found):
-            assert time.monotonic() < deadline, found
-            time.sleep(0.02)
+        wait_until(lambda: not any(has_leftovers(*each) for each in found), details=lambda: found)
         for end in ends:
             assert select.select([end], [], [], TIMEOUT_S)[0]
             os.close(end)

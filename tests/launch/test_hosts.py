@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from blumfeld.launch.process import BrokerProcess, StartFailed
-from tests.cluster_e2e.helpers import wait_until
 from tests.launch.hosts import Hosts
+from tests.waiting import wait_until
 
 NODES = ("kafka-1", "kafka-2", "kafka-3")
 CLIENT = "laptop"
@@ -86,7 +86,7 @@ class HostedNode(BrokerProcess):
 
     def wait_for_log(self, text: str) -> None:
         """Wait until the node's log contains `text`."""
-        wait_until(lambda: text in self.tail(1000), f"{self.name} logs {text!r}", TIMEOUT_S)
+        wait_until(lambda: text in self.tail(1000), f"{self.name} logs {text!r}")
 
 
 @contextmanager

@@ -5,7 +5,6 @@ from __future__ import annotations
 import subprocess
 import sys
 import time
-from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -20,6 +19,7 @@ from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.testing import Cluster
 from tests.raw import Raw
+from tests.waiting import wait_until
 
 MIB = 1 << 20
 
@@ -40,13 +40,6 @@ def commit(raw: Raw, topic: str) -> int:
         group_id="group", member_id="", topics=[OffsetCommitRequest.Topic(name=topic, partitions=[partition])]
     )
     return int(raw.ask(request, 8).topics[0].partitions[0].error_code)
-
-
-def wait_until(condition: Callable[[], bool], timeout_s: float = 60.0) -> None:
-    deadline = time.monotonic() + timeout_s
-    while not condition():
-        assert time.monotonic() < deadline, "timed out waiting for the condition"
-        time.sleep(0.02)
 
 
 def log_lines(cluster: Cluster, containing: str) -> list[str]:

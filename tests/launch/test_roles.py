@@ -25,8 +25,8 @@ from blumfeld.protocol.schema import Request
 from blumfeld.rpc.node_client import LinkError, NodeClient
 from blumfeld.storage.directories.checkpoint import decode_properties
 from blumfeld.testing import Kafka
-from tests.cluster_e2e.helpers import wait_until
 from tests.launch.brokers import contents, failed_start_output
+from tests.waiting import wait_until
 
 HOST = "127.0.0.1"
 CLUSTER_ID = "4L6g3nShT-eMCtK--X86sw"
@@ -127,7 +127,7 @@ class SplitCluster:
             found = response.topics[0].partitions[0].leader_id
             return found not in (other_than, -1)
 
-        wait_until(has_active_controller, "a controller is active", TIMEOUT_S)
+        wait_until(has_active_controller, "a controller is active")
         return found
 
 
@@ -191,7 +191,7 @@ def test_separate_brokers_and_controllers_survive_failover(tmp_path: Path, how: 
             response = nodes.ask(active, request)
             return len(response.brokers) == len(CONTROLLERS) and response.controller_id in CONTROLLERS
 
-        wait_until(has_caught_up, "the restarted controller lists all controllers and the leader", TIMEOUT_S)
+        wait_until(has_caught_up, "the restarted controller lists all controllers and the leader")
         described = nodes.ask(active, request)
         assert described.error_code == ErrorCode.NONE
         assert [(node.broker_id, node.port) for node in described.brokers] == [(n, nodes.ports[n]) for n in CONTROLLERS]

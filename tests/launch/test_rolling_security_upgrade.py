@@ -11,8 +11,8 @@ from confluent_kafka import Consumer
 from bench.steady import SteadyProducer
 from blumfeld.testing import Kafka
 from tests.certificates import Certificates
-from tests.cluster_e2e.helpers import wait_until
 from tests.launch.trio import NODES, Trio, plain_users, voters_known_at
+from tests.waiting import wait_until
 
 TIMEOUT_S = 90.0
 PROTOCOLS = "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,BROKERS:SASL_SSL,CONTROLLER_SECURE:SASL_SSL"
@@ -75,7 +75,7 @@ def test_plaintext_cluster_is_secured_by_rolling_restarts(tmp_path: Path) -> Non
                 trio.listeners = ("PLAINTEXT", "CONTROLLER", "BROKERS", "CONTROLLER_SECURE")
                 trio.roll()
                 both = {key: {"CONTROLLER", "CONTROLLER_SECURE"} for key in NODES}
-                wait_until(lambda: voters_listen(trio) == both, "the voters have both listeners", TIMEOUT_S)
+                wait_until(lambda: voters_listen(trio) == both, "the voters have both listeners", timeout_s=TIMEOUT_S)
                 # 2. Switch inter-node traffic to the secure listeners.
                 trio.properties["inter.broker.listener.name"] = "BROKERS"
                 trio.listeners = ("PLAINTEXT", "CONTROLLER_SECURE", "CONTROLLER", "BROKERS")
@@ -84,15 +84,21 @@ def test_plaintext_cluster_is_secured_by_rolling_restarts(tmp_path: Path) -> Non
                 trio.listeners = ("PLAINTEXT", "CONTROLLER_SECURE", "BROKERS")
                 trio.roll()
                 secure = {key: {"CONTROLLER_SECURE"} for key in NODES}
-                wait_until(lambda: voters_listen(trio) == secure, "the voters have only the secure listener", TIMEOUT_S)
+                wait_until(
+                    lambda: voters_listen(trio) == secure,
+                    "the voters have only the secure listener",
+                    timeout_s=TIMEOUT_S,
+                )
                 producer.wait_for_acks(100)
             assert not producer.failed
             assert producer.acknowledged == list(range(len(producer.acknowledged)))
             wait_until(
-                lambda: len(set(reader.values)) == len(producer.acknowledged), "all records are consumed", TIMEOUT_S
+                lambda: len(set(reader.values)) == len(producer.acknowledged),
+                "all records are consumed",
+                timeout_s=TIMEOUT_S,
             )
             reader.stop()
             stored = [int(record.value or b"") for record in kafka.consume(topic)]
             assert stored == producer.acknowledged, "records were lost, duplicated or reordered"
-            wait_until(lambda: sorted(kafka.isr(topic)) == list(NODES), "all replicas are in sync", TIMEOUT_S)
+            wait_until(lambda: sorted(kafka.isr(topic)) == list(NODES), "all replicas are in sync", timeout_s=TIMEOUT_S)
         assert all("Cannot authenticate with another node" not in trio.log(node) for node in NODES)

@@ -11,10 +11,10 @@ import pytest
 
 from blumfeld.testing import Kafka
 from tests.certificates import Certificates
-from tests.cluster_e2e.helpers import wait_until
 from tests.launch.test_compose_files import TIMEOUT_S, Services, services
 from tests.launch.trio import plain_users
 from tests.secured_broker import jaas
+from tests.waiting import wait_until
 
 __all__ = ["services"]
 
@@ -113,7 +113,6 @@ def test_nodes_and_clients_authenticate(services: Services, tmp_path: Path, imag
         wait_until(
             lambda: all(sorted(kafka.isr(topic, n)) == [1, 2] for n in range(2)),
             "both replicas are in sync",
-            TIMEOUT_S,
         )
         assert [record.value for record in kafka.consume(topic)] == [b"hello"]
     for name in services.children:

@@ -24,8 +24,8 @@ from blumfeld.launch.supervisor import Supervisor
 from blumfeld.node.plan import PLAN_FILE, Plan
 from blumfeld.node.ready_file import BANNER_MARKER, Ready, ReadyBroker
 from blumfeld.testing import Kafka
-from tests.cluster_e2e.helpers import wait_until
 from tests.node.test_raft_manager import voters
+from tests.waiting import wait_until
 
 READY_S = 60.0
 
@@ -61,7 +61,7 @@ def test_killed_broker_can_be_restarted_manually_while_others_serve(tmp_path: Pa
         kafka.produce(topic, b"before")
         assert [starts(tmp_path, node) for node in (1, 2, 3)] == [1, 1, 1]
         os.kill(ready.brokers[1].pid, signal.SIGKILL)
-        wait_until(lambda: in_sync(kafka, topic) == [1, 3], "the killed broker is out of sync", READY_S)
+        wait_until(lambda: in_sync(kafka, topic) == [1, 3], "the killed broker is out of sync")
         kafka.produce(topic, b"without it")
         again = subprocess.Popen(
             [sys.executable, "-m", "blumfeld", "up", "--data", str(tmp_path / "data"), "--node", "2"],
@@ -69,13 +69,13 @@ def test_killed_broker_can_be_restarted_manually_while_others_serve(tmp_path: Pa
             stderr=subprocess.DEVNULL,
         )
         try:
-            wait_until(lambda: in_sync(kafka, topic) == [1, 2, 3], "the restarted broker is in sync", READY_S)
+            wait_until(lambda: in_sync(kafka, topic) == [1, 2, 3], "the restarted broker is in sync")
         finally:
             again.terminate()
         assert again.wait(READY_S) == 0
         assert [record.value for record in kafka.consume(topic)] == [b"before", b"without it"]
         output = f"node 2 | Exited with code -9; restart it with `blumfeld up --data {tmp_path / 'data'} --node 2`"
-        wait_until(lambda: output in (tmp_path / "log").read_text(), "the supervisor logs the exit", READY_S)
+        wait_until(lambda: output in (tmp_path / "log").read_text(), "the supervisor logs the exit")
         assert process.stop() == 0
 
 
@@ -86,8 +86,8 @@ def test_restart_option_restarts_a_killed_broker(tmp_path: Path) -> None:
     ):
         topic = kafka.topic(partitions=1)
         os.kill(ready.brokers[2].pid, signal.SIGKILL)
-        wait_until(lambda: starts(tmp_path, 3) == 2, "node 3 is ready again", READY_S)
-        wait_until(lambda: in_sync(kafka, topic) == [1, 2, 3], "all replicas are in sync", READY_S)
+        wait_until(lambda: starts(tmp_path, 3) == 2, "node 3 is ready again")
+        wait_until(lambda: in_sync(kafka, topic) == [1, 2, 3], "all replicas are in sync")
         assert process.stop() == 0
     assert [starts(tmp_path, node) for node in (1, 2, 3)] == [1, 1, 2]
 
@@ -105,9 +105,8 @@ def test_restarted_in_memory_broker_rejoins_with_a_new_directory_id(tmp_path: Pa
         wait_until(
             lambda: voters(ready.brokers[0].port).get(3) not in (before[3], None),
             "node 3 has a new directory ID",
-            READY_S,
         )
-        wait_until(lambda: in_sync(kafka, topic) == [1, 2, 3], "all replicas are in sync", READY_S)
+        wait_until(lambda: in_sync(kafka, topic) == [1, 2, 3], "all replicas are in sync")
         assert [record.value for record in kafka.consume(topic)] == [b"kept by the others"]
         assert process.stop() == 0
 
@@ -120,11 +119,11 @@ def test_one_surviving_in_memory_broker_restores_the_other_two(tmp_path: Path) -
     ):
         topic = kafka.topic(partitions=1)
         kafka.produce(topic, b"kept by one")
-        wait_until(lambda: in_sync(kafka, topic) == [1, 2, 3], "all replicas are in sync", READY_S)
+        wait_until(lambda: in_sync(kafka, topic) == [1, 2, 3], "all replicas are in sync")
         for broker in ready.brokers[:2]:
             os.kill(broker.pid, signal.SIGKILL)
-        wait_until(lambda: [starts(tmp_path, node) for node in (1, 2)] == [2, 2], "both nodes are ready again", READY_S)
-        wait_until(lambda: in_sync(kafka, topic) == [1, 2, 3], "all replicas are in sync again", READY_S)
+        wait_until(lambda: [starts(tmp_path, node) for node in (1, 2)] == [2, 2], "both nodes are ready again")
+        wait_until(lambda: in_sync(kafka, topic) == [1, 2, 3], "all replicas are in sync again")
         assert [record.value for record in kafka.consume(topic)] == [b"kept by one"]
         assert process.stop() == 0
 
@@ -231,7 +230,7 @@ def test_broken_stderr_does_not_stop_the_children(tmp_path: Path, monkeypatch: p
     parent = supervisor(tmp_path, monkeypatch, READY_THEN_EXITS, PRINTS_LINES)
     monkeypatch.setattr(sys, "stderr", BrokenStream())
     assert parent.start() is not None
-    wait_until(lambda: "line 999" in (tmp_path / "2.log").read_text(), "all lines are in the log", READY_S)
+    wait_until(lambda: "line 999" in (tmp_path / "2.log").read_text(), "all lines are in the log")
     threading.Timer(1.0, os.kill, (os.getpid(), signal.SIGTERM)).start()
     parent.watch()  # the first child exits during this call
     assert parent.stop() == 0

@@ -10,7 +10,6 @@ import os
 import re
 import signal
 import subprocess
-import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -24,6 +23,7 @@ from blumfeld.testing import Kafka
 from tests.certificates import Certificates
 from tests.cli.shell import blumfeld
 from tests.launch.test_container import dockerfile, image_environment
+from tests.waiting import wait_until
 
 TIMEOUT_S = 120.0
 RUNNING = r"Transitioning from RECOVERY to RUNNING"
@@ -147,12 +147,14 @@ class Container:
     def log(self) -> str:
         return self._log.read_text()
 
-    def wait_for(self, pattern: str) -> None:
-        deadline = time.monotonic() + TIMEOUT_S
-        while not re.search(pattern, self.log):
-            assert self.process.poll() is None, self.log
-            assert time.monotonic() < deadline, self.log
-            time.sleep(0.02)
+    def wait_for_log(self, pattern: str) -> None:
+        wait_until(
+            lambda: re.search(pattern, self.log),
+            f"the log matches {pattern!r}",
+            timeout_s=TIMEOUT_S,
+            processes=[self.process],
+            details=lambda: self.log,
+        )
 
 
 @contextmanager
@@ -169,7 +171,7 @@ def started(root: Path, module: Module) -> Iterator[Container]:
 @pytest.mark.parametrize("name", MODULES)
 def test_the_broker_serves_once_the_awaited_line_is_logged(name: str, tmp_path: Path) -> None:
     with started(tmp_path, MODULES[name]) as container:
-        container.wait_for(MODULES[name].waits_for)
+        container.wait_for_log(MODULES[name].waits_for)
         with Kafka(container.address("9093"), timeout_s=TIMEOUT_S) as kafka:
             topic = kafka.topic()
             kafka.produce(topic, b"one")
@@ -193,7 +195,7 @@ def test_the_scram_user_of_the_node_module_can_authenticate(tmp_path: Path) -> N
     user = '--add-scram "SCRAM-SHA-512=[name=app,password=right]"'
     script = [f"{ADVERTISE},SECURE://localhost:9095", append_format(CLUSTER_ID, user), f"{C}/run"]
     with started(tmp_path, Module(variables, script, RUNNING)) as container:
-        container.wait_for(RUNNING)
+        container.wait_for_log(RUNNING)
         for password, exit_code in (("right", 0), ("wrong", 1)):
             client = certificates.write(
                 "client.properties",
@@ -215,7 +217,7 @@ def test_a_failed_configure_step_stops_the_start(tmp_path: Path) -> None:
 def test_kafka_server_start_uses_the_variables_instead_of_a_generated_file(tmp_path: Path) -> None:
     script = [ADVERTISE, "kafka-server-start /etc/kafka/kafka.properties"]
     with started(tmp_path, Module(KRAFT, script, KRAFT_STARTED)) as container:
-        container.wait_for(KRAFT_STARTED)
+        container.wait_for_log(KRAFT_STARTED)
         assert container.address("9093") in container.log
 
 

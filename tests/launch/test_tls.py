@@ -24,8 +24,8 @@ from kafka import TopicPartition as KafkaPythonPartition
 
 from blumfeld.node.ports import free_port
 from tests.certificates import LOCAL_HOSTS, Certificates
-from tests.cluster_e2e.helpers import wait_until
 from tests.launch.brokers import RunningBroker, failed_start_output, running
+from tests.waiting import wait_until
 
 VALUES = [b"a", b"b" * 100_000, b"c" * 900_000]
 TIMEOUT_S = 60

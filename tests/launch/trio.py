@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import subprocess
 import sys
-import time
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -16,6 +15,7 @@ from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest, De
 from blumfeld.rpc.node_client import LinkError, NodeClient
 from tests.cluster_e2e.helpers import METADATA_TOPIC
 from tests.secured_broker import jaas
+from tests.waiting import wait_until
 
 HOST = "127.0.0.1"
 NODES = (1, 2, 3)
@@ -138,10 +138,7 @@ class Trio:
         return (self.home / f"{node}.log").read_text()
 
     def wait_for_log(self, node: int, text: str) -> None:
-        deadline = time.monotonic() + READY_S
-        while text not in self.log(node):
-            assert time.monotonic() < deadline, self.log(node)
-            time.sleep(0.1)
+        wait_until(lambda: text in self.log(node), timeout_s=READY_S, details=lambda: self.log(node))
 
     def __enter__(self) -> Trio:
         return self

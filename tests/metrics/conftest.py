@@ -16,10 +16,10 @@ from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest
 from blumfeld.protocol.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest
 from blumfeld.testing import Cluster
-from tests.cluster_e2e.helpers import wait_until
 from tests.coordinator.group.streams.members import subtopology, topology
 from tests.interop.clients.shares import ConfluentMember, set_group_config
 from tests.raw import Raw
+from tests.waiting import wait_until
 
 TOPIC = "orders"
 PARTITIONS = 3

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 import subprocess
 import sys
@@ -20,9 +19,9 @@ from blumfeld.node.inter_broker_security import access_to_brokers, access_to_con
 from blumfeld.security.client_security import ClientSecurityProvider
 from blumfeld.testing import Kafka
 from tests.certificates import Certificates
-from tests.cluster_e2e.helpers import wait_until
 from tests.launch.trio import Trio, plain_users
 from tests.secured_broker import jaas
+from tests.waiting import until, wait_until
 
 TIMEOUT_S = 60.0
 AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
@@ -203,10 +202,7 @@ async def test_outbound_tls_context_is_reloaded_when_certificates_change(tmp_pat
     assert shown.current() is first
     renewed = Path(Certificates(tmp_path).server)  # rewrites all certificate files
     assert renewed.exists()
-    for _ in range(500):
-        if shown.current() is not first:
-            break
-        await asyncio.sleep(0.01)
+    await until(lambda: shown.current() is not first)
     assert shown.current().tls is not first.tls
 
 

@@ -24,7 +24,8 @@ from blumfeld.protocol.schema import Request
 from blumfeld.rpc.node_client import LinkError, NodeClient
 from blumfeld.testing import Cluster, Kafka
 from tests.cli.shell import blumfeld
-from tests.cluster_e2e.helpers import METADATA_TOPIC, wait_for_isr, wait_until
+from tests.cluster_e2e.helpers import METADATA_TOPIC, wait_for_isr
+from tests.waiting import wait_until
 
 HOST = "127.0.0.1"
 READY_S = 60.0
@@ -118,7 +119,7 @@ def test_one_broker_grows_to_three_controllers(shop: GrowingCluster, tmp_path: P
     cluster_id = json.loads((tmp_path / "shop" / PLAN_FILE).read_text())["cluster_id"]
     for node in (SECOND, THIRD):
         shop.start(node, "--config", shop.write(node), cluster_id=cluster_id)
-    wait_until(lambda: shop.voters(at=SECOND).keys() == {1, 2, 3}, "all three nodes are voters", READY_S)
+    wait_until(lambda: shop.voters(at=SECOND).keys() == {1, 2, 3}, "all three nodes are voters")
 
     def quorum(*arguments: str) -> dict[int, str]:
         command = ("quorum", "-b", f"{HOST}:{shop.ports[SECOND, 'PLAINTEXT']}", "--json", *arguments)
@@ -136,7 +137,7 @@ def test_one_broker_grows_to_three_controllers(shop: GrowingCluster, tmp_path: P
         )
         kafka.topic("more")
 
-    wait_until(lambda: quorum().get(FIRST) == "observer", "node 1 is an observer", READY_S)
+    wait_until(lambda: quorum().get(FIRST) == "observer", "node 1 is an observer")
     assert quorum("--add", f"{FIRST}@{HOST}:{shop.ports[FIRST, 'CONTROLLER']}")[FIRST] == "voter"
     lost = shop.voters(at=SECOND)[THIRD]
     shop.processes[THIRD].kill()
@@ -145,7 +146,6 @@ def test_one_broker_grows_to_three_controllers(shop: GrowingCluster, tmp_path: P
     wait_until(
         lambda: shop.voters(at=SECOND).get(THIRD) not in (lost, None),
         "node 3 is a voter with its new directory ID",
-        READY_S,
     )
     for node in (THIRD, FIRST, SECOND):
         assert shop.processes[node].stop() == 0
@@ -164,7 +164,6 @@ def test_voter_that_lost_its_directory_rejoins_with_a_new_directory_id(tmp_path:
         wait_until(
             lambda: voters(cluster.brokers[1].port).get(3) not in (before[3], None),
             "node 3 has a new directory ID",
-            READY_S,
         )
         after = voters(cluster.brokers[1].port)
         assert {**after, 3: before[3]} == before
@@ -222,7 +221,7 @@ def test_three_static_voters_report_directory_ids_for_the_upgrade(shop: GrowingC
     start_static(shop, 1, 2, 3)
     error = raise_kraft_version(port)
     assert error is None or "has not reported its directory id" in error
-    wait_until(lambda: raise_kraft_version(port) is None, "the upgrade succeeds", READY_S)
+    wait_until(lambda: raise_kraft_version(port) is None, "the upgrade succeeds")
     known = voters(port)
     assert len(set(known.values()) - {ZERO_UUID}) == 3
     done = blumfeld("quorum", "-b", f"{HOST}:{port}", "--remove", "3")

@@ -6,12 +6,12 @@ import os
 import socket
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
 
-from tests.launch.brokers import START_TIMEOUT_S, failed_start_output, running
+from tests.launch.brokers import failed_start_output, running
+from tests.waiting import wait_until
 
 CLEAN_SHUTDOWN = ".kafka_cleanshutdown"
 
@@ -52,11 +52,7 @@ def test_broker_runs_and_stops_cleanly_with_broken_stdout(tmp_path: Path, stdout
     closing = ["sh", "-c", 'exec "$@" >&-', "sh"] if stdout == "closed" else []
     with subprocess.Popen([*closing, *command], stdout=writer, stderr=subprocess.PIPE, text=True) as broker:
         os.close(writer)
-        deadline = time.monotonic() + START_TIMEOUT_S
-        while not ready.exists():
-            assert broker.poll() is None
-            assert time.monotonic() < deadline
-            time.sleep(0.01)
+        wait_until(ready.exists, "the broker is ready", processes=[broker])
         broker.terminate()
         assert broker.stderr is not None
         assert broker.stderr.read() == ""

@@ -15,6 +15,7 @@ from blumfeld.node.plan import Plan
 from blumfeld.node.server import Node
 from blumfeld.storage.directories.checkpoint import CLEAN_SHUTDOWN, decode_clean_shutdown
 from blumfeld.storage.maintenance import Maintenance
+from tests.waiting import until
 
 
 async def test_log_maintenance_continues_after_a_failed_run(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -29,9 +30,7 @@ async def test_log_maintenance_continues_after_a_failed_run(monkeypatch: pytest.
     plan = Plan.create(profile="test")
     node = Node(plan, 1, load(profile="test", planned=plan.properties(1)), lambda what: None)
     await node.start()
-    async with asyncio.timeout(60):
-        while len(turns) < 4:
-            await asyncio.sleep(0.01)
+    await until(lambda: len(turns) >= 4)
     await node.stop()
 
 

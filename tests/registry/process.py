@@ -6,10 +6,11 @@ import os
 import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Self
+
+from tests.waiting import wait_until
 
 START_TIMEOUT_S = 120
 
@@ -36,11 +37,13 @@ class RegistryProcess:
 
     def wait_ready(self) -> None:
         """Wait until the process serves requests, and set `url`."""
-        deadline = time.monotonic() + START_TIMEOUT_S
-        while not self._url_file.exists():
-            assert self.process.poll() is None, self.output
-            assert time.monotonic() < deadline, self.output
-            time.sleep(0.01)
+        wait_until(
+            self._url_file.exists,
+            "the registry is ready",
+            timeout_s=START_TIMEOUT_S,
+            processes=[self.process],
+            details=lambda: self.output,
+        )
         self.url = self._url_file.read_text().strip()
 
     @property

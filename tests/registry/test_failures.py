@@ -16,6 +16,7 @@ from blumfeld.testing import Cluster
 from tests.registry.api import Api, avro
 from tests.registry.process import RegistryProcess
 from tests.registry.test_store import EAGER_COMPACTION
+from tests.waiting import until
 
 WRITERS = 20
 
@@ -64,8 +65,7 @@ class Workload:
 
     async def wait_for_progress(self, writes: int) -> None:
         target = self.acknowledged + writes
-        while self.acknowledged < target:
-            await asyncio.sleep(0.01)
+        await until(lambda: self.acknowledged >= target)
 
 
 @pytest.mark.parametrize(("brokers", "rounds"), [(1, 1), pytest.param(3, 6, marks=pytest.mark.full)])

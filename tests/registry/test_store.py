@@ -14,6 +14,7 @@ from blumfeld.client.producing import Message, Producer
 from blumfeld.registry import records, service
 from blumfeld.testing import Cluster
 from tests.registry.api import Api, avro
+from tests.waiting import until
 
 EAGER_COMPACTION = {"segment.ms": "1", "min.cleanable.dirty.ratio": "0", "delete.retention.ms": "0"}
 
@@ -182,7 +183,10 @@ async def test_an_idle_instance_does_not_append_after_its_producer_id_has_expire
         async with Api(cluster) as idle, Api(cluster) as active:
             await idle.store.catch_up()
             await active.register("a", '"int"')
-            while await active.producer_count():
-                await asyncio.sleep(0.01)
+
+            async def producers_have_expired() -> bool:
+                return not await active.producer_count()
+
+            await until(producers_have_expired, interval_s=0.01)
             assert not await idle.store.append([records.context_record(".late")])
             assert len(await active.records()) == 1

@@ -33,6 +33,7 @@ from blumfeld.security.client_security import ClientSecurity
 from blumfeld.security.sasl.exchange import ClientLogin
 from blumfeld.security.sasl.plain import PlainClient
 from tests.cluster.peers import CUT, Peer, listening
+from tests.waiting import until
 
 ENV = Env.in_memory()
 FETCH = FetchRequest(max_wait_ms=0, min_bytes=0, topics=[])
@@ -214,8 +215,7 @@ async def test_lost_connection_fails_in_flight_requests_and_is_reported_once() -
     async with listening(node):
         link = NodeClient(ENV, "127.0.0.1", node.port, on_lost=lost.append)
         first, second = (asyncio.ensure_future(link.send(FETCH)) for _ in range(2))
-        while len(node.requests) < 2:
-            await asyncio.sleep(0.001)
+        await until(lambda: len(node.requests) >= 2)
         node.cut()
         for sending in (first, second):
             with pytest.raises(Closed):
@@ -261,8 +261,7 @@ async def test_close_does_not_call_on_lost() -> None:
     async with listening(peer(fetch=lambda request: None)) as node:
         link = NodeClient(ENV, "127.0.0.1", node.port, on_lost=lost.append)
         sending = asyncio.ensure_future(link.send(FETCH))
-        while not node.requests:
-            await asyncio.sleep(0.001)
+        await until(lambda: node.requests)
         link.close()
         with pytest.raises(Closed):
             await sending

@@ -20,6 +20,7 @@ from blumfeld.protocol.messages.fetch import FetchRequest
 from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from blumfeld.protocol.records import read_records
 from blumfeld.testing.simulation import SimulatedCluster, Universe
+from tests.waiting import until
 
 A, B, C = "/data/a", "/data/b", "/data/c"
 RATE = "replica.alter.log.dirs.io.max.bytes.per.second"
@@ -86,8 +87,10 @@ class LogDirCluster:
         return sorted(found, key=lambda location: location.lag is not None)
 
     async def until_in(self, directory: str, *, node: int = 1) -> None:
-        while await self.locations(node=node) != [Location(directory, None)]:
-            await asyncio.sleep(0.1)
+        async def has_moved() -> bool:
+            return await self.locations(node=node) == [Location(directory, None)]
+
+        await until(has_moved, f"the replica of broker {node} is in {directory}", interval_s=0.1)
 
     async def write(self, count: int, size: int = 10) -> None:
         for _ in range(count):
@@ -252,8 +255,11 @@ def test_replaced_disk_is_refilled_by_replication() -> None:
         await node.stop()
         node.host.disk.remove_tree(location.directory)
         await node.start()
-        while set((await harness.client.topic("t")).partitions[0].isr_nodes) != {1, 2, 3}:
-            await asyncio.sleep(0.1)
+
+        async def all_in_sync() -> bool:
+            return set((await harness.client.topic("t")).partitions[0].isr_nodes) == {1, 2, 3}
+
+        await until(all_in_sync, interval_s=0.1)
         (location,) = await harness.locations(node=follower)
         assert location.lag is None
         for number, other in harness.cluster.nodes.items():

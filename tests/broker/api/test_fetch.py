@@ -28,6 +28,7 @@ from blumfeld.protocol.records import end_transaction_batch, read_records
 from blumfeld.storage.log.results import ReadResult
 from blumfeld.storage.segment.txn_index import TransactionIndex
 from tests.cluster.fake_cluster import FakeCluster, batch, context
+from tests.waiting import until
 
 _PartitionRequest = FetchRequest.Topic.Partition
 _PartitionResponse = FetchResponse.Topic.Partition
@@ -284,8 +285,7 @@ async def test_the_control_port_can_expire_a_waiting_fetch_of_any_size(world: Fa
         call_fetch(world, request(*((index, 0) for index in range(partitions)), max_wait_ms=600_000))
     )
     async with asyncio.timeout(60):
-        while not len(purgatory):
-            await asyncio.sleep(0)
+        await until(lambda: len(purgatory), interval_s=0)
         purgatory.expire_matching(is_fetch)
         assert len(parts(await waiting)) == partitions
     assert not len(purgatory)

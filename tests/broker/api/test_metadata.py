@@ -16,6 +16,7 @@ from blumfeld.protocol.messages.broker_registration import BrokerRegistrationReq
 from blumfeld.protocol.messages.metadata import MetadataRequest
 from tests.broker.api.admin_harness import Admin
 from tests.cluster.controller.harness import CLUSTER_ID, uuid
+from tests.waiting import until
 
 
 @pytest.fixture
@@ -249,8 +250,7 @@ async def test_successor_wait_is_extended_while_elections_continue(admin: Admin)
     admin.replicas.membership.unreachable.add(2)
     pending = asyncio.ensure_future(admin.call(metadata, named("orders")))
     for elected in (True, True, False):
-        while not len(purgatory):
-            await asyncio.sleep(0)
+        await until(lambda: len(purgatory), interval_s=0)
         if elected:
             admin.with_topic(f"other-{admin.clock.monotonic()}", assignments=[[1]])
         admin.clock.advance(0.5)

@@ -18,6 +18,7 @@ from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.storage.log import read
 from tests.raw import Raw, decoded, framed
+from tests.waiting import wait_until
 
 TIMEOUT_S = 60
 
@@ -25,9 +26,8 @@ TIMEOUT_S = 60
 def produce(raw: Raw, value: bytes) -> None:
     batch = build_batch([Record(0, int(time.time() * 1000), None, value)])
     topic = ProduceRequest.Topic(name="t", partition_data=[ProduceRequest.Topic.Partition(index=0, records=batch)])
-    request, deadline = ProduceRequest(acks=1, timeout_ms=1000, topic_data=[topic]), time.monotonic() + TIMEOUT_S
-    while raw.ask(request, 9).responses[0].partition_responses[0].error_code:
-        assert time.monotonic() < deadline, "the partition has no leader"
+    request = ProduceRequest(acks=1, timeout_ms=1000, topic_data=[topic])
+    wait_until(lambda: not raw.ask(request, 9).responses[0].partition_responses[0].error_code, "t-0 has a leader")
 
 
 def follow_the_log(address: str) -> None:

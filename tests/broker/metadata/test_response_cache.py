@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import Callable
 
 import pytest
 
@@ -44,12 +43,6 @@ class CacheHarness:
 
 def code(response: EncodedResponse) -> int:
     return ListGroupsResponse.decode(b"".join(map(bytes, response.encode_parts(VERSION))), VERSION).error_code
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(60):
-        while not condition():
-            await asyncio.sleep(0.001)
 
 
 async def test_concurrent_requests_share_one_response() -> None:

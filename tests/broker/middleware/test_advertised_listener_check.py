@@ -27,10 +27,10 @@ from blumfeld.protocol.records import Record, build_batch
 from blumfeld.protocol.schema import Request
 from blumfeld.rpc.node_client import NodeClient
 from tests.cli.shell import blumfeld
-from tests.cluster_e2e.helpers import wait_until
 from tests.interop.proxy import RecordingProxy
 from tests.launch.brokers import RunningBroker, running
 from tests.raw import Raw
+from tests.waiting import until, wait_until
 
 HOST = "127.0.0.1"
 TIMEOUT_S = 60.0
@@ -72,8 +72,7 @@ def aiokafka(servers: str, is_found: Callable[[], bool]) -> None:
     async def consume() -> None:
         consumer = AIOKafkaConsumer(TOPIC, bootstrap_servers=servers, client_id="shop", group_id="readers")
         starting = asyncio.ensure_future(consumer.start())
-        while not is_found():
-            await asyncio.sleep(0.05)
+        await until(is_found, interval_s=0.05)
         starting.cancel()
         await asyncio.wait([starting])
         await consumer.stop()
@@ -158,7 +157,7 @@ def test_clients_that_connect_to_other_brokers_are_not_logged(tmp_path: Path) ->
                 blumfeld("topics", "list", "-b", server)
                 send_and_disconnect(server, "health check")
                 send_and_disconnect(server, "the last", FindCoordinatorRequest(coordinator_keys=["a"]))
-            wait_until(has_warning(serving), "the last client is logged", TIMEOUT_S)
+            wait_until(has_warning(serving), "the last client is logged")
             assert serving.output.count(LINE) == 1
             assert "Client 'the last' at" in serving.output
 
@@ -210,9 +209,7 @@ def test_working_clients_and_cli_commands_are_not_logged(tmp_path: Path) -> None
             for command in (["topics", "list"], ["describe", TOPIC], ["consume", TOPIC, "--from-beginning"]):
                 blumfeld(*command, "-b", servers)
             send_and_disconnect(servers, "the last")
-            wait_until(
-                has_warning(serving), "the last client is logged", TIMEOUT_S
-            )  # It is logged only if no earlier client was.
+            wait_until(has_warning(serving), "the last client is logged")  # It is logged only if no earlier client was.
             assert "Client 'the last' at" in serving.output
 
 

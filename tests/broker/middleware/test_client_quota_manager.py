@@ -30,6 +30,7 @@ from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.security.quotas.limits import Entity
 from tests.broker.listener_harness import ListenerHarness, configured, correlation_ids, is_closed, list_groups, produce
 from tests.cluster.fake_cluster import FakeCluster, context
+from tests.waiting import until
 
 TEST: Entity = frozenset({("client-id", "test")})
 
@@ -52,7 +53,7 @@ async def test_client_over_quota_is_muted_after_its_response_and_others_are_not(
     dispatcher.set_middleware(Layer.QUOTAS, throttling(ManualClock(), {PRODUCED: 1.0}))
     reader, writer = await scene.connect()
     writer.write(produce(1, padding=1000) + produce(2, padding=1000) + list_groups(3))
-    await scene.until(lambda: scene.started == [1])
+    await until(lambda: scene.started == [1])
     scene.respond(0)
     assert await correlation_ids(reader, 1) == [1]
     neighbour, asking = await scene.connect()
@@ -60,7 +61,7 @@ async def test_client_over_quota_is_muted_after_its_response_and_others_are_not(
     assert await correlation_ids(neighbour, 1) == [4]
     assert scene.started == [1, 4]
     writer.close()  # A muted connection still detects the disconnect.
-    await scene.until(lambda: scene.listener.connections == 1)
+    await until(lambda: scene.listener.connections == 1)
     assert scene.started == [1, 4]
 
 

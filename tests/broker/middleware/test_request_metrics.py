@@ -14,6 +14,7 @@ from blumfeld.env.clock import ManualClock
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.messages.api_versions import ApiVersionsRequest
 from tests.broker.listener_harness import ListenerHarness, correlation_ids, framed, heartbeat, list_groups, produce
+from tests.waiting import until
 
 
 @pytest.fixture
@@ -33,10 +34,10 @@ async def test_responses_keep_their_order_and_all_requests_are_counted(scene: Li
     requests = timing(scene, ManualClock())
     reader, writer = await scene.connect()
     writer.write(b"".join(produce(number) for number in range(3)) + list_groups(3) + heartbeat(4) + list_groups(5))
-    await scene.until(lambda: len(scene.waiting) == 3)
+    await until(lambda: len(scene.waiting) == 3)
     for position in (2, 0, 1):
         scene.respond(position)
-    await scene.until(lambda: len(scene.waiting) == 4)
+    await until(lambda: len(scene.waiting) == 4)
     scene.respond(3)
     assert await correlation_ids(reader, 6) == list(range(6))
     assert sorted(requests.numbers()) == [("Heartbeat", 0, 1), ("ListGroups", 0, 2), ("Produce", 9, 3)]

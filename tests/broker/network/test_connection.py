@@ -31,6 +31,7 @@ from tests.broker.listener_harness import (
     list_groups,
     produce,
 )
+from tests.waiting import until
 
 
 @pytest.fixture(params=["alone", "polled"])
@@ -64,7 +65,7 @@ async def test_many_frames_may_arrive_at_once(scene: ListenerHarness) -> None:
 async def test_large_frame_between_small_frames_keeps_the_order(scene: ListenerHarness) -> None:
     reader, writer = await scene.connect()
     writer.write(list_groups(1) + produce(2, padding=3_000_000) + list_groups(3))
-    await scene.until(lambda: 2 in scene.started)
+    await until(lambda: 2 in scene.started)
     scene.respond(0)
     assert await correlation_ids(reader, 3) == [1, 2, 3]
 
@@ -72,7 +73,7 @@ async def test_large_frame_between_small_frames_keeps_the_order(scene: ListenerH
 async def test_produce_requests_are_pipelined_with_ordered_responses(scene: ListenerHarness) -> None:
     reader, writer = await scene.connect()
     writer.write(produce(1) + produce(2) + produce(3))
-    await scene.until(lambda: scene.started == [1, 2, 3])
+    await until(lambda: scene.started == [1, 2, 3])
     scene.respond(2)
     scene.respond(1)
     scene.respond(0)
@@ -82,11 +83,11 @@ async def test_produce_requests_are_pipelined_with_ordered_responses(scene: List
 async def test_other_requests_wait_for_earlier_requests(scene: ListenerHarness) -> None:
     reader, writer = await scene.connect()
     writer.write(produce(1) + list_groups(2) + heartbeat(3) + list_groups(4))
-    await scene.until(lambda: scene.started == [1])
+    await until(lambda: scene.started == [1])
     await asyncio.sleep(0.02)
     assert scene.started == [1]
     scene.respond(0)
-    await scene.until(lambda: scene.started == [1, 2, 3])
+    await until(lambda: scene.started == [1, 2, 3])
     await asyncio.sleep(0.02)
     assert scene.started == [1, 2, 3]
     scene.respond(1)
@@ -96,9 +97,9 @@ async def test_other_requests_wait_for_earlier_requests(scene: ListenerHarness) 
 async def test_disconnect_cancels_waiting_requests(scene: ListenerHarness) -> None:
     _, writer = await scene.connect()
     writer.write(heartbeat(1))
-    await scene.until(lambda: len(scene.waiting) == 1)
+    await until(lambda: len(scene.waiting) == 1)
     writer.close()
-    await scene.until(lambda: scene.waiting[0].cancelled())
+    await until(lambda: scene.waiting[0].cancelled())
 
 
 class BusyLoop:
@@ -115,9 +116,9 @@ async def test_requests_wait_for_the_scheduler_on_a_busy_loop(scene: ListenerHar
     scene.listener.scheduler = busy = BusyLoop()  # type: ignore[assignment]
     reader, writer = await scene.connect()
     writer.write(list_groups(1) + list_groups(2))
-    await scene.until(lambda: len(busy.line) == 1)
+    await until(lambda: len(busy.line) == 1)
     writer.write(list_groups(3))
-    await scene.until(lambda: len(busy.line[0]._arrived) == 3)
+    await until(lambda: len(busy.line[0]._arrived) == 3)
     assert (scene.started, len(busy.line)) == ([], 1)
     while busy.line:  # A time slice is limited, so a slow machine needs several.
         connection = busy.line.pop()
@@ -132,7 +133,7 @@ async def test_queued_connection_stops_reading_when_the_memory_budget_is_used_up
     budget.add(1)
     _, writer = await scene.connect()
     writer.write(list_groups(1) + produce(2, padding=300_000))
-    await scene.until(lambda: len(budget) == 1)
+    await until(lambda: len(budget) == 1)
     connection = next(iter(scene.listener._connections))
     assert not connection._reading
     assert connection._frame is not None
@@ -147,10 +148,10 @@ async def test_many_pipelined_requests_use_the_slow_queue_unless_they_produce(
     scene.listener.scheduler = busy = BusyLoop()  # type: ignore[assignment]
     _, writer = await scene.connect()
     writer.write(made(0))
-    await scene.until(lambda: len(busy.line) == 1)
+    await until(lambda: len(busy.line) == 1)
     assert busy.line[0].queue_class == one
     writer.write(b"".join(map(made, range(1, MANY_REQUESTS + 1))))
-    await scene.until(lambda: busy.line[0].queue_class == many and len(busy.line[0]._arrived) > MANY_REQUESTS)
+    await until(lambda: busy.line[0].queue_class == many and len(busy.line[0]._arrived) > MANY_REQUESTS)
 
 
 def break_off(writer: asyncio.StreamWriter) -> None:
@@ -164,9 +165,9 @@ async def test_queued_writes_run_after_a_disconnect_but_reads_are_dropped(scene:
     scene.listener.scheduler = busy = BusyLoop()  # type: ignore[assignment]
     _, writer = await scene.connect()
     writer.write(produce(1) + list_groups(2) + heartbeat(3) + produce(4))
-    await scene.until(lambda: len(busy.line) == 1)
+    await until(lambda: len(busy.line) == 1)
     break_off(writer)
-    await scene.until(lambda: scene.listener.connections == 0)
+    await until(lambda: scene.listener.connections == 0)
     busy.line[0].take_turn()
     assert scene.started == [1, 4]
     scene.respond(0)
@@ -183,13 +184,13 @@ async def test_queued_writes_keep_their_order_after_a_disconnect(scene: Listener
     scene.listener.scheduler = busy = BusyLoop()  # type: ignore[assignment]
     _, writer = await scene.connect()
     writer.write(produce(1) + produce(2))
-    await scene.until(lambda: len(busy.line) == 1)
+    await until(lambda: len(busy.line) == 1)
     break_off(writer)
-    await scene.until(lambda: scene.listener.connections == 0)
+    await until(lambda: scene.listener.connections == 0)
     busy.line[0].take_turn()
     assert scene.started == [1]
     scene.respond(0)
-    await scene.until(lambda: len(busy.line) == 2)
+    await until(lambda: len(busy.line) == 2)
     busy.line[1].take_turn()
     assert scene.started == [1, 2]
     scene.respond(1)
@@ -205,10 +206,10 @@ async def test_invalid_frame_size_closes_the_connection_before_the_body(scene: L
 async def test_frame_buffer_grows_with_received_bytes_not_the_declared_size(scene: ListenerHarness) -> None:
     _, writer = await scene.connect()
     writer.write(struct.pack(">i", 100_000_000) + b"\x00" * 100)
-    await scene.until(lambda: scene.listener.connections == 1)
+    await until(lambda: scene.listener.connections == 1)
     await asyncio.sleep(0.05)
     connection = next(iter(scene.listener._connections))
-    await scene.until(lambda: connection._frame is not None)
+    await until(lambda: connection._frame is not None)
     assert connection._frame is not None
     assert len(connection._frame) <= 1 << 20
 
@@ -249,7 +250,7 @@ async def test_reading_pauses_while_the_client_does_not_read_responses(scene: Li
     _, writer = await scene.connect()
     writer.transport.pause_reading()  # type: ignore[attr-defined]  # a socket's transport reads and writes
     writer.write(b"".join(list_groups(n) for n in range(5000)))  # 500 MB of responses
-    await scene.until(lambda: scene.listener.connections == 1)
+    await until(lambda: scene.listener.connections == 1)
     connection = next(iter(scene.listener._connections))
     before = 0
     while connection._reading or len(scene.started) > before:  # Wait until the broker stops making progress.
@@ -261,7 +262,7 @@ async def test_reading_pauses_while_the_client_does_not_read_responses(scene: Li
 async def test_stop_waits_for_pending_responses(scene: ListenerHarness) -> None:
     reader, writer = await scene.connect()
     writer.write(heartbeat(9))
-    await scene.until(lambda: len(scene.waiting) == 1)
+    await until(lambda: len(scene.waiting) == 1)
     stopping = asyncio.create_task(scene.listener.stop(2))
     await asyncio.sleep(0.02)
     scene.respond(0)
@@ -285,10 +286,10 @@ async def test_aborted_connections_leak_no_tasks_or_futures(scene: ListenerHarne
     for _ in range(50):
         _, writer = await scene.connect()
         writer.write(heartbeat(1) + produce(2) + list_groups(3) + b"\0\0\0")
-    await scene.until(lambda: len(scene.waiting) == 50)
+    await until(lambda: len(scene.waiting) == 50)
     for writer in scene.writers:
         writer.transport.abort()
-    await scene.until(lambda: scene.listener.connections == 0)
+    await until(lambda: scene.listener.connections == 0)
     assert all(future.cancelled() for future in scene.waiting)
     assert len(asyncio.all_tasks()) == before
 
@@ -301,7 +302,7 @@ async def test_half_closed_client_receives_all_responses(
     reader, writer = await scene.connect()
     writer.write(b"".join(list_groups(n) for n in range(200)) + produce(200) + list_groups(201))
     writer.write_eof()
-    await scene.until(lambda: 200 in scene.started)
+    await until(lambda: 200 in scene.started)
     scene.respond(0)
     assert await correlation_ids(reader, 202) == list(range(202))
     assert await is_closed(reader)
@@ -320,16 +321,16 @@ async def test_half_closed_client_may_read_slowly(
     writer.transport.pause_reading()  # type: ignore[attr-defined]  # a socket's transport reads and writes
     writer.write(produce(1) + list_groups(2))
     writer.write_eof()
-    await scene.until(lambda: len(later) == 1)
+    await until(lambda: len(later) == 1)
     scene.respond(0)
-    await scene.until(lambda: 2 in scene.started)
+    await until(lambda: 2 in scene.started)
     if stays:
         later[0]()
         writer.transport.resume_reading()  # type: ignore[attr-defined]
         assert await correlation_ids(reader, 2) == [1, 2]
     else:
         break_off(writer)
-        await scene.until(lambda: scene.listener.connections == 0)
+        await until(lambda: scene.listener.connections == 0)
         later[0]()
         assert len(later) == 1, "no check is scheduled after the disconnect"
 
@@ -341,10 +342,10 @@ def test_request_completed_together_with_eof_gets_its_response(make_loop: str) -
         try:
             with socket.create_connection(("127.0.0.1", scene.listener.port)) as client:
                 client.sendall(list_groups(7)[:10])
-                await scene.until(lambda: any(each._frame for each in scene.listener._connections))
+                await until(lambda: any(each._frame for each in scene.listener._connections))
                 client.sendall(list_groups(7)[10:])
                 client.shutdown(socket.SHUT_WR)
-                await scene.until(lambda: scene.listener.connections == 0)
+                await until(lambda: scene.listener.connections == 0)
                 assert client.recv(8)[4:] == struct.pack(">i", 7)
         finally:
             await scene.close()
@@ -369,9 +370,9 @@ async def test_metadata_request_behind_the_fetch_of_a_closed_client_is_dropped(
     reader, writer = await scene.connect()
     fetch = FetchRequest(max_wait_ms=500, min_bytes=1, topics=[])
     writer.write(framed(fetch, 4, 1) + framed(MetadataRequest(topics=[]), 1, 2))
-    await scene.until(lambda: scene.started == [1])
+    await until(lambda: scene.started == [1])
     writer.write_eof()
-    await scene.until(lambda: len(later) == 1)
+    await until(lambda: len(later) == 1)
     scene.respond(0)
     assert await correlation_ids(reader, 1) == [1]
     assert await is_closed(reader)
@@ -386,10 +387,10 @@ async def test_metadata_request_is_also_dropped_if_the_client_closes_before_its_
     fetch = FetchRequest(max_wait_ms=500, min_bytes=1, topics=[])
     writer.write(framed(fetch, 4, 1) + framed(MetadataRequest(topics=[]), 1, 2))
     writer.write_eof()
-    await scene.until(lambda: busy.line and busy.line[0]._has_ended)
+    await until(lambda: busy.line and busy.line[0]._has_ended)
     scene.listener.scheduler = scheduler
     scheduler.enqueue(busy.line[0])
-    await scene.until(lambda: scene.started == [1])
+    await until(lambda: scene.started == [1])
     scene.respond(0)
     assert await correlation_ids(reader, 1) == [1]
     assert await is_closed(reader)
@@ -398,7 +399,7 @@ async def test_metadata_request_is_also_dropped_if_the_client_closes_before_its_
 
 async def test_failed_write_closes_only_its_own_connection(scene):
     (failing, failing_writer), (reader, writer) = await scene.connect(), await scene.connect()
-    await scene.until(lambda: scene.listener.connections == 2)
+    await until(lambda: scene.listener.connections == 2)
     next(iter(scene.listener._connections))._send_buffer.call_when_sent(lambda: 1 / 0)
     failing_writer.write(list_groups(1))
     writer.write(list_groups(2))

@@ -23,6 +23,7 @@ from blumfeld.protocol.messages.list_groups import ListGroupsRequest
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.protocol.schema import Request
 from blumfeld.storage.log.unified_log import Log
+from tests.waiting import until
 
 FETCH_VERSION = 12
 TIMEOUT_S = 60
@@ -175,9 +176,7 @@ async def test_disconnect_during_a_send_leaks_no_file_descriptors(scene: NodeHar
     await scene.send(peer, fetch(), FETCH_VERSION, 2)
     assert len(records(await scene.receive(peer))) == 2
     if before:
-        async with asyncio.timeout(TIMEOUT_S):
-            while len(list(Path("/proc/self/fd").iterdir())) > before + 2:
-                await asyncio.sleep(0.01)
+        await until(lambda: len(list(Path("/proc/self/fd").iterdir())) <= before + 2)
 
 
 async def test_broker_can_close_the_connection_after_a_large_response(scene: NodeHarness) -> None:
@@ -195,6 +194,4 @@ async def test_many_concurrent_large_fetches_all_complete(scene: NodeHarness) ->
         await scene.send(peer, fetch(offset=80), FETCH_VERSION, 1)
     responses = [records(frame) for frame in await asyncio.gather(*(scene.receive(peer) for peer in peers))]
     assert responses == [[scene.stored(0, 80), scene.stored(1, 80)]] * 20
-    async with asyncio.timeout(TIMEOUT_S):
-        while file_sender.FileSender.active_count:
-            await asyncio.sleep(0.01)
+    await until(lambda: not file_sender.FileSender.active_count)

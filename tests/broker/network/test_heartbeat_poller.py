@@ -13,6 +13,7 @@ from blumfeld.broker.network import heartbeat_poller, listener, request_cost
 from blumfeld.concurrency import budgets, scheduler
 from blumfeld.protocol.keys import ApiKey
 from tests.broker.listener_harness import ListenerHarness, correlation_ids, heartbeat, list_groups, produce
+from tests.waiting import until
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has epoll")
 
@@ -36,17 +37,17 @@ def size(scene: ListenerHarness) -> int:
 async def test_polling_starts_at_the_connection_threshold(scene: ListenerHarness) -> None:
     first, to_first = await scene.connect()
     to_first.write(heartbeat(1))
-    await scene.until(lambda: scene.started == [1])
+    await until(lambda: scene.started == [1])
     assert scene.listener.heartbeat_poller is None
     scene.respond(0)
     await scene.connect()
-    await scene.until(lambda: scene.listener.connections == 2)
+    await until(lambda: scene.listener.connections == 2)
     assert size(scene) == 0
     to_first.write(heartbeat(2))
-    await scene.until(lambda: size(scene) == 1)
+    await until(lambda: size(scene) == 1)
     to_first.write(heartbeat(3))
     scene.respond(1)
-    await scene.until(lambda: len(scene.waiting) == 3)
+    await until(lambda: len(scene.waiting) == 3)
     scene.respond(2)
     assert await correlation_ids(first, 3) == [1, 2, 3]
 
@@ -56,7 +57,7 @@ async def test_other_request_removes_the_connection_until_its_next_heartbeat(sce
     reader, writer = await scene.connect()
     for number, (request, together) in enumerate([(heartbeat, 1), (list_groups, 0), (heartbeat, 1), (list_groups, 0)]):
         writer.write(request(number))
-        await scene.until(lambda: len(scene.started) == number + 1)  # noqa: B023  awaited in the same iteration
+        await until(lambda: len(scene.started) == number + 1)  # noqa: B023  awaited in the same iteration
         assert size(scene) == together
         if together:
             scene.respond(-1)
@@ -72,7 +73,7 @@ async def test_rejoining_the_poller_requires_consecutive_heartbeats(
     for number, together in enumerate([1, 0, 0, 0, 0, 0, 0, 1]):
         request = list_groups if number in (1, 4) else heartbeat
         writer.write(request(number))
-        await scene.until(lambda: len(scene.started) == number + 1)  # noqa: B023  awaited in the same iteration
+        await until(lambda: len(scene.started) == number + 1)  # noqa: B023  awaited in the same iteration
         if request is heartbeat:
             scene.respond(-1)
         assert await correlation_ids(reader, 1) == [number]
@@ -84,7 +85,7 @@ async def test_produce_request_does_not_wait_for_all_heartbeats(scene: ListenerH
     members = [await scene.connect() for _ in range(10 * budgets.HEARTBEAT_CONNECTIONS)]
     for number, (_, writer) in enumerate(members):
         writer.write(heartbeat(number))
-    await scene.until(lambda: size(scene) == len(members))
+    await until(lambda: size(scene) == len(members))
     while scene.waiting:
         scene.respond(-1)
         scene.waiting.pop()
@@ -92,7 +93,7 @@ async def test_produce_request_does_not_wait_for_all_heartbeats(scene: ListenerH
     for number, (_, writer) in enumerate(members):
         writer.write(heartbeat(number))
     producer.write(produce(-7))
-    await scene.until(lambda: len(scene.started) == len(members) + 1)
+    await until(lambda: len(scene.started) == len(members) + 1)
     assert scene.started.index(-7) < len(members) / 2
 
 
@@ -102,7 +103,7 @@ async def test_heartbeats_are_read_in_arrival_order(scene: ListenerHarness) -> N
         was_crowded = size(scene) == len(members)
         for number, (_, writer) in list(enumerate(members))[::order]:
             writer.write(heartbeat(number))
-        await scene.until(lambda: len(scene.started) == len(members))
+        await until(lambda: len(scene.started) == len(members))
         assert scene.started == list(range(len(members)))[::order] or not was_crowded
         for future in scene.waiting:
             future.set_result(future.response)  # type: ignore[attr-defined]
@@ -123,11 +124,11 @@ async def test_busy_connections_do_not_starve_other_members(
     members = [await scene.connect() for _ in range(2 * budgets.HEARTBEAT_CONNECTIONS)]
     for _, writer in members:
         writer.write(list_groups(0))
-    await scene.until(lambda: size(scene) == len(members) == len(scene.started))
+    await until(lambda: size(scene) == len(members) == len(scene.started))
     scene.started.clear()
     for number, (_, writer) in enumerate(members):
         writer.write(list_groups(1) * 50 if number < budgets.HEARTBEAT_CONNECTIONS else list_groups(2))
-    await scene.until(lambda: len(scene.started) == 51 * budgets.HEARTBEAT_CONNECTIONS)
+    await until(lambda: len(scene.started) == 51 * budgets.HEARTBEAT_CONNECTIONS)
     assert scene.started.index(2) <= 2 * budgets.HEARTBEAT_CONNECTIONS
 
 
@@ -135,10 +136,10 @@ async def test_disconnects_of_polled_connections_are_detected(scene: ListenerHar
     leaving = [await scene.connect() for _ in range(3)]
     for number, (_, writer) in enumerate(leaving):
         writer.write(heartbeat(number))
-    await scene.until(lambda: size(scene) == 3 and len(scene.waiting) == 3)
+    await until(lambda: size(scene) == 3 and len(scene.waiting) == 3)
     leaving[0][1].close()
     leaving[1][1].transport.abort()
-    await scene.until(lambda: scene.listener.connections == 1 and size(scene) == 1)
+    await until(lambda: scene.listener.connections == 1 and size(scene) == 1)
     assert [future.cancelled() for future in scene.waiting] == [True, True, False]
 
 
@@ -148,16 +149,16 @@ async def test_poller_is_closed_when_file_descriptors_are_scarce(
     await scene.connect()
     reader, writer = await scene.connect()
     writer.write(heartbeat(1))
-    await scene.until(lambda: size(scene) == 1)
+    await until(lambda: size(scene) == 1)
     monkeypatch.setattr(
         listener, "is_reserved_descriptor", lambda descriptor: scene.listener.heartbeat_poller is not None
     )
     await scene.connect()
-    await scene.until(lambda: scene.listener.connections == 3)
+    await until(lambda: scene.listener.connections == 3)
     assert scene.listener.heartbeat_poller is None
     scene.respond(0)
     writer.write(heartbeat(2))
-    await scene.until(lambda: len(scene.waiting) == 2)
+    await until(lambda: len(scene.waiting) == 2)
     scene.respond(1)
     assert await correlation_ids(reader, 2) == [1, 2]
     assert scene.listener.heartbeat_poller is None
@@ -168,11 +169,11 @@ async def test_idle_poller_stops_polling(scene: ListenerHarness, monkeypatch: py
     await scene.connect()
     reader, writer = await scene.connect()
     writer.write(heartbeat(1))
-    await scene.until(lambda: size(scene) == 1)
+    await until(lambda: size(scene) == 1)
     scene.respond(0)
     assert await correlation_ids(reader, 1) == [1]
     writer.write(heartbeat(2))
-    await scene.until(lambda: len(scene.waiting) == 2)
+    await until(lambda: len(scene.waiting) == 2)
     looks = []
     crowd_of_one = scene.listener.heartbeat_poller
     assert crowd_of_one is not None

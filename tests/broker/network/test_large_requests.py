@@ -16,6 +16,7 @@ from blumfeld.broker.network.large_requests import is_slow_to_decode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.produce import ProduceRequest
 from tests.broker.listener_harness import ListenerHarness, correlation_ids, framed, is_closed, list_groups, produce
+from tests.waiting import until
 
 
 def producing(topics: int, partitions: int, transactional_id: str | None = None, size: int = 100) -> ProduceRequest:
@@ -56,11 +57,11 @@ def test_truncated_request_is_left_to_the_decoder() -> None:
 async def test_large_request_keeps_its_position_in_the_response_order(scene: ListenerHarness) -> None:
     reader, writer = await scene.connect()
     writer.write(list_groups(1) + framed(producing(1, 2000), 9, 2) + produce(3) + list_groups(4))
-    await scene.until(lambda: scene.started == [1, 2])
+    await until(lambda: scene.started == [1, 2])
     await asyncio.sleep(0.01)
     assert scene.started == [1, 2]
     scene.respond(0)
-    await scene.until(lambda: scene.started == [1, 2, 3])
+    await until(lambda: scene.started == [1, 2, 3])
     scene.respond(1)
     assert await correlation_ids(reader, 4) == [1, 2, 3, 4]
 
@@ -78,9 +79,9 @@ async def test_large_produce_request_runs_after_a_disconnect(scene: ListenerHarn
     _, writer = await scene.connect()
     writer.write(framed(producing(1, 5000), 9, 2))
     await writer.drain()
-    await scene.until(lambda: any(connection._replies for connection in scene.listener._connections) or scene.started)
+    await until(lambda: any(connection._replies for connection in scene.listener._connections) or scene.started)
     writer.transport.abort()
-    await scene.until(lambda: scene.started == [2])
+    await until(lambda: scene.started == [2])
 
 
 @pytest.mark.parametrize("is_reset", [False, True], ids=["half-close", "reset"])
@@ -101,23 +102,23 @@ async def test_writes_behind_a_large_produce_request_with_acks_0_run_after_a_dis
     request.acks = 0
     _, writer = await scene.connect()
     writer.write(framed(request, 9, 1) + produce(2))
-    await scene.until(lambda: scene.listener.connections == 1)
+    await until(lambda: scene.listener.connections == 1)
     connection = next(iter(scene.listener._connections))
-    await scene.until(lambda: bool(connection._replies and connection._arrived) and not connection._is_queued)
+    await until(lambda: bool(connection._replies and connection._arrived) and not connection._is_queued)
     if is_reset:
         writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         writer.close()
-        await scene.until(lambda: scene.listener.connections == 0)
+        await until(lambda: scene.listener.connections == 0)
     else:
         writer.write_eof()
-        await scene.until(lambda: len(later) == 1)
+        await until(lambda: len(later) == 1)
         later[0]()  # The grace period of a half-closed connection ends.
     is_kept = bool(connection._arrived) and (is_reset or not connection.closing)
     may_decode.set()
-    await scene.until(lambda: scene.started == [1])
+    await until(lambda: scene.started == [1])
     scene.waiting[0].set_result(None)
     assert is_kept
-    await scene.until(lambda: scene.started == [1, 2])
+    await until(lambda: scene.started == [1, 2])
     scene.respond(1)
 
 
@@ -133,9 +134,9 @@ async def test_large_produce_request_survives_a_half_close_only_with_acks_0(
     pending = scene.listener.dispatcher.start(peer, bytearray(framed(request, version, 1)[4:]))
     assert isinstance(pending, PendingResponse)
     survives = pending.survives_half_close
-    await scene.until(lambda: scene.started == [1])
+    await until(lambda: scene.started == [1])
     scene.respond(0)
-    await scene.until(lambda: pending.is_done)
+    await until(lambda: pending.is_done)
     assert survives == (acks == 0)
 
 
@@ -144,7 +145,7 @@ async def test_large_request_counts_toward_the_memory_budget_until_its_response(
     reader, writer = await scene.connect()
     frame = framed(producing(1, 2000), 9, 1)
     writer.write(frame)
-    await scene.until(lambda: scene.started == [1])
+    await until(lambda: scene.started == [1])
     budget = scene.listener.budget
     assert budget is not None
     assert budget.used_bytes == len(frame) - 4

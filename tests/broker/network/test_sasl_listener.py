@@ -36,6 +36,7 @@ from blumfeld.protocol.messages.sasl_handshake import SaslHandshakeRequest
 from blumfeld.rpc.node_client import LinkError, NodeClient
 from blumfeld.security.client_security import client_security_from_properties
 from tests.raw import decoded, framed
+from tests.waiting import until
 
 SETTINGS = (
     "sasl.enabled.mechanisms=PLAIN",
@@ -293,9 +294,7 @@ async def test_closed_connections_are_freed_without_the_garbage_collector(server
         assert (await other.ask(SaslAuthenticateRequest(auth_bytes=b"\0alice\0no"), 2)).error_code == 58
         assert await other.frame() is None
         first.writer.close()
-        async with asyncio.timeout(60):
-            while any(isinstance(there, SaslConnection) for there in gc.get_objects()):
-                await asyncio.sleep(0.01)
+        await until(lambda: not any(isinstance(there, SaslConnection) for there in gc.get_objects()), interval_s=0.01)
     finally:
         gc.enable()
 
@@ -342,10 +341,8 @@ async def test_queued_request_runs_after_a_disconnect_only_in_a_valid_session(
     monkeypatch.setattr(listener.scheduler, "enqueue", queued.append)
     client.writer.write(framed(GROUPS, 4, 7))
     async with asyncio.timeout(60):
-        while not queued:
-            await asyncio.sleep(0.001)
+        await until(lambda: queued)
         queued[0]._transport.abort()
-        while listener.connections:
-            await asyncio.sleep(0.001)
+        await until(lambda: not listener.connections)
     queued[0].take_turn()
     assert principals == expected

@@ -9,6 +9,7 @@ from typing import Any
 
 from blumfeld.broker.network.send_buffer import FLUSH_THRESHOLD_BYTES, SendBuffer
 from tests.broker.listener_harness import ListenerHarness, correlation_ids, list_groups, produce
+from tests.waiting import until
 
 
 class Transport(asyncio.WriteTransport):
@@ -59,7 +60,7 @@ async def test_responses_to_many_large_requests_stay_in_order() -> None:
     scene = await ListenerHarness().open()
     reader, writer = await scene.connect()
     writer.write(b"".join(produce(n, padding=65_000 + n) for n in range(40)))
-    await scene.until(lambda: len(scene.waiting) == 40)
+    await until(lambda: len(scene.waiting) == 40)
     for position in reversed(range(40)):
         scene.respond(position)
     assert await correlation_ids(reader, 40) == list(range(40))

@@ -22,6 +22,7 @@ from blumfeld.config.kafka_config import load
 from blumfeld.protocol.messages.list_groups import ListGroupsResponse
 from tests.broker.listener_harness import TIMEOUT_S, ListenerHarness, correlation_ids, is_closed, list_groups, produce
 from tests.certificates import LOCAL_HOSTS, Certificates
+from tests.waiting import until
 
 T = TypeVar("T")
 
@@ -60,7 +61,7 @@ async def test_requests_of_all_sizes_get_ordered_responses(scene: TlsHarness, ce
     await scene.serve(certificates)
     reader, writer = await scene.connect_to(certificates)
     writer.write(list_groups(1) + list_groups(2) + produce(3, padding=3_000_000) + list_groups(4)[:7])
-    await scene.until(lambda: scene.started == [1, 2, 3])
+    await until(lambda: scene.started == [1, 2, 3])
     writer.write(list_groups(4)[7:])
     scene.respond(0)
     assert await correlation_ids(reader, 4) == [1, 2, 3, 4]
@@ -108,7 +109,7 @@ async def test_request_may_be_split_across_any_records_and_segments(
             await client.writer.drain()
             await asyncio.sleep(0.001)
             client.writer.write(sent[-left:])
-            await scene.until(lambda n=n: len(scene.waiting) == n)
+            await until(lambda n=n: len(scene.waiting) == n)
             scene.respond(n - 1)
             assert struct.unpack(">i", (await client.answer(lambda: client.tls.read(1 << 14)))[4:8])[0] == n
 
@@ -120,7 +121,7 @@ async def test_close_notify_within_a_request_closes_the_connection(
     client = ManualTlsClient(*await scene.connect(), certificates)
     await client.answer(client.tls.do_handshake)
     client.writer.write(client.encrypted(produce(1, padding=1_000_000)[:50_000], 1024))
-    await scene.until(lambda: any(each._frame is not None for each in scene.listener._connections))
+    await until(lambda: any(each._frame is not None for each in scene.listener._connections))
     with suppress(ssl.SSLWantReadError):
         client.tls.unwrap()
     client.writer.write(client.outgoing.read())  # The socket stays open.
@@ -134,14 +135,14 @@ async def test_bytes_after_close_notify_are_not_buffered(scene: TlsHarness, cert
     client = ManualTlsClient(*await scene.connect(), certificates)
     await client.answer(client.tls.do_handshake)
     client.writer.write(client.encrypted(b"".join(map(list_groups, range(50))), 1024))  # The client reads no responses.
-    await scene.until(lambda: any(each.is_waiting for each in scene.listener._connections))
+    await until(lambda: any(each.is_waiting for each in scene.listener._connections))
     with suppress(ssl.SSLWantReadError):
         client.tls.unwrap()
     client.writer.write(client.outgoing.read() + bytes(20_000_000))
     (connection,) = scene.listener._connections
     ours, theirs = connection._transport, client.writer.transport
     # If the requests did not arrive together, reading stays paused until the client reads the responses.
-    await scene.until(lambda: ours._is_paused or theirs.get_write_buffer_size() == 0)
+    await until(lambda: ours._is_paused or theirs.get_write_buffer_size() == 0)
     assert ours._incoming.pending < 1 << 20
     theirs.abort()
 
@@ -191,7 +192,7 @@ async def refused(
         assert await is_closed(reader)
     except (ssl.SSLError, ConnectionError):
         pass
-    await scene.until(lambda: "Closing connection" in caplog.text)
+    await until(lambda: "Closing connection" in caplog.text)
     assert not scene.started
     return caplog.text
 

@@ -18,6 +18,7 @@ from blumfeld.storage.log.log_config import LogConfig
 from tests.broker.listener_harness import ListenerHarness, correlation_ids
 from tests.broker.listener_harness import produce as produce_frame
 from tests.cluster.fake_cluster import FakeCluster, batch, context
+from tests.waiting import until
 
 
 class Coordinator:
@@ -179,11 +180,11 @@ async def test_later_requests_wait_for_a_pending_verification() -> None:
     try:
         reader, writer = await scene.connect()
         writer.write(produce_frame(1) + produce_frame(2))
-        await scene.until(lambda: scene.started == [1])
+        await until(lambda: scene.started == [1])
         await asyncio.sleep(0.02)
         assert scene.started == [1]
         scene.respond(0)
-        await scene.until(lambda: scene.started == [1, 2])
+        await until(lambda: scene.started == [1, 2])
         scene.respond(1)
         assert await correlation_ids(reader, 2) == [1, 2]
     finally:

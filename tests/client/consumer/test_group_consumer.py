@@ -23,6 +23,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.leave_group import LeaveGroupRequest
 from blumfeld.testing import Cluster, unique_name
 from tests.cluster_e2e.helpers import wait_for_isr
+from tests.waiting import until
 
 TIMEOUT_S = 60.0
 
@@ -153,15 +154,6 @@ async def world(brokers: Cluster) -> AsyncIterator[Harness]:
     for broker in brokers.brokers.values():
         if not broker.is_running:
             await asyncio.to_thread(broker.restart)
-
-
-async def until(condition: Callable[[], object], what: str) -> None:
-    try:
-        async with asyncio.timeout(TIMEOUT_S):
-            while not condition():
-                await asyncio.sleep(0.02)
-    except TimeoutError:
-        pytest.fail(f"Timed out after {TIMEOUT_S:g} s waiting until {what}")
 
 
 def shared(*members: Worker) -> bool:

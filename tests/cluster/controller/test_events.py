@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
 from collections.abc import Sequence
 
@@ -12,6 +11,7 @@ from blumfeld.cluster.controller import events
 from blumfeld.cluster.metadata.delta import MetadataDelta
 from blumfeld.protocol.schema import Record
 from tests.cluster.controller.test_unclean_recovery import BLANK, COMPLETE, NEW_DISK, SHORT, Outage
+from tests.waiting import until
 
 
 class Logged(Outage):
@@ -37,10 +37,7 @@ def _capture(caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) 
 
 
 async def offline_report(caplog: pytest.LogCaptureFixture) -> str:
-    async with asyncio.timeout(30):
-        while not (lines := [line for line in caplog.messages if " offline (" in line]):
-            await asyncio.sleep(0)
-    [line] = lines
+    [line] = await until(lambda: [line for line in caplog.messages if " offline (" in line])
     return line
 
 

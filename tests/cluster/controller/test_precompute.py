@@ -16,7 +16,8 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 from blumfeld.protocol.messages.metadata_log import ConfigRecord
 from tests.cluster.controller.harness import Controller, new_topic
-from tests.cluster.controller.test_quorum_controller import Harness, eventually
+from tests.cluster.controller.test_quorum_controller import Harness
+from tests.waiting import until
 
 PARTITIONS = precompute.EXPENSIVE_PARTITION_COUNT + 1
 
@@ -44,7 +45,7 @@ def watched(monkeypatch: pytest.MonkeyPatch, meanwhile: Callable[[int], None]) -
 
 async def test_precomputed_image_equals_the_replayed_image(harness: Harness, monkeypatch: pytest.MonkeyPatch) -> None:
     creating = harness.send(CreateTopicsRequest(topics=[new_topic("wide", PARTITIONS, 1)]))
-    await eventually(lambda: harness.controller.image.topics.get("wide") is not None)
+    await until(lambda: harness.controller.image.topics.get("wide") is not None)
     assert harness.loader.image.topics.get("wide") is None
     with monkeypatch.context() as patched:
         patched.setattr(loader, "decode_metadata_record", None)  # the loader must not decode again

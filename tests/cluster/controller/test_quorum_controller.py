@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Sequence
 from typing import Any
 
 import pytest
@@ -34,6 +34,7 @@ from blumfeld.protocol.messages.metadata_log import BeginTransactionRecord, NoOp
 from blumfeld.protocol.messages.update_features import UpdateFeaturesRequest
 from blumfeld.protocol.schema import Record
 from tests.cluster.controller.harness import CLUSTER_ID, FEATURES, new_topic, uuid
+from tests.waiting import until
 
 
 class Quorum:
@@ -175,12 +176,6 @@ async def harness() -> AsyncIterator[Harness]:
     await harness.controller.stop()
 
 
-async def eventually(condition: Callable[[], bool], seconds: float = 3.0) -> None:
-    async with asyncio.timeout(seconds):
-        while not condition():
-            await asyncio.sleep(0.005)
-
-
 async def test_inactive_controller_returns_not_controller(harness: Harness) -> None:
     assert not harness.controller.is_active
     response = await harness.create("orders")
@@ -306,7 +301,7 @@ async def test_new_controller_completes_a_partial_fencing(harness: Harness, monk
     assert harness.is_fenced(2)
     assert in_sync() == [(1,), (1, 2)]
     harness.quorum.elect(3)
-    await eventually(lambda: in_sync() == [(1,), (1,)])
+    await until(lambda: in_sync() == [(1,), (1,)])
 
 
 async def test_failed_append_makes_the_controller_resign(harness: Harness) -> None:
@@ -433,7 +428,7 @@ async def test_timer_fences_a_broker_whose_session_expired() -> None:
     await harness.active().with_broker(1)
     assert not harness.is_fenced()
     harness.clock.advance(0.06)
-    await eventually(harness.is_fenced)
+    await until(harness.is_fenced)
     await harness.controller.stop()
 
 
@@ -451,9 +446,9 @@ async def test_failing_periodic_task_does_not_stop_the_others(
     harness = Harness(broker_session_timeout_ms="50")
     await harness.active().with_broker(1)
     await harness.with_broker(2)
-    await eventually(lambda: harness.controller._timer_deadline > harness.clock.monotonic())
+    await until(lambda: harness.controller._timer_deadline > harness.clock.monotonic())
     harness.clock.advance(0.06)
-    await eventually(lambda: harness.is_fenced(2))
+    await until(lambda: harness.is_fenced(2))
     assert "unheard of" in caplog.text
     await harness.controller.stop()
 
@@ -470,7 +465,7 @@ async def test_disconnected_broker_is_fenced_if_its_listener_refuses_connections
     await harness.active().with_broker(1, port, connection_id=5)
     harness.controller.connection_lost(4)
     harness.controller.connection_lost(5)
-    await eventually(lambda: not harness.controller._liveness_probe._probes)
+    await until(lambda: not harness.controller._liveness_probe._probes)
     harness.clock.advance(1)
     await asyncio.sleep(0.05)
     assert not harness.is_fenced()  # the listener still accepts connections
@@ -478,9 +473,9 @@ async def test_disconnected_broker_is_fenced_if_its_listener_refuses_connections
     server.close()
     await server.wait_closed()
     harness.controller.connection_lost(6)
-    await eventually(lambda: not harness.controller._liveness_probe._probes)
+    await until(lambda: not harness.controller._liveness_probe._probes)
     harness.clock.advance(0.101)
-    await eventually(harness.is_fenced)
+    await until(harness.is_fenced, timeout_s=3)  # before the session times out
 
 
 @pytest.mark.usefixtures("quick_probes")
@@ -498,16 +493,16 @@ async def test_probe_is_repeated_because_a_dying_process_may_still_accept(harnes
     await taken.wait()
     server.close()
     await server.wait_closed()
-    await eventually(lambda: not harness.controller._liveness_probe._probes)
+    await until(lambda: not harness.controller._liveness_probe._probes)
     harness.clock.advance(0.101)
-    await eventually(harness.is_fenced)
+    await until(harness.is_fenced, timeout_s=3)  # before the session times out
 
 
 async def test_heartbeat_on_a_new_connection_cancels_the_probe(harness: Harness) -> None:
     await harness.active().with_broker(1, port=1, connection_id=5)
     harness.controller.connection_lost(5)
     await harness.with_broker(1, port=1, connection_id=6)
-    await eventually(lambda: not harness.controller._liveness_probe._probes)
+    await until(lambda: not harness.controller._liveness_probe._probes)
     harness.clock.advance(0.101)
     await asyncio.sleep(0.02)
     assert not harness.is_fenced()
@@ -518,7 +513,7 @@ async def test_brokers_inherited_from_a_former_controller_are_probed() -> None:
     await harness.active().with_broker(1, port=1)  # a closed port
     harness.quorum.depose(2)
     harness.quorum.elect(3)
-    await eventually(lambda: not harness.controller._liveness_probe._probes)
+    await until(lambda: not harness.controller._liveness_probe._probes)
     harness.clock.advance(0.101)
-    await eventually(harness.is_fenced)
+    await until(harness.is_fenced, timeout_s=3)  # before the session times out
     await harness.controller.stop()

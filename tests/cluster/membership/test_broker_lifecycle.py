@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from typing import Any, cast
 
 import pytest
@@ -21,6 +21,7 @@ from blumfeld.env.environment import Env
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.broker_heartbeat import BrokerHeartbeatRequest, BrokerHeartbeatResponse
 from blumfeld.protocol.messages.broker_registration import BrokerRegistrationRequest, BrokerRegistrationResponse
+from tests.waiting import until
 
 EPOCH = 10
 LISTENERS = [Endpoint("PLAINTEXT", "localhost", 9092)]
@@ -103,12 +104,6 @@ async def harness() -> AsyncIterator[Harness]:
     harness = Harness()
     yield harness
     await harness.lifecycle.stop()
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(3):
-        while not condition():
-            await asyncio.sleep(0.001)
 
 
 async def test_registration_carries_the_broker_identity(harness: Harness) -> None:
@@ -294,7 +289,7 @@ async def test_heartbeat_can_be_sent_ahead_of_its_interval() -> None:
     count = len(harness.controller.heartbeats)
     harness.offset = EPOCH + 5
     harness.lifecycle.heartbeat_now()
-    await until(lambda: len(harness.controller.heartbeats) > count)
+    await until(lambda: len(harness.controller.heartbeats) > count, timeout_s=3)  # long before the interval ends
     assert harness.controller.heartbeats[-1].current_metadata_offset == EPOCH + 5
     await harness.lifecycle.stop()
 

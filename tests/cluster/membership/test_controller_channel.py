@@ -22,6 +22,7 @@ from blumfeld.protocol.messages.envelope import EnvelopeRequest, EnvelopeRespons
 from blumfeld.protocol.messages.header import RequestHeader
 from blumfeld.security.principal import ANONYMOUS
 from tests.cluster.peers import CUT, Peer, listening
+from tests.waiting import until
 
 ENV = Env.in_memory()
 HEARTBEAT = BrokerHeartbeatRequest(broker_id=1, current_metadata_offset=0, want_fence=False, want_shut_down=False)
@@ -127,8 +128,7 @@ async def test_request_moves_to_the_new_controller_after_failover() -> None:
         quorum = Quorum(2, n2=silent.port, n3=new.port)
         channel = ControllerChannel(ENV, 1, quorum)
         sending = asyncio.ensure_future(channel.send(HEARTBEAT, timeout_ms=30_000))
-        while not silent.requests:
-            await asyncio.sleep(0.001)
+        await until(lambda: silent.requests)
         quorum.leader_id = 3
         assert (await asyncio.wait_for(sending, 2)).error_code == 0
         channel.close()
@@ -145,8 +145,7 @@ async def test_forwarded_request_timeout_does_not_affect_other_requests() -> Non
     async with listening(node):
         channel = ControllerChannel(ENV, 1, Quorum(2, n2=node.port))
         beating = asyncio.ensure_future(channel.send(HEARTBEAT, timeout_ms=5000))
-        while not responses:
-            await asyncio.sleep(0.001)
+        await until(lambda: responses)
         header = RequestHeader(
             request_api_key=ApiKey.CREATE_TOPICS, request_api_version=6, correlation_id=1, client_id="cli"
         )

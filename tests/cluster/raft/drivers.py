@@ -24,6 +24,7 @@ from blumfeld.protocol.messages.api_versions import ApiVersionsRequest, ApiVersi
 from blumfeld.protocol.schema import Request
 from blumfeld.rpc.node_client import Closed, Refused, TimedOut
 from tests.cluster.raft.quorum import endpoint_of, key_of, voters_of
+from tests.waiting import until
 
 CLUSTER_ID = "a-cluster"
 DIRECTORY = "/data/__cluster_metadata-0"
@@ -134,7 +135,7 @@ class Machine:
     async def commit(self, *records: bytes) -> int:
         """Append records, wait until they are committed, and return the last offset."""
         offset = self.driver.append(records, self.recorder.leaders[-1].epoch)
-        await wait_for(lambda: self.recorder.next_offset > offset)
+        await until(lambda: self.recorder.next_offset > offset)
         return offset
 
 
@@ -187,7 +188,7 @@ class Machines:
                     return node
             return None
 
-        await wait_for(lambda: leader() is not None)
+        await until(lambda: leader() is not None)
         found = leader()
         assert found is not None
         return found
@@ -234,12 +235,3 @@ class _Links:
         if machines.partitioned & {self._id, target}:
             raise TimedOut(f"{host} did not respond")
         return type(response).decode(response.encode(version), version)
-
-
-async def wait_for(condition: Callable[[], bool], *, timeout_s: float = 10) -> None:
-    """Wait until `condition` holds, or fail after `timeout_s`."""
-    loop = asyncio.get_running_loop()
-    deadline = loop.time() + timeout_s
-    while not condition():
-        assert loop.time() < deadline, "timed out waiting for the condition"
-        await asyncio.sleep(0.002)

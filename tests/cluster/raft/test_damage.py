@@ -23,9 +23,10 @@ from blumfeld.env.environment import Env
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.protocol.batch import CorruptBatch
 from blumfeld.protocol.records import read_records
-from tests.cluster.raft.drivers import DIRECTORY, Machine, Machines, wait_for
+from tests.cluster.raft.drivers import DIRECTORY, Machine, Machines
 from tests.cluster.raft.io.test_storage import opened
 from tests.cluster.raft.quorum import voters_of
+from tests.waiting import until
 
 SEGMENT = f"{DIRECTORY}/{0:020}.log"
 RECORDS = [b"first", b"second", b"last"]
@@ -55,7 +56,7 @@ async def replicated(machines: Machines) -> None:
     leader = await machines.start()
     for record in RECORDS:
         await leader.commit(record)
-    await wait_for(lambda: all(node.recorder.records == RECORDS for node in machines.nodes.values()))
+    await until(lambda: all(node.recorder.records == RECORDS for node in machines.nodes.values()))
 
 
 @pytest.mark.parametrize("how", ["stop", "kill"])
@@ -205,7 +206,7 @@ async def test_a_damaged_voter_fetches_its_log_again_and_keeps_a_backup(voters: 
     flip(damaged.disk, SEGMENT, -20)
     contents = damaged.disk.read_file(SEGMENT)
     await machines.start()
-    await wait_for(lambda: damaged.recorder.records == RECORDS)
+    await until(lambda: damaged.recorder.records == RECORDS)
     (backup,) = backups.list_backups(damaged.disk, DIRECTORY)
     assert damaged.disk.read_file(f"{backup}/{0:020}.log") == contents
     assert damaged.driver.vote_restriction() is None
@@ -216,7 +217,7 @@ async def test_a_damaged_voter_does_not_elect_a_voter_that_lacks_committed_recor
     machines = Machines(3)
     leader = await machines.start()
     stale, damaged = (node for node in machines.nodes.values() if node is not leader)
-    await wait_for(lambda: stale.recorder.next_offset > 0)
+    await until(lambda: stale.recorder.next_offset > 0)
     await stale.kill()
     await leader.commit(b"committed")
     await leader.kill()
@@ -229,5 +230,5 @@ async def test_a_damaged_voter_does_not_elect_a_voter_that_lacks_committed_recor
     assert not stale.leads
     assert "lost its metadata log" in (damaged.driver.vote_restriction() or "")
     await leader.start()
-    await wait_for(lambda: all(node.recorder.records == [b"committed"] for node in machines.nodes.values()))
+    await until(lambda: all(node.recorder.records == [b"committed"] for node in machines.nodes.values()))
     await machines.stop()

@@ -23,8 +23,9 @@ from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 from blumfeld.protocol.messages.fetch import FetchRequest
 from blumfeld.protocol.messages.remove_raft_voter import RemoveRaftVoterRequest
 from blumfeld.protocol.messages.vote import VoteRequest
-from tests.cluster.raft.drivers import CLUSTER_ID, DIRECTORY, QUICK, JumpingClock, Machines, Recorder, wait_for
+from tests.cluster.raft.drivers import CLUSTER_ID, DIRECTORY, QUICK, JumpingClock, Machines, Recorder
 from tests.cluster.raft.quorum import endpoint_of, key_of
+from tests.waiting import until
 
 TOPIC = "__cluster_metadata"
 
@@ -62,7 +63,7 @@ async def test_append_returns_before_anything_is_delivered() -> None:
     offsets = [node.driver.append([b"x"], 1) for _ in range(3)]
     assert offsets == [3, 4, 5]
     assert node.recorder.events == []
-    await wait_for(lambda: node.recorder.next_offset == 6)
+    await until(lambda: node.recorder.next_offset == 6)
     await machines.stop()
 
 
@@ -86,7 +87,7 @@ async def test_a_listener_may_append_from_its_callbacks() -> None:
     machine.driver.register(chain)
     machines.up[1] = machine.driver
     await machine.driver.start()
-    await wait_for(lambda: len(chain.records) == 4)
+    await until(lambda: len(chain.records) == 4)
     assert chain.records == machine.recorder.records == [b"first", b"next 1", b"next 2", b"next 3"]
     await machines.stop()
 
@@ -133,7 +134,7 @@ async def test_late_listener_receives_the_snapshot_and_all_records() -> None:
     await node.commit(b"b")
     late = Recorder()
     node.driver.register(late)
-    await wait_for(lambda: late.records == [b"A", b"b"])
+    await until(lambda: late.records == [b"A", b"b"])
     assert late.leaders == [LeaderAndEpoch(1, 1)]
     await machines.stop()
 
@@ -179,14 +180,14 @@ async def test_three_voters_elect_and_replicate() -> None:
     await leader.commit(b"a")
     await leader.commit(b"b", b"c")
     for node in machines.nodes.values():
-        await wait_for(lambda node=node: node.recorder.records == [b"a", b"b", b"c"])  # type: ignore[misc]
+        await until(lambda node=node: node.recorder.records == [b"a", b"b", b"c"])  # type: ignore[misc]
         assert node.driver.leader_id == leader.id
         assert node.driver.controller_endpoint(leader.id) == (endpoint_of(leader.id).host, 9000 + leader.id)
     await machines.stop()
 
 
 async def test_graceful_shutdown_elects_a_new_leader_without_a_timeout() -> None:
-    machines = Machines(3, options=QUICK._replace(election_timeout_ms=5_000, fetch_timeout_ms=10_000))
+    machines = Machines(3, options=QUICK._replace(election_timeout_ms=5_000, fetch_timeout_ms=3_600_000))
     leader = await machines.start()
     await leader.commit(b"a")
     await leader.stop()
@@ -201,12 +202,12 @@ async def test_killed_leader_is_replaced_before_the_fetch_timeout() -> None:
     machines = Machines(3, options=RaftOptions(fetch_timeout_ms=3_600_000))
     leader = await machines.start()
     await leader.commit(b"a")
-    await wait_for(lambda: all(node.recorder.records == [b"a"] for node in machines.nodes.values()))
+    await until(lambda: all(node.recorder.records == [b"a"] for node in machines.nodes.values()))
     await leader.kill()
     successor = await machines.elected()
     await successor.commit(b"b")
     await leader.start()
-    await wait_for(lambda: leader.recorder.records == [b"a", b"b"])
+    await until(lambda: leader.recorder.records == [b"a", b"b"])
     assert leader.driver.leader_id == successor.id
     await machines.stop()
 
@@ -219,10 +220,10 @@ async def test_partitioned_leader_commits_nothing_and_steps_down() -> None:
     leader.driver.append([b"lost"], leader.recorder.leaders[-1].epoch)
     successor = await machines.elected()
     await successor.commit(b"b")
-    await wait_for(lambda: not leader.leads)
+    await until(lambda: not leader.leads)
     assert leader.recorder.records == [b"a"]
     machines.partitioned.clear()
-    await wait_for(lambda: leader.recorder.records == [b"a", b"b"])
+    await until(lambda: leader.recorder.records == [b"a", b"b"])
     await machines.stop()
 
 
@@ -237,7 +238,7 @@ async def test_voter_behind_the_log_start_fetches_the_snapshot() -> None:
     assert await leader.driver.write_snapshot(leader.recorder.end, 1, [b"s" * 40_000])
     await leader.commit(b"after")
     await late.start()
-    await wait_for(lambda: late.recorder.records == [b"s" * 40_000, b"after"])
+    await until(lambda: late.recorder.records == [b"s" * 40_000, b"after"])
     assert late.recorder.snapshots[-1] == OffsetAndEpoch(9, 1)
     assert late.driver.voters.ids == {1, 2, 3}
     await late.stop()
@@ -251,7 +252,7 @@ async def test_observer_replicates_from_an_empty_log() -> None:
     leader = await machines.start()
     await leader.commit(b"a")
     observer = machines[4]
-    await wait_for(lambda: observer.recorder.records == [b"a"])
+    await until(lambda: observer.recorder.records == [b"a"])
     assert observer.driver.voters.ids == {1, 2, 3}
     assert not observer.leads
     described = await leader.driver.handle(_describe_request(), 2)
@@ -282,9 +283,9 @@ async def test_last_running_voter_detects_the_lost_majority() -> None:
     assert not machines[1].driver.majority_is_gone
     await machines[2].stop()
     await machines[3].stop()
-    await wait_for(lambda: machines[1].driver.majority_is_gone)
+    await until(lambda: machines[1].driver.majority_is_gone)
     await machines[2].start()
-    await wait_for(lambda: not machines[1].driver.majority_is_gone)
+    await until(lambda: not machines[1].driver.majority_is_gone)
     await machines.stop()
 
 
@@ -293,7 +294,7 @@ async def test_a_leader_may_resign() -> None:
     leader = await machines.start()
     epoch = leader.recorder.leaders[-1].epoch
     leader.driver.resign(epoch)
-    await wait_for(lambda: any(node.driver.leader_and_epoch.epoch > epoch for node in machines.nodes.values()))
+    await until(lambda: any(node.driver.leader_and_epoch.epoch > epoch for node in machines.nodes.values()))
     await (await machines.elected()).commit(b"a")
     await machines.stop()
 
@@ -310,7 +311,7 @@ async def test_the_quorum_is_described_by_its_leader() -> None:
     machines = Machines(3)
     leader = await machines.start()
     await leader.commit(b"a")
-    await wait_for(lambda: all(node.recorder.records == [b"a"] for node in machines.nodes.values()))
+    await until(lambda: all(node.recorder.records == [b"a"] for node in machines.nodes.values()))
     for version in (0, 1, 2):
         response = await leader.driver.handle(_describe_request(), version)
         read = type(response).decode(response.encode(version), version)
@@ -338,13 +339,13 @@ async def test_voter_is_added_and_the_original_voter_is_removed() -> None:
     first, second = machines.nodes.values()
     await machines.start()
     await first.commit(b"a")
-    await wait_for(lambda: second.recorder.records == [b"a"])
-    async with asyncio.timeout(10):  # the leader learns that the observer has caught up only from its next fetch
-        while True:
-            described: Any = await first.driver.handle(_describe_request(), 2)
-            if described.topics[0].partitions[0].observers[0].last_caught_up_timestamp >= 0:
-                break
-            await asyncio.sleep(0.002)
+    await until(lambda: second.recorder.records == [b"a"])
+
+    async def observer_has_caught_up() -> bool:  # the leader learns this only from the observer's next fetch
+        described: Any = await first.driver.handle(_describe_request(), 2)
+        return described.topics[0].partitions[0].observers[0].last_caught_up_timestamp >= 0
+
+    await until(observer_has_caught_up)
     end = endpoint_of(2)
     listener = AddRaftVoterRequest.Listener(name=end.name.lower(), host=end.host, port=end.port)
     identity = {"cluster_id": CLUSTER_ID, "voter_directory_id": key_of(2).directory_id}
@@ -358,9 +359,9 @@ async def test_voter_is_added_and_the_original_voter_is_removed() -> None:
     remove.cluster_id = None
     response = await first.driver.handle(remove)
     assert response.error_code == ErrorCode.NONE
-    await wait_for(lambda: second.leads)
+    await until(lambda: second.leads)
     await second.commit(b"b")
-    await wait_for(lambda: first.recorder.records == [b"a", b"b"])
+    await until(lambda: first.recorder.records == [b"a", b"b"])
     await machines.stop()
     await second.start()  # its log lists it as the only voter
     assert second.driver.voters.ids == {2}
@@ -429,7 +430,7 @@ async def test_disk_failure_is_a_fatal_fault() -> None:
     await node.commit(b"a")
     disk.inject(errno.EIO, "sync", DIRECTORY)
     node.driver.append([b"b"], 1)
-    await wait_for(lambda: bool(node.faults))
+    await until(lambda: bool(node.faults))
     with pytest.raises(NotLeaderError):
         node.driver.append([b"c"], 1)
     assert node.recorder.records == [b"a"]

@@ -12,7 +12,8 @@ from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.env.disk import RealDisk
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.fetch_snapshot import FetchSnapshotRequest, FetchSnapshotResponse
-from tests.cluster.raft.drivers import DIRECTORY, QUICK, JumpingClock, Machine, Machines, wait_for
+from tests.cluster.raft.drivers import DIRECTORY, QUICK, JumpingClock, Machine, Machines
+from tests.waiting import until
 
 TOPIC = "__cluster_metadata"
 
@@ -120,7 +121,7 @@ async def test_retention_cleans_the_log_behind_the_snapshots() -> None:
             await node.commit(bytes(500_000))
         assert await node.driver.write_snapshot(node.recorder.end, 1, [b"small"])
     log = node.driver._storage.log
-    await wait_for(lambda: log.log_start_offset > 0)
+    await until(lambda: log.log_start_offset > 0)
     assert log.size < 4_000_000
     names = node.disk.list(DIRECTORY)
     assert checkpoint.file_name(OffsetAndEpoch(0, 0)) not in names
@@ -141,7 +142,7 @@ async def test_old_snapshots_are_deleted_by_age() -> None:
         await node.commit(value)
         assert await node.driver.write_snapshot(node.recorder.end, clock.time_ms(), [value])
         clock.advance(61)
-    await wait_for(lambda: log.log_start_offset == 5)
+    await until(lambda: log.log_start_offset == 5)
     snapshots = [name for name in node.disk.list(DIRECTORY) if name.endswith(".checkpoint")]
     assert snapshots == [checkpoint.file_name(OffsetAndEpoch(end, 1)) for end in (5, 6)]
     await machines.stop()
@@ -159,6 +160,6 @@ async def test_corrupt_old_snapshot_does_not_block_retention() -> None:
         if value == b"b":
             assert log.log_start_offset == 0
             node.disk.write_file_atomically(f"{DIRECTORY}/{checkpoint.file_name(ends[0])}", b"damage")
-    await wait_for(lambda: log.log_start_offset == ends[1].offset)
+    await until(lambda: log.log_start_offset == ends[1].offset)
     assert node.faults == []
     await machines.stop()

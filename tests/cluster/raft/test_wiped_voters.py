@@ -12,8 +12,9 @@ from blumfeld.cluster.raft.core.roles import Leader
 from blumfeld.cluster.raft.history import is_rebuilt_since, rebuild_epoch
 from blumfeld.cluster.raft.io import backups
 from blumfeld.cluster.raft.io.bootstrap import write_bootstrap_checkpoint
-from tests.cluster.raft.drivers import DIRECTORY, QUICK, Machine, Machines, wait_for
+from tests.cluster.raft.drivers import DIRECTORY, QUICK, Machine, Machines
 from tests.cluster.raft.quorum import Quorum, voters_of
+from tests.waiting import until
 
 OPTIONS = QUICK._replace(blank_voter_wait_ms=math.inf, checks_history=True)
 SEGMENT = f"{0:020}.log"
@@ -26,7 +27,7 @@ def wipe(node: Machine) -> None:
 
 async def commit_everywhere(machines: Machines, record: bytes) -> None:
     await (await machines.elected()).commit(record)
-    await wait_for(lambda: all(record in machines[node_id].recorder.records for node_id in machines.up))
+    await until(lambda: all(record in machines[node_id].recorder.records for node_id in machines.up))
 
 
 async def with_one_survivor(*, elections: int = 0, failed_elections: int = 0) -> Machines:
@@ -58,9 +59,9 @@ async def start_second_history(machines: Machines) -> None:
 async def test_blank_voters_wait_for_the_survivor() -> None:
     machines = await with_one_survivor()
     await asyncio.gather(machines[2].start(), machines[3].start())
-    await wait_for(lambda: "controllers [1]" in (machines[2].driver.vote_restriction() or ""))
+    await until(lambda: "controllers [1]" in (machines[2].driver.vote_restriction() or ""))
     await machines[1].start()
-    await wait_for(lambda: all(node.recorder.records == [b"old"] for node in machines.nodes.values()))
+    await until(lambda: all(node.recorder.records == [b"old"] for node in machines.nodes.values()))
     await machines.stop()
 
 
@@ -68,7 +69,7 @@ async def test_a_blank_voter_does_not_elect_a_voter_that_lacks_committed_records
     machines = Machines(3, options=OPTIONS)
     leader = await machines.start()
     stale, blank = (node for node in machines.nodes.values() if node is not leader)
-    await wait_for(lambda: stale.recorder.next_offset > 0)
+    await until(lambda: stale.recorder.next_offset > 0)
     await stale.kill()
     await leader.commit(b"committed")
     await leader.kill()
@@ -80,7 +81,7 @@ async def test_a_blank_voter_does_not_elect_a_voter_that_lacks_committed_records
     await asyncio.sleep(1.0)  # past the wait for a new cluster; nothing must happen
     assert not stale.leads
     await leader.start()
-    await wait_for(lambda: all(node.recorder.records == [b"committed"] for node in machines.nodes.values()))
+    await until(lambda: all(node.recorder.records == [b"committed"] for node in machines.nodes.values()))
     await machines.stop()
 
 
@@ -117,7 +118,7 @@ async def test_a_voter_in_memory_does_not_wait_for_a_stopped_one() -> None:
     machines[2].options = OPTIONS._replace(blank_voter_wait_ms=100, loses_log_on_stop=True)
     await machines[1].start()
     await machines[2].start()
-    await wait_for(lambda: machines[2].recorder.records == [b"old"])
+    await until(lambda: machines[2].recorder.records == [b"old"])
     await machines.stop()
 
 
@@ -130,7 +131,7 @@ async def test_a_survivor_backs_up_its_log_before_it_joins_a_second_history(elec
     contents = survivor.disk.read_file(f"{DIRECTORY}/{SEGMENT}")
     await start_second_history(machines)
     await survivor.start()
-    await wait_for(lambda: survivor.recorder.records == [b"new"])
+    await until(lambda: survivor.recorder.records == [b"new"])
     (backup,) = backups.list_backups(survivor.disk, DIRECTORY)
     assert survivor.disk.read_file(f"{backup}/{SEGMENT}") == contents
     await machines.stop()
@@ -146,7 +147,7 @@ async def test_wiped_voter_with_its_own_quorum_does_not_make_others_discard_logs
     await machines[1].start()
     await machines[1].commit(b"new")
     await asyncio.gather(machines[2].start(), machines[3].start())
-    await wait_for(lambda: any(node.faults for node in machines.nodes.values()))
+    await until(lambda: any(node.faults for node in machines.nodes.values()))
     for node in machines[2], machines[3]:
         assert backups.list_backups(node.disk, DIRECTORY) == []
         assert b"old" in node.disk.read_file(f"{DIRECTORY}/{SEGMENT}")
@@ -158,7 +159,7 @@ async def test_two_histories_that_meet_in_an_election_are_not_mixed() -> None:
     await start_second_history(machines)
     await machines.stop()
     await asyncio.gather(*(node.start() for node in machines.nodes.values()))
-    await wait_for(lambda: any(node.faults for node in machines.nodes.values()))
+    await until(lambda: any(node.faults for node in machines.nodes.values()))
     assert all("different metadata history" in fault for node in machines.nodes.values() for fault in node.faults)
     assert b"old" in machines[1].disk.read_file(f"{DIRECTORY}/{SEGMENT}")
     assert b"new" not in machines[1].disk.read_file(f"{DIRECTORY}/{SEGMENT}")

@@ -13,6 +13,7 @@ from blumfeld.concurrency import budgets
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_partition import AlterPartitionResponse
 from tests.cluster.fake_cluster import FakeCluster
+from tests.waiting import until
 
 
 class Channel:
@@ -47,9 +48,7 @@ def _world_with_changes() -> tuple[FakeCluster, Channel, AlterPartitionManager]:
 
 
 async def settled(changes: AlterPartitionManager) -> None:
-    async with asyncio.timeout(3):
-        while changes._sender is not None:
-            await asyncio.sleep(0.001)
+    await until(lambda: changes._sender is None)
 
 
 async def test_simultaneous_isr_changes_share_one_request() -> None:

@@ -12,6 +12,7 @@ from blumfeld.cluster.replica.data_plane import DataPlane
 from blumfeld.cluster.replica.purgatory import Purgatory
 from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.env.environment import Env
+from tests.waiting import until
 
 
 async def test_isr_check_runs_again_after_a_failure(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -31,8 +32,6 @@ async def test_isr_check_runs_again_after_a_failure(monkeypatch: pytest.MonkeyPa
     plane = DataPlane(env, config, 1, unused, Purgatory(env.clock), unused, "PLAINTEXT")
     monkeypatch.setattr(plane.replicas, "shrink_isrs_steps", fail)
     list(plane.start_steps())
-    async with asyncio.timeout(3):
-        while iterations < 2:
-            await asyncio.sleep(0.001)
+    await until(lambda: iterations >= 2)
     await plane.stop()
     assert all(isinstance(failure, LookupError) for failure in failures)

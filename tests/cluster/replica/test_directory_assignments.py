@@ -15,6 +15,7 @@ from blumfeld.cluster.replica.follower_state import Membership
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.assign_replicas_to_dirs import AssignReplicasToDirsResponse
 from tests.cluster.fake_cluster import FakeCluster
+from tests.waiting import until
 
 A, B = b"a" * 16, b"b" * 16
 TOPIC = b"t" * 16
@@ -57,9 +58,7 @@ def assignments() -> tuple[Controller, DirectoryAssignments]:
 
 
 async def settled(manager: DirectoryAssignments) -> None:
-    async with asyncio.timeout(3):
-        while manager._sender is not None:
-            await asyncio.sleep(0.001)
+    await until(lambda: manager._sender is None)
 
 
 async def test_simultaneous_assignments_share_one_request() -> None:

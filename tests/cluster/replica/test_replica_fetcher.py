@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from concurrent.futures import Future
 from contextlib import asynccontextmanager
 from typing import Any
@@ -27,6 +27,10 @@ from blumfeld.protocol.messages.metadata_log import BrokerRegistrationChangeReco
 from blumfeld.storage.log.log_config import LogConfig
 from tests.cluster.fake_cluster import FakeBroker, FakeCluster, batch, context
 from tests.cluster.peers import Peer, listening
+from tests.waiting import until
+
+PROMPT_S = 3
+"""Shorter than the long polls and socket timeouts that a fetcher must not wait out."""
 
 
 class ListeningCluster(FakeCluster):
@@ -91,12 +95,6 @@ async def fetching(world: ListeningCluster, **properties: str) -> AsyncIterator[
         await fetchers.stop()
 
 
-async def until(condition: Callable[[], bool], seconds: float = 3.0) -> None:
-    async with asyncio.timeout(seconds):
-        while not condition():
-            await asyncio.sleep(0.001)
-
-
 @pytest.fixture
 async def world() -> AsyncIterator[ListeningCluster]:
     world = ListeningCluster()
@@ -110,7 +108,7 @@ async def test_records_arrive_as_they_are_written(world: ListeningCluster) -> No
         world.create_topic([1, 2])
         for number in range(20):
             world[1].produce(str(number), acks=-1)
-            await until(lambda: world[1].partition().high_watermark == world[1].partition().log_end_offset, 1.0)
+            await until(lambda: world[1].partition().high_watermark == world[1].partition().log_end_offset, timeout_s=1)
         assert world[2].values() == [str(number) for number in range(20)]
 
 
@@ -125,7 +123,7 @@ async def test_a_partition_added_during_a_long_poll_does_not_wait_for_its_end(wo
             assert partition is not None
             partition.append_as_leader(batch("x"), acks=1, now=world.clock.monotonic(), now_ms=world.clock.time_ms())
             world[1].replicas.notify_waiters(partition)
-            await until(lambda: partition.high_watermark == 1, 1.0)  # noqa: B023  awaited in this iteration
+            await until(lambda: partition.high_watermark == 1, timeout_s=1)  # noqa: B023  awaited in this iteration
         assert len(world[1].broker.fetch_sessions) == 1
 
 
@@ -149,7 +147,7 @@ async def test_partition_added_while_both_connections_are_busy_is_fetched_next(w
         await until(lambda: fetchers._fetchers[1]._timer is None)
         assert len(held) == 2
         held[0].set_result(FetchResponse(error_code=ErrorCode.INVALID_FETCH_SESSION_EPOCH, responses=[]))
-        await until(lambda: len(held) == 3)
+        await until(lambda: len(held) == 3, timeout_s=PROMPT_S)
         assert [topic.topic_id for topic in world.peer.requests[-1].topics] == [topic_id]
 
 
@@ -236,7 +234,7 @@ async def test_unfenced_follower_replaces_its_stale_connections(world: Listening
         for fenced in (1, -1):  # fence and unfence the follower
             epoch = world[2].membership.broker_epoch
             world.commit(BrokerRegistrationChangeRecord(broker_id=2, broker_epoch=epoch, fenced=fenced))
-        await until(lambda: world[2].values() == ["a", "b", "c"])
+        await until(lambda: world[2].values() == ["a", "b", "c"], timeout_s=PROMPT_S)
 
 
 async def test_unreachable_leader_is_retried() -> None:
@@ -260,7 +258,7 @@ async def test_fetcher_uses_the_leaders_new_address(world: ListeningCluster) -> 
         async with listening(leader_peer(world[1])) as elsewhere:
             world.listens(1, elsewhere.port)
             world[1].produce("b")
-            await until(lambda: world[2].values() == ["a", "b"])
+            await until(lambda: world[2].values() == ["a", "b"], timeout_s=PROMPT_S)
             assert elsewhere.transports
 
 
@@ -269,7 +267,7 @@ async def test_fetcher_without_partitions_is_stopped(world: ListeningCluster) ->
         world.create_topic([1, 2])
         await until(lambda: len(world[1].broker.fetch_sessions) == 1)
         world.delete_topic()
-        await until(lambda: not fetchers._fetchers and not fetchers._stopping)
+        await until(lambda: not fetchers._fetchers and not fetchers._stopping, timeout_s=PROMPT_S)
         assert asyncio.all_tasks() == {asyncio.current_task()}
 
 

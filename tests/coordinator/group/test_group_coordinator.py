@@ -17,6 +17,7 @@ from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest, Offset
 from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
 from tests.cluster.fake_cluster import TOPIC
 from tests.coordinator.brokers import Brokers
+from tests.waiting import until
 
 Make = Callable[..., Brokers]
 
@@ -190,9 +191,7 @@ async def test_advancing_the_clock_expires_sessions(make_brokers: Make) -> None:
     brokers.world.clock.advance(ms=10_000)
     brokers.groups[1].clock_moved()
     beat = HeartbeatRequest(group_id="g", generation_id=1, member_id=member.member_id)
-    async with asyncio.timeout(5):
-        while brokers.groups[1].describe_group("g", 6).group_state != "Empty":
-            await asyncio.sleep(0)
+    await until(lambda: brokers.groups[1].describe_group("g", 6).group_state == "Empty", timeout_s=5)
     assert brokers.start(1, beat, 4).error_code == ErrorCode.UNKNOWN_MEMBER_ID
 
 

@@ -22,6 +22,7 @@ from blumfeld.protocol.records import Record, build_batch, end_transaction_batch
 from blumfeld.storage.producer_state.state_manager import read_marker
 from tests.coordinator.fake_log import FakeLog
 from tests.coordinator.txn.marker_harness import markers
+from tests.waiting import until
 
 WRITE_TIMEOUT_MS = 5_000
 
@@ -104,12 +105,6 @@ async def setup() -> AsyncIterator[Setup]:
     created = Setup()
     yield created
     await created.runtime.stop()
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(60):
-        while not condition():
-            await asyncio.sleep(0)
 
 
 # --- requests --------------------------------------------------------------------------------------------------------
@@ -472,7 +467,7 @@ async def test_requested_partition_is_loaded_first(setup: Setup) -> None:
         gate = logs[index].gate
         assert gate is not None
         gate.set()
-    await until(lambda: any(shard.index == 3 for _, shard in setup.runtime.machines()))
+    await until(lambda: any(shard.index == 3 for _, shard in setup.runtime.machines()), interval_s=0)
     assert {shard.index for _, shard in setup.runtime.machines()} == {0, 3}
 
 
@@ -480,7 +475,7 @@ async def test_resignation_during_loading_is_handled(setup: Setup) -> None:
     log = filled(3)
     log.gate = asyncio.Event()
     setup.lead(log)
-    await until(lambda: log.reads == 1)
+    await until(lambda: log.reads == 1, interval_s=0)
     setup.runtime.resigned(0)
     log.gate.set()
     await until(lambda: not setup.runtime.is_loading)

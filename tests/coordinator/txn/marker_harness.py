@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from contextlib import AsyncExitStack
 from typing import Any, Self
 
@@ -19,9 +18,9 @@ from blumfeld.protocol.messages.metadata_log import RegisterBrokerRecord
 from blumfeld.protocol.messages.write_txn_markers import WriteTxnMarkersRequest, WriteTxnMarkersResponse
 from tests.cluster.fake_cluster import FakeCluster
 from tests.cluster.peers import Handler, Peer, listening
+from tests.waiting import until
 
 CONFIG = Config([Layer("test", {"request.timeout.ms": "30000"})])
-TIMEOUT_S = 60
 
 
 class FakeGroupCoordinator:
@@ -129,14 +128,9 @@ class MarkerHarness:
     def send(self, pending: Markers) -> None:
         self.sender.send(pending, lambda: self.done.append(pending.transactional_id))
 
-    async def until(self, condition: Callable[[], object]) -> None:
-        async with asyncio.timeout(TIMEOUT_S):
-            while not condition():
-                await asyncio.sleep(0.002)
-
     async def ended(self, *transactional_ids: str) -> None:
         """Wait until these transactions have completed, and assert their order."""
-        await self.until(lambda: len(self.done) >= len(transactional_ids))
+        await until(lambda: len(self.done) >= len(transactional_ids))
         assert self.done == list(transactional_ids)
 
 

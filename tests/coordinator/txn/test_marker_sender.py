@@ -11,6 +11,7 @@ from blumfeld.protocol.messages.write_txn_markers import WriteTxnMarkersRequest
 from tests.cluster.fake_cluster import TOPIC
 from tests.cluster.peers import CUT
 from tests.coordinator.txn.marker_harness import MarkerHarness, markers, requested_partitions, respond_with
+from tests.waiting import until
 
 HERE, THERE = (TOPIC, 0), ("elsewhere", 0)
 
@@ -57,7 +58,7 @@ async def test_marker_is_retried_on_the_new_leader() -> None:
         new = await harness.peer(3, respond_with())
         harness.world.create_topic([2, 3], name=THERE[0])
         harness.send(markers(THERE))
-        await harness.until(lambda: old.requests)
+        await until(lambda: old.requests)
         harness.world.change(topic=THERE[0], leader=3)
         await harness.ended("app")
         assert requested_partitions(new) == [{THERE}]
@@ -69,7 +70,7 @@ async def test_in_flight_marker_is_resent_when_its_leader_is_fenced() -> None:
         new = await harness.peer(3, respond_with())
         harness.world.create_topic([2, 3], name=THERE[0])
         harness.send(markers(THERE))
-        await harness.until(lambda: dying.requests)
+        await until(lambda: dying.requests)
         harness.world.change(topic=THERE[0], leader=3)
         harness.world.fence(2)  # no request timeout is needed
         await harness.ended("app")
@@ -104,7 +105,7 @@ async def test_deleted_partitions_need_no_marker() -> None:
         peer = await harness.peer(2, respond_with(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION))
         harness.world.create_topic([2], name=THERE[0])
         harness.send(markers(THERE, ("never", 0)))
-        await harness.until(lambda: peer.requests)
+        await until(lambda: peer.requests)
         assert harness.done == []
         harness.world.delete_topic(THERE[0])
         await harness.ended("app")
@@ -123,7 +124,7 @@ async def test_fenced_coordinator_stops_sending() -> None:
         peer = await harness.peer(2, respond_with(ErrorCode.TRANSACTION_COORDINATOR_FENCED))
         harness.world.create_topic([2], name=THERE[0])
         harness.send(markers(THERE))
-        await harness.until(lambda: not len(harness.sender))
+        await until(lambda: not len(harness.sender))
         assert (len(peer.requests), harness.done) == (1, [])
 
 
@@ -135,10 +136,10 @@ async def test_markers_of_a_resigned_coordinator_partition_are_dropped() -> None
         harness.send(markers(THERE, transactional_id="led"))
         harness.send(markers(HERE, transactional_id="moved", producer_id=8))
         harness.send(markers(THERE, transactional_id="gone!", producer_id=9))
-        await harness.until(lambda: peer.requests)
+        await until(lambda: peer.requests)
         harness.sender.cancel_partition(len("moved"))
         peer.handlers[ApiKey.WRITE_TXN_MARKERS] = respond_with()
-        await harness.until(lambda: "led" in harness.done)
+        await until(lambda: "led" in harness.done)
         assert not len(harness.sender)
         assert "gone!" not in harness.done
 
@@ -148,7 +149,7 @@ async def test_newer_markers_replace_pending_ones() -> None:
         peer = await harness.peer(2, respond_with(ErrorCode.NOT_LEADER_OR_FOLLOWER))
         harness.world.create_topic([2], name=THERE[0])
         harness.sender.send(markers(THERE, coordinator_epoch=3), lambda: harness.done.append("old"))
-        await harness.until(lambda: peer.requests)
+        await until(lambda: peer.requests)
         peer.handlers[ApiKey.WRITE_TXN_MARKERS] = respond_with()
         harness.sender.send(markers(THERE, coordinator_epoch=4), lambda: harness.done.append("new"))
         await harness.ended("new")
@@ -172,7 +173,7 @@ async def test_offsets_topic_markers_go_through_the_group_coordinator() -> None:
         loading: asyncio.Future[ErrorCode] = asyncio.get_running_loop().create_future()
         harness.offsets.answers = [loading, ErrorCode.NONE]
         harness.send(markers(("__consumer_offsets", 0)))
-        await harness.until(lambda: harness.offsets.ended)
+        await until(lambda: harness.offsets.ended)
         loading.set_result(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
         await harness.ended("app")
         assert harness.offsets.ended == [(0, 7, True)] * 2

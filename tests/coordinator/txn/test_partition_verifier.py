@@ -18,6 +18,7 @@ from blumfeld.protocol.messages.add_partitions_to_txn import (
 from tests.cluster.fake_cluster import FakeCluster
 from tests.cluster.peers import CUT, Peer, listening
 from tests.coordinator.txn.marker_harness import CONFIG, register
+from tests.waiting import until
 
 TOPIC_PARTITIONS = [("t", 0), ("t", 1)]
 
@@ -120,9 +121,7 @@ async def test_remote_verifications_are_batched() -> None:
         world.create_topic([2], name="__transaction_state")
         partition_verifier = verifier(world, FakeCoordinator())
         first = asyncio.ensure_future(verify(partition_verifier, "first"))
-        async with asyncio.timeout(60):
-            while not peer.requests:
-                await asyncio.sleep(0.002)
+        await until(lambda: peer.requests)
         others = [asyncio.ensure_future(verify(partition_verifier, name)) for name in ("a", "b", "a")]
         await asyncio.sleep(0)
         held.set_result(answer(peer.requests[0]))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 
 from blumfeld.coordinator.txn.markers import Markers
@@ -12,14 +11,9 @@ from blumfeld.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnR
 from blumfeld.protocol.messages.end_txn import EndTxnRequest
 from blumfeld.protocol.messages.init_producer_id import InitProducerIdRequest
 from tests.coordinator.brokers import PARTITIONS, Brokers
+from tests.waiting import until
 
 TOPIC_PARTITION = "orders", 0
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(60):
-        while not condition():
-            await asyncio.sleep(0.002)
 
 
 async def test_coordinator_that_missed_a_leader_epoch_completes_prepared_transactions(

@@ -8,8 +8,7 @@ address without ACLs. All ACLs can therefore be created up front, and rows do no
 from __future__ import annotations
 
 import socket
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from functools import partial
 from importlib import import_module
 from pathlib import Path
@@ -29,6 +28,7 @@ from tests.interop.differential.records import batch
 from tests.interop.java import require_java
 from tests.interop.kafka import ApacheKafka
 from tests.raw import Closed, Raw
+from tests.waiting import wait_until
 
 ADMIN = "127.0.0.1"
 UNAUTHORIZED_HOST = "127.9.0.1"
@@ -587,9 +587,9 @@ def _prepare(broker: str) -> dict[str, bytes]:
         )
         assert not any(topic.error_code for topic in result.topics)
         for kind, key in ((0, "g"), (1, "x")):
-            _wait_until(partial(_has_coordinator, admin, kind, key))
-        _wait_until(lambda: _commit(admin) == 0)
-        _wait_until(
+            wait_until(partial(_has_coordinator, admin, kind, key))
+        wait_until(lambda: _commit(admin) == 0)
+        wait_until(
             lambda: admin.ask(InitProducerIdRequest(transactional_id=None, transaction_timeout_ms=0), 4).error_code == 0
         )
         acls = [
@@ -603,9 +603,7 @@ def _prepare(broker: str) -> dict[str, bytes]:
         every: dict[str, Any] = dict.fromkeys(("resource_name_filter", "principal_filter", "host_filter"))
         numbers = ("resource_type_filter", "pattern_type_filter", "operation", "permission_type")
         everything = _build_struct(DescribeAclsRequest, every | dict.fromkeys(numbers, 1), {})
-        _wait_until(
-            lambda: sum(len(r.acls) for r in admin.ask(everything, 3).resources) == len({repr(a) for a in acls})
-        )
+        wait_until(lambda: sum(len(r.acls) for r in admin.ask(everything, 3).resources) == len({repr(a) for a in acls}))
         metadata = admin.ask(MetadataRequest(topics=None), 12)
         return {f"id of {topic.name}": topic.topic_id for topic in metadata.topics}
 
@@ -635,10 +633,3 @@ def _acl(text: str, host: str) -> CreateAclsRequest.Creation:
         operation=Operation[operation.upper()],
         permission_type=Permission.ALLOW,
     )
-
-
-def _wait_until(condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + TIMEOUT_S
-    while not condition():
-        assert time.monotonic() < deadline, "timed out waiting for the condition"
-        time.sleep(0.05)

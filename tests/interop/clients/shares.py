@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterable
 from typing import Any, Protocol
 
@@ -10,6 +9,7 @@ from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlte
 from tests.cluster_e2e.helpers import wait_for_configs
 from tests.interop.java_shares import DeliveredRecord, JavaShares
 from tests.raw import Raw
+from tests.waiting import wait_until
 
 GROUP = 32
 SET = 0
@@ -113,8 +113,10 @@ def set_group_config(servers: str, group: str, **configs: object) -> None:
 def take(member: Member, count: int, timeout_s: float = 60) -> list[DeliveredRecord]:
     """Poll until at least `count` records have arrived, without acknowledging them explicitly."""
     taken: list[DeliveredRecord] = []
-    deadline = time.monotonic() + timeout_s
-    while len(taken) < count:
-        assert time.monotonic() < deadline, f"received only {len(taken)} of {count} records: {taken}"
-        taken += member.poll()
+
+    def has_enough() -> bool:
+        taken.extend(member.poll())
+        return len(taken) >= count
+
+    wait_until(has_enough, f"{count} records arrive", timeout_s=timeout_s, interval_s=0, details=lambda: taken)
     return taken

@@ -9,6 +9,7 @@ from __future__ import annotations
 from blumfeld.protocol.messages.alter_client_quotas import AlterClientQuotasRequest
 from blumfeld.protocol.messages.describe_client_quotas import DescribeClientQuotasRequest
 from tests.interop.differential.script import Script
+from tests.waiting import wait_until
 
 USER = "barrier"
 
@@ -32,4 +33,4 @@ def _change_quota(script: Script, *, remove: bool) -> None:
     assert not result.error_code, result
     user = DescribeClientQuotasRequest.Component(entity_type="user", match_type=0, match=USER)
     request = DescribeClientQuotasRequest(components=[user], strict=False)
-    script.wait_until(lambda: bool(script.send_unrecorded(request, 1).entries) != remove)
+    wait_until(lambda: bool(script.send_unrecorded(request, 1).entries) != remove)

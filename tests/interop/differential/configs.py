@@ -10,6 +10,7 @@ from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlte
 from blumfeld.protocol.messages.list_config_resources import ListConfigResourcesRequest
 from tests.interop.differential.script import Script
 from tests.interop.differential.topics import CONFIGS, create_topics
+from tests.waiting import wait_until
 
 TOPIC, BROKER, LOGGER, METRICS, GROUP = 2, 4, 8, 16, 32
 SET, DELETE, APPEND, SUBTRACT = range(4)
@@ -131,7 +132,7 @@ def describe_once(script: Script, step: str, topic: str, keys: list[str], *, ret
         (result,) = script.send_unrecorded(request, 4).results
         return ("retention.ms", retention_ms) in [(config.name, config.value) for config in result.configs]
 
-    script.wait_until(heard)
+    wait_until(heard)
     script.record(step, request, 4)
 
 

@@ -18,6 +18,7 @@ from blumfeld.protocol.messages.sync_group import SyncGroupRequest
 from blumfeld.protocol.partitioning import partition_for
 from tests.interop.differential.script import Script
 from tests.interop.differential.topics import UNKNOWN_ID, create_topics
+from tests.waiting import wait_until
 
 OFFSETS_PARTITIONS = 50
 MEMBER_TIMEOUT_MS = 600_000
@@ -34,7 +35,7 @@ def find_coordinator(script: Script) -> None:
             fields["key_type"] = kind
         script.record(f"find coordinator/{step}", FindCoordinatorRequest(**fields), version)
 
-    script.wait_until(lambda: is_loaded(script))
+    wait_until(lambda: is_loaded(script))
     ask("of nothing", [])
     ask("of two", ["first", "second"])
     ask("of one twice", ["first", "first"])

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from blumfeld.protocol.messages.alter_client_quotas import AlterClientQuotasRequest
 from blumfeld.protocol.messages.describe_client_quotas import DescribeClientQuotasRequest
 from tests.interop.differential.script import Script
+from tests.waiting import wait_until
 
 Entity = Mapping[str, str | None]
 ENTITIES: dict[str, tuple[Entity, str]] = {
@@ -94,12 +95,12 @@ def client_quotas(script: Script) -> None:
     script.record("client quotas/a key twice", _alter((ann, [("producer_byte_rate", 1.0)] * 2)), 1)
     script.record("client quotas/an entity twice", _alter(*[(ann, [("consumer_byte_rate", 1e9)])] * 2), 1)
     script.record("client quotas/remove what is not there", _alter((ann, [("request_percentage", None)])), 1)
-    script.wait_until(lambda: _has(script, "twice"))
+    wait_until(lambda: _has(script, "twice"))
     _describe(script, "described")
     gone = [(entity, [(key, None)]) for entity, key in (*ENTITIES.values(), (ann, "consumer_byte_rate"))]
     for entity, removed in gone:
         script.send_unrecorded(_alter((entity, removed)), 1)
-    script.wait_until(lambda: not _has(script, "twice"))
+    wait_until(lambda: not _has(script, "twice"))
     _describe(script, "gone", 0)
 
 

@@ -18,6 +18,7 @@ from blumfeld.protocol.primitives import ZERO_UUID
 from blumfeld.protocol.records import Record, build_batch
 from tests.interop.differential.script import RESPONSE_TIMEOUT_S, Script
 from tests.interop.differential.topics import UNKNOWN_ID, create_topics
+from tests.waiting import wait_until
 
 T0 = 1_700_000_000_000
 LENGTH_AT, EPOCH_AT, MAGIC_AT, CRC_AT, ATTRIBUTES_AT = 8, 12, 16, 17, 21
@@ -181,7 +182,7 @@ def idempotence(script: Script) -> None:
     )
     script.record("idempotence/described", request, 0)
     plain = InitProducerIdRequest(transactional_id=None, transaction_timeout_ms=1000)
-    script.wait_until(lambda: script.send_unrecorded(plain, 4).error_code == 0)
+    wait_until(lambda: script.send_unrecorded(plain, 4).error_code == 0)
     for title, fields in {
         "plain": {},
         "bumped": {"producer_id": 77_000, "producer_epoch": 1},

@@ -8,8 +8,6 @@ from __future__ import annotations
 
 import json
 import re
-import time
-from collections.abc import Callable
 from typing import Any
 
 from blumfeld.protocol.errors import ErrorCode
@@ -21,8 +19,6 @@ from tests.raw import Closed, Raw
 CLOSED = "connection closed"
 NO_RESPONSE = "no answer"
 RESPONSE_TIMEOUT_S = 20.0
-WAIT_TIMEOUT_S = 90.0
-"""Long enough for Apache Kafka to create and load an internal topic with 50 partitions on a busy machine."""
 IGNORED_FIELDS = ("throttle_time_ms",)
 """Fields that are left out of the comparison."""
 PLACEHOLDERS = {
@@ -101,13 +97,6 @@ class Script:
                 self.steps[step] = CLOSED
             except TimeoutError:
                 self.steps[step] = NO_RESPONSE
-
-    def wait_until(self, condition: Callable[[], bool]) -> None:
-        """Wait until `condition` returns true."""
-        deadline = time.monotonic() + WAIT_TIMEOUT_S
-        while not condition():
-            assert time.monotonic() < deadline, "timed out waiting for the condition"
-            time.sleep(0.02)
 
     # --- Normalization ---
 

@@ -28,6 +28,7 @@ from tests.interop.differential.groups import is_loaded, join_request
 from tests.interop.differential.records import batch, topic_data
 from tests.interop.differential.script import Script
 from tests.interop.differential.topics import create_topics
+from tests.waiting import wait_until
 
 GROUP, TOPIC = "sharers", "shared"
 STATES_GROUP = "states"
@@ -107,7 +108,7 @@ class Fetcher:
 def share_members(script: Script) -> None:
     create_topics(script, TOPIC, partitions=2)
     wait_for_metadata(script)
-    script.wait_until(lambda: is_loaded(script))
+    wait_until(lambda: is_loaded(script))
 
     def beat(step: str, request: ShareGroupHeartbeatRequest) -> Any:
         return script.record(f"share group/{step}", request, 1)
@@ -125,7 +126,7 @@ def share_members(script: Script) -> None:
     beat("unknown group", heartbeat_request(epoch=3))
     beat("leaving an unknown group", heartbeat_request(epoch=-1))
     response = script.send_unrecorded(heartbeat_request(), 1)
-    script.wait_until(lambda: _has_all(script, response))
+    wait_until(lambda: _has_all(script, response))
     describe("stable", GROUP, "unheard of", "")
     epoch = (
         script.send_unrecorded(heartbeat_request(epoch=response.member_epoch), 1).member_epoch or response.member_epoch
@@ -158,7 +159,7 @@ def share_records(script: Script) -> None:
     script.record("share/earliest", IncrementalAlterConfigsRequest(resources=[group], validate_only=False), 1)
     wait_for_metadata(script)
     joined = script.send_unrecorded(heartbeat_request("eve", subscribed_topic_names=["given-out"]), 1)
-    script.wait_until(lambda: bool(_states(script, topic_id)))
+    wait_until(lambda: bool(_states(script, topic_id)))
     for _ in range(6):
         script.send_unrecorded(
             ProduceRequest(acks=1, timeout_ms=10_000, topic_data=[topic_data("given-out", batch())]), 9
@@ -168,7 +169,7 @@ def share_records(script: Script) -> None:
     eve.fetch("no member", member_id="")
     eve.fetch("unknown session", share_session_epoch=5)
     eve.fetch("acknowledges in its first request", [(0, 0, [ACCEPT])])
-    script.wait_until(lambda: bool(_acquired(eve.fetch(None))))
+    wait_until(lambda: bool(_acquired(eve.fetch(None))))
     eve.fetch("wrong epoch", share_session_epoch=77)
     eve.fetch("nothing left")
     eve.fetch("a partition that is none", partition=9)
@@ -212,7 +213,7 @@ def share_states(script: Script) -> None:
     """Run the steps for the inter-broker share state APIs."""
     (topic_id,) = create_topics(script, "with-states", partitions=2)
     wait_for_metadata(script)
-    script.wait_until(lambda: all(_is_state_loaded(script, topic_id, partition) for partition in (0, 9)))
+    wait_until(lambda: all(_is_state_loaded(script, topic_id, partition) for partition in (0, 9)))
 
     def ask(step: str, kind: Any, partition: int = 0, group_id: str = STATES_GROUP, **fields: Any) -> None:
         topics = [kind.Topic(topic_id=topic_id, partitions=[kind.Topic.Partition(partition=partition, **fields)])]
@@ -267,7 +268,7 @@ def share_offsets(script: Script) -> None:
     alter("altered: no such partition", "altered", partition=9)
     alter("altered", "altered")
     # Apache Kafka can respond before the group coordinator has committed the partition as initialized.
-    script.wait_until(lambda: any(topic.partitions for topic in _states(script, topic_id, "altered")))
+    wait_until(lambda: any(topic.partitions for topic in _states(script, topic_id, "altered")))
     describe("after that", "altered")
     describe("after that, with lag", "altered", version=1)
     script.send_unrecorded(heartbeat_request("zoe"), 1)

@@ -20,6 +20,7 @@ from tests.interop.differential.barrier import wait_for_metadata
 from tests.interop.differential.groups import commit_request, join_request
 from tests.interop.differential.script import Script
 from tests.interop.differential.topics import create_topics, has_leaders
+from tests.waiting import wait_until
 
 GROUP = "streams"
 COUNTING = topology(
@@ -97,8 +98,8 @@ def streams_group(script: Script) -> None:
     beat("a source that is missing", heartbeat_request(group_id="without", topology=missing))
     describe("without a source", "without")
     beat("joins", heartbeat_request())
-    script.wait_until(lambda: has_leaders(script, ("streams-again", "streams-changes")))
-    script.wait_until(lambda: not script.send_unrecorded(heartbeat_request(), 0).status)
+    wait_until(lambda: has_leaders(script, ("streams-again", "streams-changes")))
+    wait_until(lambda: not script.send_unrecorded(heartbeat_request(), 0).status)
     epoch = beat("joins again", heartbeat_request()).member_epoch
     beat("says what it has", heartbeat_request(epoch=epoch, **owned_tasks(("0", [0, 1]), ("1", [0, 1]))))
     beat("goes on", heartbeat_request(epoch=epoch))

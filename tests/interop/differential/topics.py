@@ -13,6 +13,7 @@ from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest
 from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.protocol.primitives import ZERO_UUID
 from tests.interop.differential.script import Script
+from tests.waiting import wait_until
 
 UNKNOWN_ID = b"unknown-topic-id"
 ODD_NAMES = (
@@ -106,7 +107,7 @@ def create_topics(
     by_name = {made.name: made.topic_id for made in response.topics}
     for name, topic_id in by_name.items():
         script.name(topic_id, f"id of {name}")
-    script.wait_until(lambda: has_leaders(script, names) and all(serves(script, name, partitions) for name in names))
+    wait_until(lambda: has_leaders(script, names) and all(serves(script, name, partitions) for name in names))
     return [by_name[name] for name in names]
 
 
@@ -172,7 +173,7 @@ def create(script: Script) -> None:
     ask("good and bad", topic("mixed-good"), topic("mixed/bad"), topic("created"))
     for version in range(2, 8):
         ask(f"version {version}", topic(f"created-{version}"), topic("created"), version=version)
-    script.wait_until(lambda: has_leaders(script, ("created", "created-7")))
+    wait_until(lambda: has_leaders(script, ("created", "created-7")))
 
 
 def grow(script: Script) -> None:
@@ -264,7 +265,7 @@ def metadata(script: Script) -> None:
         script.record(f"metadata/version {version}", request, version)
     created = MetadataRequest(topics=[asked(name="made-by-asking")], allow_auto_topic_creation=True)
     script.send_unrecorded(created, 9)
-    script.wait_until(lambda: has_leaders(script, ("made-by-asking",)))
+    wait_until(lambda: has_leaders(script, ("made-by-asking",)))
     script.record("metadata/a topic made by asking", created, 9)
     for name in ("bad/name", "", "cre.ated"):
         request = MetadataRequest(topics=[asked(name=name)], allow_auto_topic_creation=True)

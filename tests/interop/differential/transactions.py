@@ -23,6 +23,7 @@ from blumfeld.protocol.partitioning import partition_for
 from tests.interop.differential.records import batch, topic_data
 from tests.interop.differential.script import Script
 from tests.interop.differential.topics import create_topics
+from tests.waiting import wait_until
 
 STATES = ("Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort", "Dead", "What")
 HOUR_MS = 3_600_000
@@ -40,7 +41,7 @@ class Producer(NamedTuple):
 def init_producer(script: Script, name: str) -> Producer:
     """Initialize a transactional producer without recording the responses."""
     request = InitProducerIdRequest(transactional_id=name, transaction_timeout_ms=60_000)
-    script.wait_until(lambda: script.send_unrecorded(request, 4).error_code == 0)
+    wait_until(lambda: script.send_unrecorded(request, 4).error_code == 0)
     response = script.send_unrecorded(request, 4)
     return Producer(name, response.producer_id, response.producer_epoch)
 
@@ -56,7 +57,7 @@ def is_loaded(script: Script) -> bool:
 def wait_for_markers(script: Script, name: str) -> None:
     """Wait until no transaction markers are pending for this transactional ID."""
     request = DescribeTransactionsRequest(transactional_ids=[name])
-    script.wait_until(
+    wait_until(
         lambda: not script.send_unrecorded(request, 0).transaction_states[0].transaction_state.startswith("Prepare")
     )
 
@@ -109,9 +110,9 @@ def producers(script: Script) -> None:
     for key in ("t", ""):
         request = FindCoordinatorRequest(key_type=1, coordinator_keys=[key])
         script.send_unrecorded(request, 4)
-        script.wait_until(lambda asked=request: script.send_unrecorded(asked, 4).coordinators[0].error_code != 15)
+        wait_until(lambda asked=request: script.send_unrecorded(asked, 4).coordinators[0].error_code != 15)
         script.record(f"transactions/find coordinator of {key!r}", request, 4)
-    script.wait_until(lambda: is_loaded(script))
+    wait_until(lambda: is_loaded(script))
     init_producer(script, "versions")
     for version in range(6):
         ask(f"version {version}", "versions", version)
@@ -226,7 +227,7 @@ def record_partition_state(script: Script, topic: str, when: str = "ended") -> N
 def offsets(script: Script) -> None:
     create_topics(script, "positions")
     request = FindCoordinatorRequest(key_type=0, coordinator_keys=["positions-group"])
-    script.wait_until(lambda: script.send_unrecorded(request, 4).coordinators[0].error_code == 0)
+    wait_until(lambda: script.send_unrecorded(request, 4).coordinators[0].error_code == 0)
 
     def commit(producer: Producer, group: str = "positions-group", **fields: Any) -> Any:
         at = TxnOffsetCommitRequest.Topic.Partition(partition_index=0, committed_offset=5, committed_metadata="m")

@@ -15,6 +15,7 @@ from tests.interop.differential import transactions
 from tests.interop.differential.barrier import wait_for_metadata
 from tests.interop.differential.script import RESPONSE_TIMEOUT_S, Script
 from tests.interop.reassignment import reassign_topic
+from tests.waiting import wait_until
 
 LEADER, COORDINATOR = 1, 2
 COORDINATED = {
@@ -74,7 +75,7 @@ def run_script(addresses: str, *, misrouted: bool) -> dict[str, Any]:
     script = TwoBrokers(leader, coordinator, misrouted=misrouted)
     for topic, kind in INTERNAL:
         request = FindCoordinatorRequest(key_type=kind, coordinator_keys=["anybody"])
-        script.wait_until(lambda request=request: script.send_unrecorded(request, 4).coordinators[0].error_code == 0)
+        wait_until(lambda request=request: script.send_unrecorded(request, 4).coordinators[0].error_code == 0)
         for address in (leader, coordinator):  # both brokers must see the new leader
             reassign_topic(address, topic, [COORDINATOR, LEADER])
     try:

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 
 from tests.interop.clients.interface import Client, ProducerRecord
+from tests.waiting import wait_until
 
 Step = tuple[str, Callable[[], object]]
 
@@ -15,7 +16,6 @@ RECORDS = (
     ProducerRecord(b"value", key=b"key", headers=(("header", b"x"),), partition=0),
     ProducerRecord(None, key=b"k", partition=1),
 )
-WAIT_S = 15
 HEARTBEATS_S = 4
 
 
@@ -51,11 +51,3 @@ def join_commit_and_leave(client: Client) -> None:
         assert client.group_members(GROUP) == 1
     finally:
         member.close()
-
-
-def wait_until(holds: Callable[[], object], what: str) -> None:
-    deadline = time.monotonic() + WAIT_S
-    while not holds():
-        if time.monotonic() > deadline:
-            raise TimeoutError(what)
-        time.sleep(0.05)

@@ -26,6 +26,7 @@ from blumfeld.node.ports import free_port
 from tests.interop.java import require_java
 from tests.interop.java_tools import JavaTools, ToolFailed
 from tests.interop.kafka import KafkaServer
+from tests.waiting import WaitFailed
 
 PAGE = Path(__file__).parents[3] / "docs" / "guides" / "migration.md"
 READY_S = 300.0
@@ -169,7 +170,7 @@ class Guide:
             else:
                 files = {file.name: str(file) for file in self.home.iterdir()}
                 out = self._tools.run(TOOLS[command], *[files.get(word, word) for word in arguments])
-        except (ToolFailed, RuntimeError) as failed:
+        except (ToolFailed, RuntimeError, WaitFailed) as failed:
             error = str(failed)
         return {"code": 1 if error else 0, "out": out, "err": error}
 
