@@ -1,7 +1,7 @@
 """A cached overview of the cluster's topics, brokers and groups, refreshed in the background for all browsers.
 
 The overview has three parts besides the metadata: offsets, sizes and groups. Each part is fetched in batches, and is
-then cached for ten times as long as the fetch took. The load on the brokers therefore stays low even with thousands of
+then cached for ten times as long as a fetch takes. The load on the brokers therefore stays low even with thousands of
 topics. No refresh runs while no page is open. Metadata is fetched in every refresh, so a failed broker shows up
 promptly. Pages render the cached data immediately: a value is None until it has been fetched, and `gaps` lists the
 parts that could not be fetched.
@@ -39,7 +39,7 @@ _log = logging.getLogger(__name__)
 MIN_INTERVAL_S: Final = 4.0
 """The minimum interval between refreshes."""
 REST_FACTOR: Final = 10.0
-"""The ratio of a result's cache lifetime to the time that it took to fetch."""
+"""The ratio of a result's cache lifetime to the time that it usually takes to fetch."""
 RETRY_DELAY_S: Final = 1.0
 """The delay before retrying a failed refresh."""
 PAGE_WAIT_S: Final = 0.3
@@ -144,6 +144,8 @@ class Overview:
         """The time of the last successful fetch of each part of the overview, such as offsets or groups."""
         self._due_at: dict[str, float] = {}
         """The time at which each part of the overview is due to be fetched again."""
+        self._last_duration_s: dict[str, float] = {}
+        """How long the last successful fetch of each part took."""
         self.topics: dict[str, Topic] = {}
         self.brokers: dict[int, Broker] = {}
         self.online_broker_count = 0
@@ -227,7 +229,17 @@ class Overview:
         await self._refresh_part("offsets", self._refresh_offsets)
         await self._refresh_part("sizes", self._refresh_sizes)
         await self._refresh_part("groups", self._refresh_groups)
-        return max(MIN_INTERVAL_S, REST_FACTOR * (now - started_at))
+        return max(MIN_INTERVAL_S, self._lifetime_s("metadata", now - started_at))
+
+    def _lifetime_s(self, part: str, duration_s: float) -> float:
+        """Record how long a fetch of this part took, and return how long to cache its result.
+
+        The shorter of the last two fetches counts. A single slow fetch usually means that a broker has stalled or
+        failed, which is when pages most need current data.
+        """
+        previous_s = self._last_duration_s.get(part, 0.0)
+        self._last_duration_s[part] = duration_s
+        return REST_FACTOR * min(previous_s, duration_s)
 
     async def _refresh_part(self, part: str, fetch: Callable[[], Awaitable[None]]) -> None:
         """Refresh one part of the overview: the offsets, the sizes or the groups.
@@ -245,7 +257,7 @@ class Overview:
         else:
             self.gaps.pop(part, None)
             self._fetched_at[part] = now = self._clock.monotonic()
-            self._due_at[part] = now + REST_FACTOR * (now - started_at)
+            self._due_at[part] = now + self._lifetime_s(part, now - started_at)
 
     async def _apply_metadata(self, metadata: MetadataResponse) -> None:
         """Rebuild the topics and brokers from a Metadata response, keeping their cached statistics."""

@@ -24,22 +24,16 @@ WAIT_S = 15
 
 
 @pytest.fixture(autouse=True)
-def whole_pages(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Raise the scan time limit so that a slow machine returns full pages. Tests of partial scans set it to 0."""
-    monkeypatch.setattr(search, "SCAN_TIME_S", 60)
-
-
-@pytest.fixture(autouse=True)
 def _long_waits(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Make pages wait for slow brokers and control ports instead of rendering stale or missing data.
+    """Make pages wait for slow brokers and control ports instead of rendering stale, partial or missing data.
 
-    Tests on the simulated clock keep the default limits, and verify that they work.
+    Tests in simulated time keep the default limits. `test_limits.py` tests each of them.
     """
     if "world" in inspect.signature(inspect.unwrap(request.function)).parameters:
         return
     if {"browser", "default_page_wait"}.isdisjoint(request.fixturenames):  # pages in a browser refresh themselves
         monkeypatch.setattr(overview, "PAGE_WAIT_S", WAIT_S)
-    monkeypatch.setattr(overview, "REST_FACTOR", 0)  # a stall of 3 s would postpone the next refresh by 30 s
+    monkeypatch.setattr(search, "SCAN_TIME_S", 60)
     monkeypatch.setattr(overview, "BATCH_TIMEOUT_MS", WAIT_S * 1000)
     monkeypatch.setattr(visit, "READ_TIMEOUT_MS", WAIT_S * 1000)
     monkeypatch.setattr(active_faults, "REFRESH_WAIT_S", WAIT_S)

@@ -16,6 +16,7 @@ from blumfeld.registry.app import App
 from blumfeld.registry.service import Registry
 from blumfeld.registry.store import Store
 from blumfeld.testing import Cluster
+from blumfeld.testing.simulation import World
 
 
 def avro(*fields: str, name: str = "Order", **defaults: int) -> str:
@@ -28,8 +29,10 @@ def avro(*fields: str, name: str = "Order", **defaults: int) -> str:
 class Api:
     """One registry instance."""
 
-    def __init__(self, cluster: Cluster, topic: str = "_schemas", access: Access | None = None) -> None:
-        self.client = ClusterClient(Env.real(), cluster.bootstrap_servers, client_id=topic)
+    def __init__(
+        self, cluster: Cluster | World, topic: str = "_schemas", access: Access | None = None, env: Env | None = None
+    ) -> None:
+        self.client = ClusterClient(env or Env.real(), cluster.bootstrap_servers, client_id=topic)
         self.store = Store(self.client, topic)
         self.registry = Registry(self.client.env, self.store)
         transport = httpx.ASGITransport(App(self.registry, access or Access()))

@@ -20,7 +20,10 @@ def broker() -> Iterator[Cluster]:
 
 @pytest.fixture(autouse=True)
 def _current_reads(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Make reads wait for a stalled broker instead of returning the outdated state in memory."""
+    """Make reads wait for a stalled broker instead of returning the outdated state in memory.
+
+    `test_limits.py` tests the default wait in simulated time.
+    """
     monkeypatch.setattr(service, "CATCH_UP_WAIT_S", 15)
 
 
