@@ -1,18 +1,34 @@
-"""Checks that `--data` does not point at the wrong level of an existing cluster's directory tree.
+"""The checks of existing data that run before a command changes any file.
 
-Otherwise a new, empty cluster would be created there, and the existing records would appear to be lost.
+The data must have a format that this release knows. `--data` must not point at the wrong level of a cluster's directory
+tree, because a new, empty cluster would be created there, and the existing records would appear to be lost.
 """
 
 from __future__ import annotations
 
 import os
+from collections.abc import Iterable
 
 from blumfeld.node.plan import PLAN_FILE, Plan, PlanError, is_cluster_directory, is_log_directory, stored_cluster_id
-from blumfeld.storage.directories.checkpoint import PARTITION_METADATA
+from blumfeld.storage.directories.checkpoint import META_PROPERTIES, PARTITION_METADATA, decode_properties
+from blumfeld.storage.directories.data_format import DATA_FORMAT_KEY, data_format_error
+
+
+def check_data_format(directories: Iterable[str | None]) -> None:
+    """Raise PlanError if a newer release has written to one of the log directories. None entries are skipped."""
+    for directory in filter(None, directories):
+        path = os.path.join(directory, META_PROPERTIES)
+        try:
+            with open(path, "rb") as file:
+                recorded = decode_properties(file.read()).get(DATA_FORMAT_KEY)
+        except (OSError, ValueError):  # whatever opens the directory reads the file again, and reports the error
+            continue
+        if message := data_format_error(recorded, path):
+            raise PlanError(message)
 
 
 def check_data_directory(data: str) -> None:
-    """Raise PlanError if `data` points inside existing data instead of at a data directory.
+    """Raise PlanError if `data` points inside existing data instead of at a data directory, or at newer data.
 
     This rejects one broker's directory in a multi-broker cluster, a subdirectory of a log directory, and a partition
     directory.
@@ -20,7 +36,9 @@ def check_data_directory(data: str) -> None:
     path = os.path.abspath(data)
     parent_directory = os.path.dirname(path)
     if is_cluster_directory(path):
+        check_data_format(node.directory for node in Plan.load(os.path.join(data, PLAN_FILE)).nodes)
         return
+    check_data_format([data])
     if is_log_directory(path):
         if (
             is_cluster_directory(parent_directory)

@@ -27,7 +27,7 @@ from blumfeld.config.values import ConfigError, split_list
 from blumfeld.config.variables import CLUSTER_ID, CLUSTER_ID_SYNONYMS, default_properties
 from blumfeld.launch import kept_settings
 from blumfeld.launch.container.mounted import mounted_data
-from blumfeld.launch.data_directory_check import check_data_directory, check_new_plan
+from blumfeld.launch.data_directory_check import check_data_directory, check_data_format, check_new_plan
 from blumfeld.launch.inputs import Inputs, read_inputs
 from blumfeld.launch.kept_settings import CONTROL_PORT, NO_SETTINGS, SavedSettings, Settings, without_names
 from blumfeld.node.plan import (
@@ -207,6 +207,8 @@ def resolve(
     if node_id is not None and request.data is not None and is_cluster_directory(request.data):
         plan = Plan.load(os.path.join(request.data, PLAN_FILE))
         return resolve_planned(plan, node_id, request, environment, is_new_start=True)
+    if request.data is not None:
+        check_data_directory(request.data)
     inherited = _inherited(kept_settings.of_data(request.data), request, request.data or "")
     sources = _Sources.read(request, environment, inherited)
     given = sources.config()
@@ -267,6 +269,7 @@ def _resolve_single_with_saved(sources: _Sources, given: Config, *, dry: bool) -
     directories = [request.data] if request.data is not None else list(given.log_dirs) if given.keeps_data else []
     if not directories:
         return _resolve_single(sources, given, dry=dry)
+    check_data_format(directories)
     before = kept_settings.of_log_directories(directories)
     if any(before):
         sources = sources.inheriting(before, directories[0])
@@ -332,6 +335,7 @@ def resolve_planned(
     if request.brokers not in (None, len(plan.nodes)):
         raise PlanError(f"The cluster has {len(plan.nodes)} broker(s), not {request.brokers}: omit --brokers")
     node = plan.node(node_id)
+    check_data_format([node.directory])
     own = kept_settings.of_node(node)
     before = Settings(plan.profile, plan.config_file, plan.settings).updated_with(own)
     before.without(request.changes).check_config_file(os.path.dirname(node.directory or "") or "the cluster")
@@ -375,7 +379,6 @@ def _cluster_directory(request: StartOptions, given: Config) -> str | None:
                 "a single directory when several brokers are started",
             )
         data = directories[0]
-    if data is not None:
         check_data_directory(data)
     if data is None or is_cluster_directory(data) or not is_log_directory(data):
         return data
@@ -578,7 +581,9 @@ def _check_multi_broker(request: StartOptions, given: Config, count: int) -> Non
 
 
 def _check(config: Config, node_id: int, *, alone: bool) -> None:
-    """Validate the configuration of one node. Raises ConfigError."""
+    """Validate the configuration of one node, and the format of its data. Raises ConfigError and PlanError."""
+    if config.keeps_data:
+        check_data_format([*config.log_dirs, config.optional_str("metadata.log.dir")])
     for name in ("node.id", "broker.id"):  # only --set can override the planned ID
         if config.origin(name) == "--set" and config.int(name) != node_id:
             reason = f"Blumfeld assigns the node IDs automatically, and this is node {node_id}. Remove the property"

@@ -30,6 +30,7 @@ from blumfeld.node.errors import StartError
 from blumfeld.node.plan import FORMATTED_MARKER_SUFFIX, PLAN_FILE
 from blumfeld.protocol.primitives import uuid_from_text, uuid_to_text
 from blumfeld.storage.directories.checkpoint import META_PROPERTIES, decode_properties, encode_properties
+from blumfeld.storage.directories.data_format import DATA_FORMAT, DATA_FORMAT_KEY
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -270,6 +271,7 @@ def _write_meta_properties(
         "cluster.id": cluster_id,
         "node.id": str(node_id),
         "directory.id": uuid_to_text(directory_id),
+        DATA_FORMAT_KEY: str(DATA_FORMAT),
         **({VOTER_DIRECTORY_ID_KEY: uuid_to_text(votes_as)} if votes_as is not None else {}),
     }
     disk.write_file_atomically(join(directory, META_PROPERTIES), encode_properties(identity))

@@ -21,6 +21,7 @@ from blumfeld.env.entropy import SystemEntropy
 from blumfeld.node.ports import free_port, is_free
 from blumfeld.protocol.primitives import uuid_from_text, uuid_to_text
 from blumfeld.storage.directories.checkpoint import LOCK, META_PROPERTIES, decode_properties
+from blumfeld.storage.directories.data_format import DATA_FORMAT, DATA_FORMAT_KEY, data_format_error
 
 if TYPE_CHECKING:
     from blumfeld.config.kafka_config import Config
@@ -154,15 +155,18 @@ class Plan:
 
     @classmethod
     def load(cls, path: str) -> Plan:
-        """Read a saved `cluster.json`. Raises PlanError if it is invalid, and OSError if it cannot be read."""
+        """Read a saved `cluster.json`. Raises PlanError if it is invalid or too new, and OSError if unreadable."""
         try:
             with open(path, encoding="utf-8") as file:
-                return cls._read(json.load(file), os.path.dirname(os.path.abspath(path)))
+                found = dict(json.load(file))
+            if (message := data_format_error(found.get(DATA_FORMAT_KEY), path)) is None:
+                return cls._read(found, os.path.dirname(os.path.abspath(path)))
         except (ValueError, KeyError, TypeError) as error:
             raise PlanError(
                 f"{path}, the file that lists the cluster's nodes, is invalid ({type(error).__name__}: {error}). "
                 "Restore it from a backup, or choose another --data directory"
             ) from error
+        raise PlanError(message)
 
     @classmethod
     def _read(cls, found: dict[str, Any], home: str) -> Plan:
@@ -227,6 +231,7 @@ class Plan:
         The file is durable on return, unless the cluster's data is temporary.
         """
         text = {
+            DATA_FORMAT_KEY: DATA_FORMAT,
             "cluster_id": self.cluster_id,
             "profile": self.profile,
             "settings": list(self.settings),

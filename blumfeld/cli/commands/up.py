@@ -170,6 +170,7 @@ def command(
     from blumfeld.launch import interpreter
 
     interpreter.prepare()
+    from blumfeld.launch.data_directory_check import check_data_directory
     from blumfeld.launch.kept_settings import restored_on_failure
     from blumfeld.launch.main import serve
     from blumfeld.launch.resolution import StartOptions, resolve, resolve_planned
@@ -214,6 +215,8 @@ def command(
             os.umask(0o077)  # the brokers store credentials, so their files must be private
         security = None
         if needs_security:
+            if data is not None and node is None:
+                check_data_directory(data)  # before the saved security files are read
             needs_superuser = registry_at is not None and bool(acls)
             security = _set_up_security(
                 request, users, sasl, seed, acls, oauth=oauth, tls=tls, needs_superuser=needs_superuser

@@ -102,6 +102,7 @@ def _format(options: Namespace, file: str | None) -> int:
 
 def _info(config: Config) -> int:
     from blumfeld.storage.directories.checkpoint import decode_properties
+    from blumfeld.storage.directories.data_format import DATA_FORMAT_KEY
 
     if not config.keeps_data:
         print("No directories specified.")
@@ -121,6 +122,7 @@ def _info(config: Config) -> int:
         except (OSError, ValueError) as error:
             problems.append(f"Error loading {_meta_properties(directory)}: {error}")
         else:
+            properties.pop(DATA_FORMAT_KEY, None)  # Apache Kafka prints only its own keys
             metadata = metadata or properties
             problems += [
                 f"Mismatched {kind} IDs between storage directories."

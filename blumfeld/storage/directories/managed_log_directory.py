@@ -25,6 +25,7 @@ from blumfeld.env.disk import DiskBusy, make_durable_directories
 from blumfeld.protocol.primitives import uuid_from_text, uuid_to_text
 from blumfeld.storage.directories import checkpoint
 from blumfeld.storage.directories.checkpoint import TopicPartition
+from blumfeld.storage.directories.data_format import DATA_FORMAT, DATA_FORMAT_KEY, data_format_error
 from blumfeld.storage.directories.log_directory import LogDirectory
 from blumfeld.storage.errors import CorruptLog, StorageError
 from blumfeld.storage.log.leader_epoch_cache import MalformedCheckpoint
@@ -90,9 +91,11 @@ class ManagedLogDirectory(LogDirectory):
             ) from error
 
     def _check_meta_properties(self, cluster_id: str, node_id: int, entropy: Entropy) -> None:
-        """Verify the cluster and node IDs in `meta.properties`, and create or complete the file if necessary."""
+        """Verify the data format and the IDs in `meta.properties`, and create or complete the file if necessary."""
         path = f"{self.path}/{checkpoint.META_PROPERTIES}"
         stored = checkpoint.decode_properties(self.disk.read_file(path)) if self.disk.exists(path) else {}
+        if message := data_format_error(stored.get(DATA_FORMAT_KEY), path):
+            raise StorageError(message)
         expected = {"cluster.id": cluster_id, "node.id": str(node_id)}
         if "broker.id" in stored:
             stored.setdefault("node.id", stored.pop("broker.id"))
@@ -108,6 +111,7 @@ class ManagedLogDirectory(LogDirectory):
         except ValueError as error:
             raise StorageError(f"{path}: directory.id {stored['directory.id']!r} is not a valid ID: {error}") from error
         updated = {**stored, **expected, "version": "1", "directory.id": uuid_to_text(self.id)}
+        updated[DATA_FORMAT_KEY] = str(DATA_FORMAT)
         if updated != stored:
             self.disk.write_file_atomically(path, checkpoint.encode_properties(updated))
 
