@@ -3,18 +3,24 @@
 Snappy is written in the Java client's block format (xerial), and raw snappy is also accepted. lz4 and zstd use their
 frame formats. cramjam is imported on first use.
 
+`decompress_produced` accepts exactly the data that Apache Kafka accepts. `decompress` reads stored batches, so it also
+accepts what only the library can read. `framing.py` lists the differences.
+
 Invariant: decompression stops at the size limit, so a small batch cannot expand to gigabytes. Every output buffer is
 allocated with a fixed size before decompression starts.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from enum import IntEnum
 from struct import Struct
 from typing import Any, Final
 
-from blumfeld.protocol.errors import ProtocolError
+from blumfeld.protocol import framing
+from blumfeld.protocol.framing import SNAPPY_HEADER, SNAPPY_MAGIC, SNAPPY_SIZE, size_limit_error
+from blumfeld.protocol.framing import CorruptCompression as CorruptCompression
 from blumfeld.protocol.primitives import Buffer
 
 
@@ -31,15 +37,7 @@ class Codec(IntEnum):
     ZSTD = 4
 
 
-class CorruptCompression(ProtocolError):
-    """The compressed data is corrupt, or it exceeds the size limit when decompressed."""
-
-
-_SNAPPY_MAGIC: Final = b"\x82SNAPPY\x00"
-_SNAPPY_HEADER: Final = _SNAPPY_MAGIC + Struct(">ii").pack(1, 1)
-"""The xerial header: the magic bytes, the writer's version and the oldest compatible reader version."""
 _SNAPPY_BLOCK: Final = 32 * 1024
-_SIZE: Final = Struct(">i")
 _LITTLE_SIZE: Final = Struct("<I")
 
 _MAX_RATIO: Final = {Codec.GZIP: 1040, Codec.LZ4: 256, Codec.ZSTD: 65536}
@@ -95,12 +93,63 @@ def _library_level(codec: Codec, level: int | None) -> int:
 def decompress(codec: int, data: Buffer, max_bytes: int) -> Buffer:
     """Decompress `data`. Raises CorruptCompression for corrupt data, an unknown codec or output over `max_bytes`."""
     try:
+        return _decompress_standard(codec, data, max_bytes)
+    except CorruptCompression:
+        standard = None
+        with suppress(CorruptCompression):  # The library's error describes stored data better than Kafka's rules do.
+            standard = _standardize(codec, data, max_bytes)
+        if standard is None:
+            raise
+    return _decompress_standard(codec, standard, max_bytes)
+
+
+def decompress_produced(codec: int, data: Buffer, max_bytes: int) -> tuple[bytes, bytes | None]:
+    """Decompress a producer's `data` as Apache Kafka does. Raises CorruptCompression or UnsupportedFraming.
+
+    Return the decompressed bytes, and the compressed data to store instead of `data` if its framing is not standard.
+    """
+    try:
+        return decompress_if_standard(codec, data, max_bytes), None
+    except CorruptCompression:
+        standard = _standardize(codec, data, max_bytes)
+        if standard is None:
+            raise
+    return _to_bytes(_decompress_standard(codec, standard, max_bytes)), standard
+
+
+def decompress_if_standard(
+    codec: int, data: Buffer, max_bytes: int, on_block: Callable[[], None] | None = None
+) -> bytes:
+    """Decompress `data` if Apache Kafka and the library read it alike, and otherwise raise CorruptCompression.
+
+    This is the fast path of `decompress_produced`. It calls `on_block` for each lz4 block.
+    """
+    if codec == Codec.LZ4 and not framing.is_standard_lz4(data, on_block):
+        raise CorruptCompression("lz4: the data is not exactly one frame")
+    return _to_bytes(_decompress_standard(codec, data, max_bytes))
+
+
+def _standardize(codec: int, data: Buffer, max_bytes: int) -> bytes | None:
+    """Return the part of `data` that Apache Kafka reads, in a standard framing, or None if that is `data` itself."""
+    if codec == Codec.LZ4:
+        standard = framing.standardize_lz4(data)
+    elif codec == Codec.SNAPPY:
+        standard = framing.standardize_snappy(bytes(data))
+    elif codec == Codec.GZIP:
+        standard = framing.standardize_gzip(bytes(data), max_bytes)
+    else:
+        return None
+    return None if standard == bytes(data) else standard
+
+
+def _decompress_standard(codec: int, data: Buffer, max_bytes: int) -> Buffer:
+    try:
         codec = Codec(codec)
     except ValueError:
         raise CorruptCompression(f"unknown compression codec {codec}") from None
     if codec is Codec.NONE:
         if len(data) > max_bytes:
-            raise _size_limit_error(max_bytes)
+            raise size_limit_error(max_bytes)
         return data
     if codec is Codec.SNAPPY:
         return _decompress_snappy(memoryview(data), max_bytes)
@@ -108,11 +157,12 @@ def decompress(codec: int, data: Buffer, max_bytes: int) -> Buffer:
 
 
 def decompress_to_bytes(codec: int, data: Buffer, max_bytes: int) -> bytes:
-    """Decompress `data` like `decompress`, but always return `bytes`.
+    """Decompress `data` like `decompress`, but always return `bytes`."""
+    return _to_bytes(decompress(codec, data, max_bytes))
 
-    A large result is copied in pieces, so that other threads can run in between.
-    """
-    result = decompress(codec, data, max_bytes)
+
+def _to_bytes(result: Buffer) -> bytes:
+    """Copy a large buffer in pieces, so that other threads can run in between."""
     if len(result) <= _MAX_INCREMENTAL_BYTES or isinstance(result, bytes):
         return bytes(result)
     view = memoryview(result)
@@ -136,10 +186,6 @@ def _library(codec: Codec) -> Any:
     import cramjam
 
     return getattr(cramjam, codec.name.lower())
-
-
-def _size_limit_error(max_bytes: int) -> CorruptCompression:
-    return CorruptCompression(f"the records decompress to more than {max_bytes} bytes")
 
 
 def _decompress_framed(codec: Codec, data: Buffer, max_bytes: int) -> Buffer:
@@ -182,28 +228,24 @@ def _estimated_size(codec: Codec, data: Buffer) -> int:
 def _snappy_pieces(data: Buffer) -> Iterator[bytes]:
     import cramjam
 
-    yield _SNAPPY_HEADER
+    yield SNAPPY_HEADER
     view = memoryview(data)
     for start in range(0, len(view), _SNAPPY_BLOCK):
         block = bytes(cramjam.snappy.compress_raw(view[start : start + _SNAPPY_BLOCK]))
-        yield _SIZE.pack(len(block))
+        yield SNAPPY_SIZE.pack(len(block))
         yield block
 
 
 def _decompress_snappy(data: memoryview, max_bytes: int) -> Buffer:
-    if bytes(data[: len(_SNAPPY_MAGIC)]) != _SNAPPY_MAGIC:
+    if bytes(data[: len(SNAPPY_MAGIC)]) != SNAPPY_MAGIC:
         return _decompress_snappy_block(data, max_bytes, max_bytes)
     blocks: list[Buffer] = []
-    position, remaining = len(_SNAPPY_HEADER), max_bytes
+    position, remaining = len(SNAPPY_HEADER), max_bytes
     if len(data) < position:
         raise CorruptCompression("snappy: the header is truncated")
     while position < len(data):
-        if len(data) - position < _SIZE.size:
-            raise CorruptCompression("snappy: the size prefix of a block is truncated")
-        size = _SIZE.unpack_from(data, position)[0]
-        position += _SIZE.size
-        if not 0 < size <= len(data) - position:
-            raise CorruptCompression(f"snappy: invalid block size {size} with {len(data) - position} bytes remaining")
+        size = framing.snappy_block_size(data, position)
+        position += SNAPPY_SIZE.size
         block = _decompress_snappy_block(data[position : position + size], remaining, max_bytes)
         blocks.append(block)
         remaining -= len(block)
@@ -217,7 +259,7 @@ def _decompress_snappy_block(block: memoryview, remaining: int, max_bytes: int) 
     try:
         size: int = snappy.decompress_raw_len(block)
         if size > remaining:
-            raise _size_limit_error(max_bytes)
+            raise size_limit_error(max_bytes)
         target = _allocate(size)
         snappy.decompress_raw_into(block, target)
     except DecompressionError as error:

@@ -91,7 +91,7 @@ def test_snappy_reads_raw_blocks_and_writes_xerial_framing() -> None:
 
 @pytest.mark.parametrize(
     "rest",
-    ["000000", "00000000", "ffffffff", "7fffffff", "00000005 0161", "00000006 ffffffffff0f"],
+    ["00000000", "ffffffff", "7fffffff", "00000005 0161", "00000006 ffffffffff0f"],
 )
 def test_corrupt_xerial_blocks_are_rejected(rest: str) -> None:
     header = b"\x82SNAPPY\x00" + struct.pack(">ii", 1, 1)

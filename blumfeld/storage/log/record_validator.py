@@ -7,6 +7,7 @@ append and passes the result to the log. The validation moves to a thread if it 
 Invariants:
 - `validate_records` reads only its arguments and modifies only the budget, so it can run in any thread.
 - An accepted client batch has exactly the declared number of well-formed records, with consecutive offsets.
+- A validated batch is stored in a framing that Kafka's Java clients and the compression libraries read alike.
 """
 
 from __future__ import annotations
@@ -15,8 +16,9 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld.kernel import IS_COMPILED, kernel, let_threads_run
 from blumfeld.protocol.batch import APPEND_TIME_FLAG, CONTROL_FLAG, HEADER_SIZE, RecordBatch
-from blumfeld.protocol.compression import Codec, CorruptCompression, compress, decompress_to_bytes
+from blumfeld.protocol.compression import Codec, compress, decompress_if_standard, decompress_produced
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.framing import CorruptCompression, UnsupportedFraming
 from blumfeld.storage.errors import WouldBlock
 from blumfeld.storage.log.log_config import FOREVER
 from blumfeld.storage.log.max_timestamps import MAX_DECODED_RECORDS, NO_TIMESTAMP, is_unset
@@ -31,6 +33,7 @@ _MAX_RECORD_ERRORS: Final = 1000
 _BUDGET_STEPS: Final = 16_384 if IS_COMPILED else 2_048
 _BUDGET_BYTES: Final = 1 << 20
 _STEPS_PER_BATCH: Final = _BUDGET_STEPS // 128
+_STEPS_PER_LZ4_BLOCK: Final = _BUDGET_STEPS // 2_048
 _GZIP_COST: Final = 4
 """The relative cost of decompressing one byte with gzip, where the cost with any other codec is 1."""
 _COMPRESSION_COST: Final = 32
@@ -72,6 +75,9 @@ class Budget:
         """
         self.spend(kernel.STEPS_PER_PAUSE, 0)
 
+    def spend_lz4_block(self) -> None:
+        self.spend(_STEPS_PER_LZ4_BLOCK, 0)
+
 
 class ValidatedRecords(NamedTuple):
     """The result of validating the records of one batch."""
@@ -79,7 +85,7 @@ class ValidatedRecords(NamedTuple):
     error: ErrorCode = ErrorCode.NONE
     max_timestamp: int = NO_TIMESTAMP
     rewritten: bytes | None = None
-    """The batch to store instead, if it had to be recompressed or renumbered."""
+    """The batch to store instead, if it had to be recompressed, reframed or renumbered."""
     message: str = ""
     record_errors: tuple[tuple[int, str], ...] = ()
 
@@ -118,13 +124,22 @@ def validate_records(
         message = f"the batch has {count} records, but at most {MAX_DECODED_RECORDS} are allowed"
         return ValidatedRecords(ErrorCode.CORRUPT_MESSAGE, message=message)
     pause = let_threads_run if budget is None else budget.pause
+    reframed = None
     try:
-        data = _payload(batch, config) if budget is None else _payload_within(batch, config, budget)
+        if budget is None:
+            data, reframed = _payload(batch, config)
+        else:
+            data = _payload_within(batch, config, budget)
         lowest, highest, has_keys, is_sequential = kernel.check_records(data, 0, count, pause)
+    except UnsupportedFraming as error:
+        return ValidatedRecords(ErrorCode.INVALID_RECORD, message=str(error))
     except CorruptCompression as error:
         return ValidatedRecords(ErrorCode.CORRUPT_MESSAGE, message=f"the records cannot be decompressed: {error}")
     except ValueError as error:
-        return ValidatedRecords(ErrorCode.INVALID_RECORD, message=f"the records do not match the batch header: {error}")
+        message = f"the records do not match the batch header: {error}"
+        if reframed is not None and batch.codec == Codec.LZ4:
+            message += ". Kafka's clients read only the first lz4 frame, up to its first empty block"
+        return ValidatedRecords(ErrorCode.INVALID_RECORD, message=message)
     base = batch.base_timestamp
     needs_key = from_client and config.compact
     earliest, latest = _allowed_timestamps(config, now_ms)
@@ -136,6 +151,8 @@ def validate_records(
     codec = target_codec(config, batch)
     must_renumber = from_client and not is_sequential
     if codec == batch.codec and not must_renumber:
+        if reframed is not None:
+            return _with_payload(batch, reframed, codec, config, max_timestamp)
         return ValidatedRecords(ErrorCode.NONE, max_timestamp)
     if codec == batch.codec != Codec.NONE:  # Kafka accepts wrong offset deltas in all other cases.
         return ValidatedRecords(ErrorCode.INVALID_RECORD, message="the records' offset deltas do not count up from 0")
@@ -143,7 +160,7 @@ def validate_records(
         budget.spend(0, len(data) * _COMPRESSION_COST)
     if must_renumber:
         data = kernel.renumber_records(data, count, pause)
-    return _rewrite(batch, data, codec, config, max_timestamp)
+    return _with_payload(batch, compress(codec, data, config.compression_level(codec)), codec, config, max_timestamp)
 
 
 def _allowed_timestamps(config: LogConfig, now_ms: int) -> tuple[int, int]:
@@ -152,10 +169,10 @@ def _allowed_timestamps(config: LogConfig, now_ms: int) -> tuple[int, int]:
     return now_ms - config.message_timestamp_before_max_ms, min(now_ms + config.message_timestamp_after_max_ms, FOREVER)
 
 
-def _payload(batch: RecordBatch, config: LogConfig) -> bytes:
+def _payload(batch: RecordBatch, config: LogConfig) -> tuple[bytes, bytes | None]:
     if not batch.codec:
-        return bytes(batch.payload)
-    return decompress_to_bytes(batch.codec, batch.payload, config.max_decompressed_bytes)
+        return bytes(batch.payload), None
+    return decompress_produced(batch.codec, batch.payload, config.max_decompressed_bytes)
 
 
 def _payload_within(batch: RecordBatch, config: LogConfig, budget: Budget) -> bytes:
@@ -166,10 +183,11 @@ def _payload_within(batch: RecordBatch, config: LogConfig, budget: Budget) -> by
     budget.spend(_STEPS_PER_BATCH + batch.record_count % kernel.STEPS_PER_PAUSE, size * cost)
     if not codec:
         return bytes(batch.payload)
+    max_bytes = min(budget.bytes_left // cost, config.max_decompressed_bytes)
     try:
-        data = decompress_to_bytes(codec, batch.payload, min(budget.bytes_left // cost, config.max_decompressed_bytes))
+        data = decompress_if_standard(codec, batch.payload, max_bytes, budget.spend_lz4_block)
     except CorruptCompression:
-        raise WouldBlock from None  # The data may only be too large for the budget.
+        raise WouldBlock from None  # The data may only be too large for the budget, or need reframing.
     budget.spend(0, len(data) * cost)
     return data
 
@@ -203,10 +221,11 @@ def _reject_records(
     return ValidatedRecords(error, message=message, record_errors=errors)
 
 
-def _rewrite(batch: RecordBatch, data: bytes, codec: int, config: LogConfig, max_timestamp: int) -> ValidatedRecords:
+def _with_payload(
+    batch: RecordBatch, payload: bytes, codec: int, config: LogConfig, max_timestamp: int
+) -> ValidatedRecords:
     from blumfeld.protocol.records import replace_payload
 
-    payload = compress(codec, data, config.compression_level(codec))
     if HEADER_SIZE + len(payload) > config.max_message_bytes:
         message = (
             f"after recompression the batch has {HEADER_SIZE + len(payload)} bytes, which exceeds "
