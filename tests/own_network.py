@@ -1,6 +1,6 @@
 """Runs commands in a new network namespace, where every loopback port is free.
 
-If network namespaces are unavailable, the commands run in the current one.
+If network namespaces are unavailable, the commands run in the current one, and `fixed_ports` makes them take turns.
 """
 
 from __future__ import annotations
@@ -10,6 +10,8 @@ import os
 import shutil
 import subprocess
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 UNSHARE = ("unshare", "--user", "--map-root-user", "--net")
 
@@ -17,6 +19,17 @@ UNSHARE = ("unshare", "--user", "--map-root-user", "--net")
 def in_network_namespace(*command: str) -> list[str]:
     """Return a command line that runs `command` in a new network namespace, if possible."""
     return [*UNSHARE, sys.executable, "-m", "tests.own_network", *command] if has_network_namespaces() else [*command]
+
+
+@contextmanager
+def fixed_ports() -> Iterator[None]:
+    """Wrap a command that listens on fixed ports. Without namespaces, wait until no other test runs such a command."""
+    with open(__file__) as lock:
+        if not has_network_namespaces():
+            import fcntl
+
+            fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
 
 
 @functools.cache

@@ -8,7 +8,7 @@ import re
 import shlex
 import subprocess
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any
 from urllib.request import ProxyHandler, build_opener
@@ -21,6 +21,7 @@ from tests.promise.requests import send
 
 TIMEOUT_S = 60.0
 BROKER_LOGGER = 8
+PREFIXES = ("KAFKA_", "BLUMFELD_", "SCHEMA_REGISTRY_")
 SEED_FILE = """\
 users:
   alice: alice-password
@@ -48,6 +49,7 @@ SETUP_COMMANDS = ("users set bob", "quotas set --user bob producer_byte_rate=100
 JSON_COMMANDS = (
     "doctor",
     "topics create created -p 2",
+    "topics alter created -p 3 --config retention.ms=1000",
     "topics delete created",
     "describe orders --all-configs",
     "consume orders --from-start",
@@ -58,6 +60,11 @@ JSON_COMMANDS = (
     "groups idle --reset --to-earliest --topic orders",
     "transactions",
     "transactions payer",
+    "brokers",
+    "brokers alter 1 --config log.cleaner.backoff.ms=1000",
+    "brokers describe 1",
+    "reassign --topic orders",
+    "elect-leaders --topic orders",
     "quorum",
     "features",
     "acls add bob --consumer --topic orders --group readers",
@@ -79,6 +86,11 @@ FAILING_COMMANDS = (
     "snapshot restore missing",
     "fault add produce --error NO_SUCH_ERROR",
 )
+NODE_QUERIES = ("node", "clock", "clients", "replicas?topic=orders", "rebalances?group=classic")
+RUN_OPTIONS = (
+    "--user alice:alice-password --set blumfeld.metrics.port=0",
+    "--brokers 2 --user alice:alice-password --tls --registry --chaos=7",
+)
 Describe = Callable[[str, object], Iterator[str]]
 
 
@@ -97,13 +109,14 @@ def cluster_surface(scratch: str, describe: Describe, demands: dict[str, list[st
         try:
             sections["returned objects"] = list(_returned_objects(cluster, describe))
             sections["commands of a secured cluster"] = list(_commands(cluster, ready_file))
-            sections["control routes"] = list(_control_routes(cluster, demands))
+            sections["control routes"] = list(_control_routes(cluster.control().url, NODE_QUERIES, demands))
             sections["metrics"] = list(_metrics(cluster))
             sections["loggers"] = list(_loggers(cluster))
+            sections["control routes of the cluster"] = list(_cluster_routes(cluster, demands))
         finally:
             for member in members:
                 member.close()
-    return {**sections, "blumfeld run": list(_run())}
+    return {**sections, "blumfeld run": [line for options in RUN_OPTIONS for line in _run(options)]}
 
 
 def json_documents(output: str) -> list[str]:
@@ -196,15 +209,14 @@ def _commands(cluster: Cluster, ready_file: Path) -> Iterator[str]:
             yield from (f"{command} --json: {key}" for key in json_keys(json.loads(document)))
 
 
-def _get(url: str | None) -> str:
+def _get(url: str | None, body: bytes | None = None) -> str:
     assert url is not None
-    with build_opener(ProxyHandler({})).open(url, timeout=TIMEOUT_S) as response:
+    with build_opener(ProxyHandler({})).open(url, body, timeout=TIMEOUT_S) as response:
         return str(response.read().decode())
 
 
-def _control_routes(cluster: Cluster, demands: dict[str, list[str]]) -> Iterator[str]:
+def _control_routes(url: str, queries: Iterable[str], demands: dict[str, list[str]]) -> Iterator[str]:
     """List the routes with their arguments, and the response keys of the GET routes."""
-    url = cluster.control().url
     for path, operations in json.loads(_get(url))["paths"].items():
         for method, operation in operations.items():
             route = f"{method.upper()} {path}"
@@ -217,10 +229,21 @@ def _control_routes(cluster: Cluster, demands: dict[str, list[str]]) -> Iterator
                 if "default" in schema:
                     yield f"{route} {name} = {json.dumps(schema['default'])}"
             demands[route] = body.get("required", [])
-    for route in ("node", "clock", "clients", "replicas?topic=orders", "rebalances?group=classic"):
+    for route in queries:
         for key in json_keys(json.loads(_get(f"{url}/{route}"))):
             if "refusals[]" not in key:  # Timing decides whether a client has received an error.
                 yield f"GET /{route} returns {key}"
+
+
+def _cluster_routes(cluster: Cluster, demands: dict[str, list[str]]) -> Iterator[str]:
+    """Describe the control port of the whole cluster, with chaos mode switched on."""
+    url, required = cluster.control_url, {}
+    _get(f"{url}/chaos/start", b'{"seed": 7}')
+    for line in _control_routes(url, (*NODE_QUERIES, "brokers", "chaos"), required):
+        if "faults[]" not in line:  # Timing decides whether a fault has been injected.
+            yield line
+    yield from (f"POST /chaos/stop returns {key}" for key in json.loads(_get(f"{url}/chaos/stop", b"{}")))
+    demands.update({f"cluster: {route}": names for route, names in required.items()})
 
 
 def _metrics(cluster: Cluster) -> Iterator[str]:
@@ -240,18 +263,17 @@ def _loggers(cluster: Cluster) -> Iterator[str]:
     yield from (config.name for config in result.configs)
 
 
-def _run() -> Iterator[str]:
+def _run(options: str) -> Iterator[str]:
     """List the variables that `blumfeld run` sets and the keys of its ready file, and pass an exit code through."""
     script = (
         "import json, os, sys\n"
         "print(json.dumps([list(os.environ), json.load(open(os.environ['BLUMFELD_READY_FILE']))]))\n"
         "sys.exit(7)"
     )
-    options = ["--user", "alice:alice-password", "--set", "blumfeld.metrics.port=0"]
-    command = [sys.executable, "-m", "blumfeld", "run", *options, "--", sys.executable, "-c", script]
-    environment = {name: value for name, value in os.environ.items() if not name.startswith(("KAFKA_", "BLUMFELD_"))}
+    command = [sys.executable, "-m", "blumfeld", "run", *options.split(), "--", sys.executable, "-c", script]
+    environment = {name: value for name, value in os.environ.items() if not name.startswith(PREFIXES)}
     done = subprocess.run(command, env=environment, stdout=subprocess.PIPE, text=True, timeout=TIMEOUT_S)
     yield f"exit code {done.returncode} of the command"
     variables, ready = json.loads(done.stdout)
-    yield from (f"variable {name}" for name in variables if name.startswith(("KAFKA_", "BLUMFELD_")))
+    yield from (f"variable {name}" for name in variables if name.startswith(PREFIXES))
     yield from (f"ready file: {key}" for key in json_keys(ready))

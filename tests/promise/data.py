@@ -15,7 +15,6 @@ from __future__ import annotations
 import json
 import os
 import sys
-import tarfile
 import tempfile
 from dataclasses import replace
 from pathlib import Path
@@ -24,8 +23,8 @@ from typing import Any
 from blumfeld.node.plan import PLAN_FILE, Plan
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import Kafka
+from tests.promise.archives import write_archive
 
-CONTENTS = "contents.json"
 INFINITE_RETENTION = {"retention.ms": "-1"}
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 GROUPS = ("readers", "a reader of one partition")
@@ -37,12 +36,13 @@ TIME_MS = 1_797_000_000_000
 
 def contents(kafka: Kafka) -> dict[str, Any]:
     """Return the stored records, topics, topic configs and committed offsets."""
-    topics = {topic: _topic(kafka, topic) for topic in kafka.topics()}
+    topics = {topic: topic_contents(kafka, topic) for topic in kafka.topics()}
     groups = {group: {f"{t}-{p}": at for (t, p), at in kafka.committed(group).items()} for group in GROUPS}
     return {"topics": topics, "groups": groups}
 
 
-def _topic(kafka: Kafka, topic: str) -> dict[str, Any]:
+def topic_contents(kafka: Kafka, topic: str) -> dict[str, Any]:
+    """Return a topic's partition count, configs and records."""
     from confluent_kafka.admin import AdminClient, ConfigResource, ConfigSource
 
     records = [
@@ -120,20 +120,7 @@ def _write(directory: Path, kind: str) -> dict[str, Any]:
 
 def write(archive: str) -> None:
     """Create the archive."""
-    with tempfile.TemporaryDirectory() as scratch:
-        found = {}
-        for kind in FIRST_PORTS:
-            found[kind] = _write(Path(scratch, kind), kind)
-        Path(scratch, CONTENTS).write_text(json.dumps(found, indent=1, ensure_ascii=False))
-        with tarfile.open(archive, "w:xz") as tar:
-            for name in sorted(os.listdir(scratch)):
-                tar.add(Path(scratch, name), name, filter=_anonymous)
-
-
-def _anonymous(entry: tarfile.TarInfo) -> tarfile.TarInfo:
-    entry.uid = entry.gid = 0
-    entry.uname = entry.gname = ""
-    return entry
+    write_archive(archive, FIRST_PORTS, _write)
 
 
 def read(directory: str) -> None:

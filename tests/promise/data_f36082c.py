@@ -13,10 +13,7 @@ from __future__ import annotations
 import json
 import os
 import sys
-import tarfile
-import tempfile
 import time
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -35,7 +32,8 @@ from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.testing import Cluster
-from tests.promise.data import CONTENTS, INFINITE_RETENTION, NOTHING_EXPIRES, TIME_MS, _anonymous
+from tests.promise.archives import new_cluster, write_archive
+from tests.promise.data import INFINITE_RETENTION, NOTHING_EXPIRES, TIME_MS
 from tests.promise.requests import send
 
 FIRST_PORTS = {"one": 11_400, "three": 11_500, "killed": 11_600}
@@ -196,13 +194,9 @@ def _topic_id(cluster: Cluster) -> bytes:
 
 
 def _write(directory: Path, kind: str) -> dict[str, Any]:
-    port, brokers = FIRST_PORTS[kind], 3 if kind == "three" else 1
     small = {"log.index.size.max.bytes": "4096"}
-    cluster = Cluster(brokers, data=directory, port=port, config=small, seed=ADMINISTRATOR, timeout_s=TIMEOUT_S)
-    # The metadata log stores the controller ports, so they must be outside the range that other tests use.
-    nodes = tuple(replace(node, controller_port=port + 50 + node.id) for node in cluster._plan.nodes)
-    cluster._plan = replace(cluster._plan, nodes=nodes)
-    with cluster:
+    with new_cluster(directory, kind, FIRST_PORTS[kind], config=small, seed=ADMINISTRATOR) as cluster:
+        brokers = len(cluster.brokers)
         for topic, partitions in (("orders", 1), ("payments", 1), ("sarama", len(UNSET_CODECS))):
             cluster.kafka.topic(topic, partitions=partitions, replication_factor=brokers, config=INFINITE_RETENTION)
         client = admin.AdminClient(cluster.clients.confluent)
@@ -219,12 +213,7 @@ def _write(directory: Path, kind: str) -> dict[str, Any]:
 
 def write(archive: str) -> None:
     """Create the archive."""
-    with tempfile.TemporaryDirectory() as scratch:
-        stored = {kind: _write(Path(scratch, kind), kind) for kind in FIRST_PORTS}
-        Path(scratch, CONTENTS).write_text(json.dumps(stored, indent=1))
-        with tarfile.open(archive, "w:xz") as tar:
-            for name in sorted(os.listdir(scratch)):
-                tar.add(Path(scratch, name), name, filter=_anonymous)
+    write_archive(archive, FIRST_PORTS, _write)
 
 
 def _search_by_time(cluster: Cluster) -> list[list[int]]:

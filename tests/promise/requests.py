@@ -3,7 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import json
+from contextlib import closing
+from http.client import HTTPConnection
 from typing import Any
+from urllib.parse import urlsplit
 
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.env.environment import Env
@@ -26,3 +30,13 @@ def send(cluster: Cluster, node_id: int, request: Request) -> Any:
             await client.close()
 
     return asyncio.run(exchange())
+
+
+def call_registry(url: str, request: str, body: object = None) -> tuple[int, Any]:
+    """Send a request such as `GET /subjects` to a schema registry, and return the status and the JSON response."""
+    method, path = request.split()
+    with closing(HTTPConnection(urlsplit(url).netloc, timeout=60)) as connection:
+        content = None if body is None else json.dumps(body).encode()
+        connection.request(method, path, content, {"Content-Type": "application/json"})
+        response = connection.getresponse()
+        return response.status, json.load(response)

@@ -32,6 +32,7 @@ from blumfeld.config.options import BROKER_OPTIONS, TOPIC_OPTIONS
 from blumfeld.config.profiles import PROFILES
 from blumfeld.config.values import Members, OneOf
 from tests.promise.cluster_surface import cluster_surface, json_documents, json_keys
+from tests.promise.registry_surface import registry_surface
 
 TIMEOUT_S = 60.0
 CLUSTER_ID = "the-cluster_of-a-test"
@@ -42,13 +43,21 @@ DOCUMENTED_IMPORTS = {
     "blumfeld.console.page": ("Page",),
     "blumfeld.console.tables": ("Column", "Table"),
     "blumfeld.console.templating": ("url",),
-    "blumfeld.console.texts": ("count", "size", "rate", "span", "moment"),
+    "blumfeld.console.texts": ("count", "size", "rate", "span", "moment", "duration", "timestamp"),
     "blumfeld.console.visit": ("Visit",),
 }
 """The imports that the documentation's simulation and console examples use."""
 DECODER_EXAMPLE = """\
 from blumfeld.protocol.decoders import _DecoderSource as D; from blumfeld.protocol.messages.vote import *
 d = D(VoteRequest, 2); d.compile(); print(d._source)
+"""
+LIST_LOGGERS = """\
+import contextlib, importlib, logging, pkgutil, blumfeld
+for module in pkgutil.walk_packages(blumfeld.__path__, "blumfeld."):
+    if not module.name.endswith("__main__"):
+        with contextlib.suppress(AssertionError):  # a module for another platform
+            importlib.import_module(module.name)
+print(*(name for name, logger in logging.root.manager.loggerDict.items() if isinstance(logger, logging.Logger)))
 """
 DOCUMENTED_COMMANDS = {
     "python -m blumfeld": ("-m", "blumfeld", "--version"),
@@ -74,6 +83,8 @@ def surface() -> dict[str, Any]:
             "properties": list(_properties()),
             "variables": list(_variables()),
             "ready file": list(_ready_file(scratch)),
+            "loggers of all modules": list(_all_loggers()),
+            "schema registry": list(registry_surface(scratch)),
             **_running(scratch),
             **cluster_surface(scratch, lambda name, value: _returned(name, value, demands), demands),
         }
@@ -153,6 +164,12 @@ def _documented_commands() -> Iterator[str]:
             yield name
 
 
+def _all_loggers() -> Iterator[str]:
+    """List the loggers, including those that a broker lists only after it has used an optional feature."""
+    names = subprocess.check_output([sys.executable, "-c", LIST_LOGGERS], text=True, timeout=TIMEOUT_S).split()
+    yield from (name for name in names if name.startswith("blumfeld"))
+
+
 def _definition(name: str, thing: Any, demands: dict[str, list[str]]) -> Iterator[str]:
     """Describe a class or function that users import."""
     yield name
@@ -200,9 +217,10 @@ def _plugin(scratch: str) -> Iterator[str]:
 
     found = re.findall(r"^((?:kafka|blumfeld)\w*)(?: \[(\w+) scope\])? -- ", pytest("--fixtures", "-q"), re.MULTILINE)
     yield from (f"fixture {name}, one for each {scope or 'function'}" for name, scope in found)
-    options = re.findall(r"^  (--(?:kafka|blumfeld|seeds)[\w-]*)", pytest("--help"), re.MULTILINE)
-    yield from (f"option {name}" for name in options)
-    marks = re.findall(r"^@pytest\.mark\.(kafka|blumfeld)\b", pytest("--markers"), re.MULTILINE)
+    usage = pytest("--help")
+    yield from (f"option {name}" for name in re.findall(r"^  (--(?:kafka|blumfeld|seeds)[\w-]*)", usage, re.MULTILINE))
+    yield from (f"ini option {name}" for name in re.findall(r"^  ((?:kafka|blumfeld)_\w+) \(", usage, re.MULTILINE))
+    marks = re.findall(r"^@pytest\.mark\.((?:no_)?(?:kafka|blumfeld)\w*)", pytest("--markers"), re.MULTILINE)
     yield from (f"mark {name}" for name in marks)
 
 

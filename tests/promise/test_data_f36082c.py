@@ -2,29 +2,19 @@
 
 from __future__ import annotations
 
-import json
-import subprocess
-import sys
-import tarfile
 from pathlib import Path
 
 import pytest
 
-from tests.own_network import in_network_namespace
-from tests.promise.data import CONTENTS
+from tests.promise.archives import run_reader, unpack
 from tests.promise.data_f36082c import FIRST_PORTS, UNSET_CODECS, UNSET_RECORDS
 
-ARCHIVE = Path(__file__).with_name("data-f36082c.tar.xz")
-TIMEOUT_S = 300.0
 
-
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", FIRST_PORTS)
 def test_data_opens_without_loss_and_clients_resume(kind: str, tmp_path: Path) -> None:
-    with tarfile.open(ARCHIVE) as tar:
-        tar.extractall(tmp_path, filter="data")
-    stored = json.loads((tmp_path / CONTENTS).read_text())[kind]
-    command = in_network_namespace(sys.executable, "-m", "tests.promise.data_f36082c", "read", str(tmp_path / kind))
-    results = json.loads(subprocess.run(command, stdout=subprocess.PIPE, timeout=TIMEOUT_S, check=True).stdout)
+    stored = unpack("f36082c", tmp_path)[kind]
+    results = run_reader("data_f36082c", "read", tmp_path / kind)
 
     assert results["contents"] == [stored, stored]
     assert results["resumed"] == {

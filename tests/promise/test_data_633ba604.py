@@ -1,0 +1,21 @@
+"""Tests that the schemas, saved settings and stray logs stored by commit 633ba604 open without loss."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from tests.promise.archives import run_reader, unpack
+from tests.promise.data_633ba604 import FIRST_PORTS, STRAY_VALUES
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", FIRST_PORTS)
+def test_data_opens_without_loss(kind: str, tmp_path: Path) -> None:
+    stored = unpack("633ba604", tmp_path)[kind]
+    results = run_reader("data_633ba604", "read", tmp_path / kind)
+
+    assert results["contents"] == [stored, stored]
+    assert results["next ID"] == 9  # The schema with ID 8 was deleted permanently.
+    assert results["restored"] == STRAY_VALUES
