@@ -12,7 +12,7 @@ from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.metadata_log import ConfigRecord, PartitionChangeRecord, RemoveTopicRecord
 from blumfeld.storage.cleaner.compaction import CompactionAborted
-from tests.cluster.replica.test_replica_logs import Broker
+from tests.cluster.replica.logs_harness import Broker
 from tests.storage.builders import batch
 
 

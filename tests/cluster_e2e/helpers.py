@@ -167,3 +167,8 @@ def assert_exact(cluster: Cluster, topic: str, producer: SteadyProducer) -> None
     lost = set(producer.acknowledged).difference(found)
     assert not lost, f"{len(lost)} acknowledged records are lost: {sorted(lost)[:10]}"
     assert found == list(range(len(found)))
+
+
+def coordinator(cluster: Cluster, group: str) -> int:
+    kafka = cluster.kafka
+    return int(kafka._run(kafka._cluster.coordinator(group)))

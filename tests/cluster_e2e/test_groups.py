@@ -13,7 +13,7 @@ from kafka.errors import KafkaConnectionError
 from bench.steady import SteadyProducer
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import unique_name
-from tests.cluster_e2e.helpers import assert_exact, wait_for_isr
+from tests.cluster_e2e.helpers import assert_exact, coordinator, wait_for_isr
 from tests.waiting import wait_until
 
 
@@ -87,11 +87,6 @@ class PythonMember:
     def finish(self) -> None:
         self._ending.set()
         self._thread.join(30)
-
-
-def coordinator(cluster: Cluster, group: str) -> int:
-    kafka = cluster.kafka
-    return int(kafka._run(kafka._cluster.coordinator(group)))
 
 
 @pytest.mark.parametrize("how", ["killed", "stopped"])

@@ -18,11 +18,11 @@ from blumfeld.protocol.messages.api_versions import ApiVersionsRequest
 from blumfeld.protocol.messages.elect_leaders import ElectLeadersRequest
 from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.testing import Cluster, Kafka
-from tests.broker.api.test_produce import request
+from tests.broker.api.produce_requests import request
 from tests.cluster.fake_cluster import batch
 from tests.cluster_e2e.helpers import wait_until_all_in_sync
-from tests.launch.test_roles import CLUSTER_ID, options
-from tests.node.test_raft_manager import ask
+from tests.launch.roles import CLUSTER_ID, options
+from tests.node.quorum_requests import ask
 from tests.raw import Closed, Raw, decoded, framed
 from tests.waiting import wait_until
 

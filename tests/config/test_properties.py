@@ -8,41 +8,7 @@ import pytest
 
 from blumfeld.config.properties import escape, parse_properties
 from blumfeld.config.values import ConfigError
-
-LINES: dict[bytes, dict[str, str]] = {
-    b"": {},
-    b"a=1": {"a": "1"},
-    b"a=1\nb=2\r\nc=3\rd=4": {"a": "1", "b": "2", "c": "3", "d": "4"},
-    b"# a comment\n! another\n  # a third = 1\na=1 # none": {"a": "1 # none"},
-    b"# a comment \\\na=1": {"a": "1"},
-    b"\n  \t\n\f\na=1\n\n": {"a": "1"},
-    b"  a = 1": {"a": "1"},
-    b"a: 1": {"a": "1"},
-    b"a 1 and more": {"a": "1 and more"},
-    b"a\t=\t1": {"a": "1"},
-    b"a\f1": {"a": "1"},
-    b"a==1": {"a": "=1"},
-    b"a = : 1": {"a": ": 1"},
-    b"a=": {"a": ""},
-    b"flag": {"flag": ""},
-    b"a=1  \t": {"a": "1  \t"},
-    b"a=1\na=2": {"a": "2"},
-    b"listeners=PLAINTEXT://:9092,\\\n    CONTROLLER://:9093": {"listeners": "PLAINTEXT://:9092,CONTROLLER://:9093"},
-    b"a=1,\\\r\n  # 2": {"a": "1,# 2"},
-    b"a=1\\\n\nb=2": {"a": "1", "b": "2"},
-    b"a=1\\": {"a": "1"},
-    b"a=1\\\\\nb=2": {"a": "1\\", "b": "2"},
-    b"\\\n# a comment\na=1": {"a": "1"},
-    b"a\\=b\\:c\\ d=1": {"a=b:c d": "1"},
-    b"a=x\\ty\\nz\\qv": {"a": "x\ty\nzqv"},
-    b"a=C:\\\\kafka\\\\data": {"a": "C:\\kafka\\data"},
-    b"a=\\u00e9\\u4e2d": {"a": "\u00e9\u4e2d"},
-    b"a=\\ud83d\\ude00": {"a": "\U0001f600"},
-    b"a=1\x0b2\x1c3\x1e4": {"a": "1\x0b2\x1c3\x1e4"},
-    b"a=1\x852": {"a": "1\x852"},
-    b"a=\xe9": {"a": "\u00e9"},
-}
-"""File contents and the properties that Java parses from them."""
+from tests.config.samples import LINES
 
 COMMENT = "# Broker der Pr\u00fcfstelle, Gr\u00f6\u00dfe der Segmente wie im B\u00fcro \u00fcblich"
 TEXT = f"log.dirs=/data/b\u00fccher\n{COMMENT}\nnum.partitions=7\n"

@@ -80,3 +80,15 @@ class Browser:
             page = self._open.pop()
             await self.keep_picture(page)
             await page.context.close()
+
+
+WINDOWS = (("light", 1440), ("dark", 375))
+"""Color schemes and widths: a light desktop window and a dark phone window."""
+LOOK = """() => ({
+    titles: document.querySelectorAll("h1").length,
+    beyond: Math.max(document.documentElement.scrollWidth - document.documentElement.clientWidth, 0),
+    unnamed: [...document.querySelectorAll("a, button, input:not([type=hidden]), textarea, select")]
+        .filter((each) => !(each.textContent.trim() || each.labels?.length || each.ariaLabel))
+        .map((each) => each.outerHTML),
+})"""
+"""A script that returns the number of h1 headings, the horizontal overflow and the controls without a label."""

@@ -17,6 +17,7 @@ from blumfeld.console.history import LagHistory
 from blumfeld.console.pages import pages
 from blumfeld.env.environment import Env
 from blumfeld.testing import Cluster, Kafka, unique_name
+from tests.console.browser import LOOK, WINDOWS
 from tests.console.surfer import site_of
 from tests.interop.java import require_java
 from tests.interop.kafka import ApacheKafka
@@ -33,16 +34,6 @@ OTHERS = (
     *("/topics/{topic}/messages/new", "/topics/{topic}/messages/schemas", "/topics/{topic}/purge"),
 )
 """Pages that are in no menu."""
-WINDOWS = (("light", 1440), ("dark", 375))
-"""Color schemes and widths: a light desktop window and a dark phone window."""
-LOOK = """() => ({
-    titles: document.querySelectorAll("h1").length,
-    beyond: Math.max(document.documentElement.scrollWidth - document.documentElement.clientWidth, 0),
-    unnamed: [...document.querySelectorAll("a, button, input:not([type=hidden]), textarea, select")]
-        .filter((each) => !(each.textContent.trim() || each.labels?.length || each.ariaLabel))
-        .map((each) => each.outerHTML),
-})"""
-"""A script that returns the number of h1 headings, the horizontal overflow and the controls without a label."""
 
 
 async def addresses(servers: str, topic: str) -> list[str]:

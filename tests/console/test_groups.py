@@ -5,14 +5,9 @@ from __future__ import annotations
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
 from itertools import pairwise
-from threading import Event, Thread
-from typing import Any
 
 import pytest
-from confluent_kafka import Consumer
 
 from blumfeld.client.admin.group_offsets import AtOffset, AtTime, ShiftedBy
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST
@@ -25,32 +20,12 @@ from blumfeld.protocol.messages.share_group_heartbeat import ShareGroupHeartbeat
 from blumfeld.protocol.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest
 from blumfeld.testing import Cluster, Kafka, unique_name
 from tests.cli.shell import blumfeld, commit
+from tests.console.readers import reading
 from tests.console.surfer import Page, Surfer
 from tests.coordinator.group.streams.members import subtopology, topology
 from tests.raw import Raw
 
 AN_HOUR_S = 3600
-
-
-@contextmanager
-def reading(servers: str, group: str, topic: str, **settings: Any) -> Iterator[None]:
-    """Run a librdkafka consumer that polls but never commits."""
-    how = {"bootstrap.servers": servers, "group.id": group, "client.id": "ada", "auto.offset.reset": "earliest"}
-    consumer, stopping = Consumer({**how, "enable.auto.commit": False, **settings}), Event()
-    consumer.subscribe([topic])
-
-    def poll() -> None:
-        while not stopping.is_set():
-            consumer.poll(0.05)
-
-    thread = Thread(target=poll)
-    thread.start()
-    try:
-        yield
-    finally:
-        stopping.set()
-        thread.join()
-        consumer.close()
 
 
 def run(command: list[str]) -> str:

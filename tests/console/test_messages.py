@@ -27,6 +27,7 @@ from blumfeld.testing import Cluster, Consumed, Kafka
 from blumfeld.testing.simulation import World, simulated
 from tests.cli.shell import blumfeld, commit
 from tests.console.hostile import HOSTILE
+from tests.console.message_pages import url, values
 from tests.console.surfer import Page, Surfer
 
 AVRO = """{"type": "record", "name": "Order", "fields": [{"name": "dish", "type": "string"},
@@ -36,16 +37,8 @@ message Table { int32 number = 1; }
 message Order { string dish = 1; repeated Table tables = 2; google.protobuf.Timestamp at = 3; }"""
 
 
-def url(topic: str, **query: object) -> str:
-    return f"/topics/{topic}/messages?{urlencode(query)}"
-
-
 def contents(records: list[Consumed]) -> list[tuple[object, ...]]:
     return [(record.key, record.value, tuple(map(tuple, record.headers))) for record in records]
-
-
-def values(page: Page) -> list[str]:
-    return [summary.get_text().strip() for summary in page.soup.select("#records td > details > summary")]
 
 
 async def follow(surfer: Surfer, page: Page, most: int = 1000) -> list[str]:

@@ -12,9 +12,9 @@ from blumfeld.console.schemas import Schemas
 from blumfeld.schemas.registry_client import RegistryClient
 from blumfeld.schemas.serde import Serde
 from blumfeld.testing import Kafka
+from tests.console.browser import LOOK, WINDOWS
+from tests.console.message_pages import url, values
 from tests.console.surfer import Surfer, site_of
-from tests.console.test_browser import LOOK, WINDOWS
-from tests.console.test_messages import url, values
 from tests.schemas.registry_fixture import registry_fixture  # noqa: F401
 from tests.schemas.samples import ORDERS, SAMPLES
 

@@ -8,8 +8,8 @@ from blumfeld.client.producing import Message
 from blumfeld.env.environment import Env
 from blumfeld.testing import Cluster, Kafka, unique_name
 from tests.cli.shell import commit
+from tests.console.readers import reading
 from tests.console.surfer import Surfer
-from tests.console.test_groups import reading
 
 
 async def test_open_transaction_and_blocked_groups_are_shown_until_it_is_aborted(

@@ -8,8 +8,8 @@ from blumfeld.console.control import Controls
 from blumfeld.console.templating import url
 from blumfeld.testing import Cluster, Kafka
 from tests.cli.shell import commit
+from tests.console.readers import reading
 from tests.console.surfer import Page, Surfer
-from tests.console.test_groups import reading
 
 
 def why(page: Page) -> str:

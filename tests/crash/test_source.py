@@ -8,7 +8,7 @@ from contextlib import closing
 from confluent_kafka import Consumer, KafkaException, TopicPartition
 
 from blumfeld.testing import Cluster
-from tests.cluster_e2e.test_groups import coordinator
+from tests.cluster_e2e.helpers import coordinator
 from tests.crash.transformers.source import Source
 from tests.waiting import wait_until
 

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import subprocess
+
+from tests.interop.java import java_command, require_java
 from tests.interop.java_program import JavaProgram
 
 TOOLS = "org.apache.kafka.tools"
@@ -37,3 +40,22 @@ class JavaTools:
         """Stop the JVM unless it is shared."""
         if self._programs and self._programs is not _shared:
             self._programs.pop().close()
+
+
+DUMP = "org.apache.kafka.tools.DumpLogSegments"
+
+
+def tool(main: str, *arguments: str, stdin: str = "") -> str:
+    """Run a Java tool and return its standard output. Fail if the tool fails."""
+    if not stdin:
+        return JavaTools().run(main, *arguments)
+    done = subprocess.run(
+        [*java_command(require_java()), main, *arguments],
+        input=stdin,
+        capture_output=True,
+        text=True,
+        timeout=120,
+        check=False,
+    )
+    assert done.returncode == 0, f"{main} {arguments}:\n{done.stdout}\n{done.stderr}"
+    return done.stdout

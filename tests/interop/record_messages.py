@@ -11,10 +11,10 @@ import re
 
 from bench.peers.jars import kafka_jars
 from tests.protocol.messages.catalogue import Versioned
+from tests.protocol.messages.oracle_gaps import gaps
 from tests.protocol.messages.oracles import Kafka
 from tests.protocol.messages.recordings import FOLDER, Recording, recordings, write
 from tests.protocol.messages.samples import samples
-from tests.protocol.messages.test_oracle_coverage import gaps
 
 
 def main() -> None:

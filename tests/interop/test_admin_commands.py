@@ -8,8 +8,8 @@ from typing import Any, cast
 
 import pytest
 
+from tests.cli.operations import VALUES, consumed, create, partitions, replicas, run_suggestion, wait_for_problems
 from tests.cli.shell import Shell
-from tests.cli.test_operations import VALUES, consumed, create, partitions, replicas, run_suggestion, wait_for_problems
 from tests.interop.java import require_java
 from tests.interop.kafka import SHORT_SESSION, ApacheKafka, free_ports
 from tests.waiting import wait_until

@@ -7,7 +7,6 @@ Apache Kafka 4.3 node with all features enabled and uses the same server.propert
 from __future__ import annotations
 
 import random
-import re
 import shutil
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -22,7 +21,6 @@ from blumfeld.config.kafka_config import load
 from blumfeld.env.clock import SystemClock
 from blumfeld.env.disk import RealDisk
 from blumfeld.env.entropy import SystemEntropy
-from blumfeld.launch.process import BrokerProcess
 from blumfeld.node.plan import PLAN_FILE, Plan
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.records import Record, build_batch, read_records
@@ -33,6 +31,7 @@ from blumfeld.storage.producer_state.state_manager import Verification
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import Kafka
 from tests.cluster_e2e.helpers import wait_for_markers
+from tests.interop.broker_swap import blumfeld_broker, unexpected_errors
 from tests.interop.clients.confluent import Confluent
 from tests.interop.clients.interface import ProducerRecord
 from tests.interop.java import require_java
@@ -50,12 +49,6 @@ OURS = {
 COMPACT = {"cleanup.policy": "compact", "segment.bytes": "1048576", "min.cleanable.dirty.ratio": "0"}
 THEIRS = {"log.index.interval.bytes": "512"}
 QUICK_CLEANER = {"log.cleaner.backoff.ms": "50", "log.cleaner.threads": "1"}
-NO_INDEX_YET = re.compile(r"partition=(empty|__consumer_offsets)-\d+, .*Could not find offset index file")
-"""Blumfeld's empty segments have no index files. Apache Kafka creates them and logs a harmless error."""
-PARTITION_NOT_ONLINE = re.compile(r"Failed to load metadata from .* because the partition is not online")
-"""After a kill, Apache Kafka briefly leads its old partitions until its controller elects leaders again."""
-NOT_ACTIVE_YET = re.compile(r"Unexpected error handling request .*CONTROLLER_REGISTRATION|RegistrationResponseHandler:")
-"""Apache Kafka's controller registers with itself, and retries if it was not active yet."""
 GROUP = "movers"
 RecordTuple = tuple[Any, ...]
 
@@ -261,13 +254,6 @@ def test_blumfeld_data_directory_moves_to_apache_kafka_and_back(tmp_path: Path, 
             assert found["committed records"][topic] == expected["committed records"][topic]
 
 
-def unexpected_errors(theirs: ApacheKafka, *, after_kill: bool) -> list[str]:
-    """Return the errors in the log of an Apache Kafka node that took over a data directory, except harmless ones."""
-    harmless = [NO_INDEX_YET, NOT_ACTIVE_YET, *([PARTITION_NOT_ONLINE] if after_kill else [])]
-    errors = [line for line in theirs.log.read_text().splitlines() if line.startswith("ERROR")]
-    return [line for line in errors if not any(known.search(line) for known in harmless)]
-
-
 def wait_until_cleaned(kafka: Kafka, directory: Path, line: str) -> None:
     """Wait until the broker's cleaner-offset-checkpoint contains `line`."""
     checkpoint = directory / "cleaner-offset-checkpoint"
@@ -292,15 +278,6 @@ def clean_a_copy(data: Path, copy: Path, expected: dict[str, Any]) -> int:
 
 
 # From Apache Kafka to Blumfeld and back
-
-
-def blumfeld_broker(theirs: ApacheKafka, directory: Path) -> BrokerProcess:
-    """Return a Blumfeld broker process that uses an Apache Kafka node's server.properties."""
-    return BrokerProcess(
-        ["up", "--config", str(theirs.settings)],
-        ready_file=str(directory / "ready"),
-        log_file=str(directory / "ours.log"),
-    )
 
 
 @pytest.mark.parametrize("end", ["stopped", pytest.param("killed", marks=pytest.mark.full)])

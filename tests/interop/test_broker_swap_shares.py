@@ -12,11 +12,11 @@ import pytest
 
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import Kafka
+from tests.interop.broker_swap import blumfeld_broker
 from tests.interop.clients.interface import TIMEOUT_S
 from tests.interop.clients.shares import Java, set_group_config, take
 from tests.interop.java import require_java
 from tests.interop.kafka import ApacheKafka
-from tests.interop.test_broker_swap import blumfeld_broker
 
 pytestmark = pytest.mark.java
 

@@ -11,10 +11,10 @@ import pytest
 
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import Kafka
+from tests.interop.broker_swap import blumfeld_broker, unexpected_errors
 from tests.interop.java import require_java
 from tests.interop.kafka import ApacheKafka
-from tests.interop.test_broker_swap import blumfeld_broker, unexpected_errors
-from tests.interop.test_streams import TIMEOUT_S, WordCount
+from tests.interop.word_count import TIMEOUT_S, WordCount
 
 pytestmark = [pytest.mark.java, pytest.mark.slow, pytest.mark.timeout(900)]
 

@@ -11,12 +11,12 @@ import pytest
 
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import Kafka
+from tests.interop.broker_swap import blumfeld_broker
 from tests.interop.clients.interface import TIMEOUT_S
 from tests.interop.clients.transactions import ConfluentTransactions, Fenced, read_with_confluent
 from tests.interop.java import require_java
+from tests.interop.java_tools import DUMP, tool
 from tests.interop.kafka import ApacheKafka
-from tests.interop.test_broker_swap import blumfeld_broker
-from tests.interop.test_java_tools import DUMP, tool
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.java

@@ -15,8 +15,7 @@ from blumfeld.config.listeners import check_roles, parse_bootstrap, parse_listen
 from blumfeld.config.options import BROKER_OPTIONS, TOPIC_OPTIONS
 from blumfeld.config.rules import check_rules
 from blumfeld.config.values import ConfigError, Option, Type
-from tests.config.test_properties import LINES
-from tests.config.test_rules import ACCEPTED, NODE, REJECTED
+from tests.config.samples import ACCEPTED, LINES, NODE, REJECTED
 from tests.interop.java_configs import JavaConfigs
 
 pytestmark = pytest.mark.java

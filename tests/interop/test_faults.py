@@ -6,8 +6,8 @@ import pytest
 
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import Kafka
+from tests.interop.java_members import JavaMembers, shared
 from tests.interop.java_transactions import JavaTransactions
-from tests.interop.test_java_groups import JavaMembers, shared
 
 pytestmark = pytest.mark.java
 

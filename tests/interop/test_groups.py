@@ -4,25 +4,18 @@ from __future__ import annotations
 
 import subprocess
 import sys
-from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
 
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import unique_name
+from tests.interop.assignments import PARTITIONS, owned_once
 from tests.interop.clients.all import GROUP_CLIENTS
-from tests.interop.clients.interface import TIMEOUT_S, Client, Member, ProducerRecord
+from tests.interop.clients.interface import TIMEOUT_S, Client, ProducerRecord
 from tests.waiting import wait_until
 
 ROOT = Path(__file__).parents[2]
-PARTITIONS = 3
-
-
-def owned_once(members: Sequence[Member], topic: str) -> bool:
-    """Return whether every partition is assigned to exactly one member."""
-    owned = [tp for member in members for tp in member.assignment()]
-    return sorted(owned) == [(topic, p) for p in range(PARTITIONS)]
 
 
 @pytest.fixture(params=GROUP_CLIENTS, ids=lambda kind: kind.name)

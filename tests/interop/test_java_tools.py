@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import subprocess
 from pathlib import Path
 
 import pytest
 
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import unique_name
-from tests.interop.java import java_command, require_java
-from tests.interop.java_tools import JavaTools
+from tests.interop.java_tools import DUMP, tool
 
 pytestmark = pytest.mark.java
 
@@ -19,23 +17,6 @@ PRODUCER = "org.apache.kafka.tools.ConsoleProducer"
 CONSUMER = "org.apache.kafka.tools.consumer.ConsoleConsumer"
 GROUPS = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand"
 CONFIGS = "kafka.admin.ConfigCommand"
-DUMP = "org.apache.kafka.tools.DumpLogSegments"
-
-
-def tool(main: str, *arguments: str, stdin: str = "") -> str:
-    """Run a Java tool and return its standard output. Fail if the tool fails."""
-    if not stdin:
-        return JavaTools().run(main, *arguments)
-    done = subprocess.run(
-        [*java_command(require_java()), main, *arguments],
-        input=stdin,
-        capture_output=True,
-        text=True,
-        timeout=120,
-        check=False,
-    )
-    assert done.returncode == 0, f"{main} {arguments}:\n{done.stdout}\n{done.stderr}"
-    return done.stdout
 
 
 def test_topic_command_creates_lists_describes_alters_and_deletes(durable_broker: Cluster) -> None:

@@ -9,8 +9,8 @@ import pytest
 
 from blumfeld.testing import Kafka
 from tests.interop.java_tools import JavaTools
-from tests.interop.test_mixed_cluster import READY_S, Ports, ours
-from tests.interop.test_raft import HOST, NAME
+from tests.interop.kafka_controller import HOST, NAME
+from tests.interop.mixed_cluster import READY_S, Ports, ours
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.java

@@ -12,12 +12,12 @@ from blumfeld.launch.process import BrokerProcess
 from blumfeld.protocol.messages.add_raft_voter import AddRaftVoterRequest
 from blumfeld.protocol.messages.remove_raft_voter import RemoveRaftVoterRequest
 from blumfeld.storage.directories.checkpoint import META_PROPERTIES, decode_properties
-from tests.interop.test_java_tools import tool
-from tests.interop.test_mixed_cluster import CONTROLLER, OURS, READY_S, Ports
-from tests.interop.test_raft import CLUSTER_ID, HOST, NAME, kafka_controller
-from tests.launch.test_roles import formatted
+from tests.interop.java_tools import tool
+from tests.interop.kafka_controller import CLUSTER_ID, HOST, NAME, kafka_controller
+from tests.interop.mixed_cluster import CONTROLLER, OURS, READY_S, Ports
+from tests.launch.roles import formatted
 from tests.launch.trio import voters_known_at
-from tests.node.test_raft_manager import ask, voters
+from tests.node.quorum_requests import ask, voters
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.java, pytest.mark.full]

@@ -12,9 +12,9 @@ import pytest
 
 from blumfeld.testing import Kafka
 from tests.interop.clients.shares import Java, set_group_config, take
+from tests.interop.kafka_controller import HOST
+from tests.interop.mixed_cluster import CONTROLLER, OURS, READY_S, THEIRS, Ports, kafka_broker, nodes, ours
 from tests.interop.reassignment import reassign_topic
-from tests.interop.test_mixed_cluster import CONTROLLER, OURS, READY_S, THEIRS, Ports, kafka_broker, nodes, ours
-from tests.interop.test_raft import HOST
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.java

@@ -18,18 +18,9 @@ from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 from blumfeld.testing import Kafka
 from tests.cluster_e2e.helpers import wait_for_markers
 from tests.interop.clients.transactions import ConfluentTransactions, Java, Transactions, read_with_confluent
+from tests.interop.kafka_controller import HOST
+from tests.interop.mixed_cluster import CONTROLLER, OURS, READY_S, THEIRS, Ports, kafka_broker, nodes, ours
 from tests.interop.reassignment import reassign_topic
-from tests.interop.test_mixed_cluster import (
-    CONTROLLER,
-    OURS,
-    READY_S,
-    THEIRS,
-    Ports,
-    kafka_broker,
-    nodes,
-    ours,
-)
-from tests.interop.test_raft import HOST
 from tests.raw import Raw
 from tests.waiting import wait_until
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 import asyncio
 import json
 import subprocess
-from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
@@ -39,19 +39,16 @@ from blumfeld.protocol.primitives import uuid_from_text
 from blumfeld.rpc.connection_pool import AddressPool
 from blumfeld.rpc.node_client import LinkError, NodeClient
 from tests.cluster.raft.drivers import Recorder
-from tests.interop.java import java_command, require_java
-from tests.interop.test_java_tools import DUMP, tool
+from tests.interop.java_tools import DUMP, tool
+from tests.interop.kafka_controller import CLUSTER_ID, HOST, NAME, kafka_controller
 from tests.waiting import until
 
 pytestmark = pytest.mark.java
 
-CLUSTER_ID = "AAAAAAAAQAC5AAAAAAAAAA"
-HOST = "127.0.0.1"
 TIMEOUT_S = 100
 HANDOVERS = 4
 """The maximum number of attempts to transfer leadership from the Apache Kafka controller."""
 METADATA = "__cluster_metadata-0"
-NAME = "CONTROLLER"
 RAFT_APIS = (
     (ApiKey.FETCH, 4, 18),
     (ApiKey.VOTE, 0, 2),
@@ -60,34 +57,6 @@ RAFT_APIS = (
     (ApiKey.DESCRIBE_QUORUM, 0, 2),
     (ApiKey.FETCH_SNAPSHOT, 0, 1),
 )
-
-
-@contextmanager
-def kafka_controller(
-    directory: Path, port: int, *format_options: str, **properties: str
-) -> Iterator[subprocess.Popen[bytes]]:
-    """Format and start an Apache Kafka controller as node 1."""
-    settings = {
-        "process.roles": "controller",
-        "node.id": "1",
-        "listeners": f"{NAME}://{HOST}:{port}",
-        "controller.listener.names": NAME,
-        "listener.security.protocol.map": f"{NAME}:PLAINTEXT",
-        "log.dirs": str(directory / "data"),
-    } | {name.replace("_", "."): value for name, value in properties.items()}
-    directory.mkdir(parents=True, exist_ok=True)
-    file = directory / "server.properties"
-    file.write_text("".join(f"{name}={value}\n" for name, value in settings.items()))
-    if not (directory / "data" / "meta.properties").exists():
-        tool("kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c", str(file), *format_options)
-    command = java_command(require_java())
-    with (directory / "server.log").open("wb") as log:
-        process = subprocess.Popen([*command, "kafka.Kafka", str(file)], stdout=log, stderr=log)
-    try:
-        yield process
-    finally:
-        process.kill()
-        process.wait()
 
 
 async def wait_for_port(env: Env, port: int) -> None:

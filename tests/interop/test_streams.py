@@ -6,12 +6,11 @@ The tests cover both the classic protocol and the streams group protocol (KIP-10
 from __future__ import annotations
 
 import random
-import subprocess
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable
+from contextlib import suppress
 from itertools import pairwise
 from pathlib import Path
 
@@ -20,15 +19,13 @@ import pytest
 from blumfeld.protocol.messages.list_groups import ListGroupsRequest
 from blumfeld.protocol.messages.list_transactions import ListTransactionsRequest
 from blumfeld.testing import Cluster, Kafka, unique_name
-from tests.interop.java import java_command, require_java
-from tests.interop.test_transactions import coordinator_of, kill_and_restart
+from tests.interop.coordinators import coordinator_of, kill_and_restart
+from tests.interop.word_count import TIMEOUT_S, WordCount
 from tests.raw import Raw
 
 pytestmark = [pytest.mark.java, pytest.mark.slow]
 
-PROGRAM = Path(__file__).parent / "java" / "WordCount.java"
 WORDS = ("one", "two", "three", "four", "five", "six", "seven")
-TIMEOUT_S = 240
 REPEATED_KILLS = [pytest.param(protocol, 3, marks=pytest.mark.full) for protocol in ("classic", "streams")]
 SHORT_SESSION = {
     "group.streams.min.session.timeout.ms": "6000",
@@ -37,28 +34,6 @@ SHORT_SESSION = {
     "group.streams.heartbeat.interval.ms": "1000",
 }
 """A short session, so that a killed member expires as quickly as the application's classic setting allows."""
-
-
-class WordCount:
-    """The word count application, run in a separate process."""
-
-    def __init__(self, kafka: Kafka, name: str, directory: Path, protocol: str) -> None:
-        self.name, self.source, self.target = name, f"{name}-lines", f"{name}-counts"
-        self._arguments = (kafka.bootstrap_servers, name, self.source, self.target, str(directory), protocol)
-        self._log = directory / "log"
-
-    @contextmanager
-    def running(self) -> Iterator[None]:
-        """Run the application for the duration of the block, then kill it with SIGKILL."""
-        with self._log.open("ab") as log:
-            command = [*java_command(require_java()), str(PROGRAM), *self._arguments]
-            process = subprocess.Popen(command, stdout=log, stderr=log)
-        try:
-            yield
-            assert process.poll() is None, self._log.read_text()[-2000:]
-        finally:
-            process.kill()
-            process.wait()
 
 
 def count_with_faults(kafka: Kafka, directory: Path, protocol: str, faults: list[Callable[[WordCount], None]]) -> None:

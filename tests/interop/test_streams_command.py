@@ -15,7 +15,7 @@ from blumfeld.testing import Cluster, Kafka, unique_name
 from tests.cli.shell import Shell
 from tests.interop.clients.interface import TIMEOUT_S
 from tests.interop.java_tools import JavaTools
-from tests.interop.test_streams import WordCount
+from tests.interop.word_count import WordCount
 
 pytestmark = pytest.mark.java
 

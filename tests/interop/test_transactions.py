@@ -13,7 +13,6 @@ from contextlib import suppress
 
 import pytest
 
-from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.testing import Cluster, Kafka, unique_name
 from tests.cluster_e2e.helpers import wait_for_markers
 from tests.interop.clients.interface import TIMEOUT_S
@@ -26,7 +25,7 @@ from tests.interop.clients.transactions import (
     Transactions,
     read_with_confluent,
 )
-from tests.raw import Raw
+from tests.interop.coordinators import coordinator_of, kill_and_restart
 
 
 @pytest.fixture(scope="module")
@@ -174,29 +173,6 @@ def test_timed_out_transaction_is_aborted(kafka: Kafka, start: Start) -> None:
 def three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     with Cluster(3, data=tmp_path_factory.mktemp("three"), timeout_s=TIMEOUT_S) as cluster:
         yield cluster
-
-
-def coordinator_of(kafka: Kafka, key: str, kind: int) -> int:
-    """Return the ID of the broker that coordinates a group (key type 0) or a transactional ID (key type 1)."""
-    responses = []
-
-    def found() -> bool:
-        with Raw(kafka.bootstrap_servers.split(",")[0]) as raw:
-            responses.append(raw.ask(FindCoordinatorRequest(key_type=kind, coordinator_keys=[key]), 4).coordinators[0])
-        return not responses[-1].error_code
-
-    kafka.wait_until(found, f"{key} has a coordinator")
-    return int(responses[-1].node_id)
-
-
-def kill_and_restart(cluster: Cluster, broker: int, before: threading.Thread | None = None) -> threading.Thread:
-    """Wait for the restart `before`, kill the broker, and return a thread that restarts it after 2 s."""
-    if before is not None:
-        before.join()
-    cluster.brokers[broker].kill()
-    restarting = threading.Timer(2, cluster.brokers[broker].restart)
-    restarting.start()
-    return restarting
 
 
 @pytest.mark.slow

@@ -10,7 +10,7 @@ from blumfeld.config.listeners import parse_listeners
 from blumfeld.config.values import ConfigError
 from blumfeld.config.variables import environment_properties, without_node
 from blumfeld.launch import inputs
-from blumfeld.launch.container import mounted, mounted_keys, variable_checks
+from blumfeld.launch.container import variable_checks
 from tests.certificates import Certificates
 from tests.launch.admission import (
     JAAS,
@@ -19,26 +19,12 @@ from tests.launch.admission import (
     node,
     principal_by_tls,
     started,
-    variables,
     warnings_of,
     write_properties,
 )
+from tests.launch.bitnami import bitnami, mount_certificates
 
 SASL = {**node("SASL_PLAINTEXT"), "sasl.enabled.mechanisms": "PLAIN", JAAS: f'{PLAIN} user_sam="secret";'}
-
-
-def bitnami(properties: dict[str, str]) -> dict[str, str]:
-    return variables(properties, "KAFKA_CFG_")
-
-
-@pytest.fixture
-def image(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
-    """The image's variables, with its directories moved to `mount`, `config` and `apache` below `tmp_path`."""
-    monkeypatch.setattr(mounted, "BITNAMI_MOUNT", str(tmp_path / "mount"))
-    for module in (mounted, inputs):
-        monkeypatch.setattr(module, "BITNAMI_CONFIG", str(tmp_path / "config"))
-    monkeypatch.setattr(mounted_keys, "CERTIFICATES", ())
-    return {"BLUMFELD_MOUNTED_CONFIG": str(tmp_path / "apache" / "server.properties")}
 
 
 @pytest.mark.parametrize("directory", ["mount", "config", "config/kraft"])
@@ -103,16 +89,6 @@ def test_a_mounted_jaas_file_replaces_the_user_variables(
     config = started({**image, **bitnami(node("SASL_PLAINTEXT")), **users, **mechanisms})
     assert accepts_password(config, "sam", "secret")
     assert not accepts_password(config, "user", "bitnami")
-
-
-def mount_certificates(directory: Path) -> Certificates:
-    directory.mkdir(parents=True)
-    files = Certificates(directory)
-    issued = files.authority.issue("localhost")
-    files.write("kafka.keystore.key", issued.key)
-    files.write("kafka.keystore.pem", issued.chain)
-    files.write("kafka.truststore.pem", files.authority.certificate)
-    return files
 
 
 @pytest.mark.parametrize("protocol", ["SSL", "SASL_SSL"])

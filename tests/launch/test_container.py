@@ -28,24 +28,12 @@ from blumfeld.node.ports import free_port
 from blumfeld.node.ready_file import Ready
 from blumfeld.testing import Kafka, SchemaRegistry
 from blumfeld.testing.polling import poll
+from tests.launch.dockerfile import ROOT, dockerfile, image_environment
 from tests.waiting import wait_until
 
-ROOT = Path(__file__).parents[2]
 NOT_KAFKA = {"CLUSTER_ID"}
 READY_S = 60.0
 TIMEOUT_S = 60.0
-
-
-def dockerfile() -> list[tuple[str, str]]:
-    """Return the Dockerfile as (instruction, arguments) pairs, with continued lines joined."""
-    text = (ROOT / "Dockerfile").read_text().replace("\\\n", " ")
-    lines = [line.strip() for line in text.splitlines()]
-    return [(line.split(None, 1)[0], line.split(None, 1)[1]) for line in lines if line and not line.startswith("#")]
-
-
-def image_environment() -> dict[str, str]:
-    (arguments,) = [arguments for instruction, arguments in dockerfile() if instruction == "ENV"]
-    return dict(part.split("=", 1) for part in arguments.split())
 
 
 @pytest.fixture(scope="module")

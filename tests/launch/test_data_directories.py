@@ -7,40 +7,22 @@ the broker is running loses no acknowledged records.
 from __future__ import annotations
 
 import shutil
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
 from blumfeld.client.errors import ClientError
 from tests.launch.brokers import RunningBroker, contents, failed_start_output, running
+from tests.launch.data_directories import create_data_directory, fill, small_disk
 from tests.launch.mounts import Mounts
 
 BALLAST = 1_000_000
 EXIT_FAULT = 70
 
 
-@contextmanager
-def small_disk(directory: Path, size: str = "3m") -> Iterator[Mounts]:
-    """Mount a tmpfs of the given size at `directory`."""
-    directory.mkdir()
-    with Mounts(f"mount -t tmpfs -o size={size} tmpfs '{directory}'") as mounts:
-        yield mounts
-
-
 def read_only(directory: Path) -> Mounts:
     """Return mounts in which `directory` is read-only."""
     return Mounts(f"mount --bind '{directory}' '{directory}'\nmount -o remount,bind,ro '{directory}'")
-
-
-def create_data_directory(root: Path) -> Path:
-    """Create the data directory of a stopped broker that holds one record."""
-    data = root / "data"
-    with running(root, "--data", str(data)) as broker:
-        broker.kafka.topic("t")
-        broker.kafka.produce("t", b"kept")
-    return data
 
 
 def assert_serves(data: Path, root: Path, *values: bytes) -> None:
@@ -126,17 +108,6 @@ def test_full_disk_fails_the_start_without_data_loss(tmp_path: Path) -> None:
         (inside / "ballast").unlink()
         with running(tmp_path, "--data", str(tmp_path / "disk" / "data"), mounts=mounts) as broker:
             assert [record.value for record in broker.kafka.consume("t")] == [b"kept"]
-
-
-def fill(path: Path) -> None:
-    """Write to `path` until the disk is full."""
-    with path.open("wb", buffering=0) as ballast:
-        for size in (1 << 16, 1 << 12, 1):
-            try:
-                while ballast.write(bytes(size)):
-                    pass
-            except OSError:
-                continue
 
 
 def test_unparsable_quorum_state_fails_the_start(tmp_path: Path) -> None:

@@ -10,7 +10,7 @@ import pytest
 from blumfeld.node.plan import PLAN_FILE, Plan, PlanError
 from blumfeld.storage.directories.checkpoint import META_PROPERTIES, PARTITION_METADATA
 from tests.launch.brokers import contents, failed_start_output, running
-from tests.launch.test_resolution import found
+from tests.launch.resolution import found
 
 
 def create_data_directory(home: Path, brokers: int) -> Path:

@@ -7,108 +7,32 @@ the total time that each request needs.
 from __future__ import annotations
 
 import asyncio
-import gc
 import time
-from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import ExitStack
-from typing import Any
 from urllib.request import urlopen
 
-import pytest
-
 from bench.company import GROUP, next_generation
-from blumfeld.config.kafka_config import load
-from blumfeld.launch import interpreter
-from blumfeld.node.plan import Plan
 from blumfeld.node.server import Node
 from blumfeld.protocol.batch import set_offset_and_epoch
-from blumfeld.protocol.errors import ErrorCode
-from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 from blumfeld.protocol.messages.describe_groups import DescribeGroupsRequest
 from blumfeld.protocol.messages.fetch import FetchRequest
-from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest
 from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest
-from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.testing import Kafka
 from blumfeld.testing.control_client import Control
+from tests.launch.loop_blocking import (
+    MAX_BLOCKED_MS,
+    TIMEOUT_S,
+    TOPIC,
+    CallbackMonitor,
+    create,
+    find_coordinator,
+    produce,
+)
 from tests.raw import Raw
-from tests.waiting import wait_until
 
 PARTITIONS, MEMBERS, GROUPS, BATCHES = 4000, 1000, 1000, 20_000
-MAX_BLOCKED_MS = 15
-TRIES = 4
-TIMEOUT_S = 120
-TOPIC = "wide"
-
-
-class CallbackMonitor:
-    """A monitor that records the event loop callback with the highest CPU time, in milliseconds."""
-
-    def __init__(self) -> None:
-        self.longest = (0.0, "")
-
-    async def slowest_callback(self, ask: Callable[..., Any], *arguments: Any) -> tuple[float, str]:
-        """Run the call and return its slowest callback. Retry while over the limit, as noise only adds time."""
-        found = []
-        for _ in range(TRIES):
-            self.longest = (0.0, "")
-            await asyncio.to_thread(ask, *arguments)
-            found.append(self.longest)
-            if found[-1][0] < MAX_BLOCKED_MS:
-                break
-        return min(found)
-
-    def timed(self, run: Callable[[Any], None]) -> Callable[[Any], None]:
-        def run_timed(handle: Any) -> None:
-            since = time.thread_time()
-            run(handle)
-            self.longest = max(self.longest, ((time.thread_time() - since) * 1000, repr(handle)))
-
-        return run_timed
-
-
-@pytest.fixture
-def watch(monkeypatch: pytest.MonkeyPatch) -> Iterator[CallbackMonitor]:
-    """A callback monitor, with the broker's GC settings because a full collection of test objects is slow."""
-    watch, thresholds = CallbackMonitor(), gc.get_threshold()
-    monkeypatch.setattr(asyncio.Handle, "_run", watch.timed(asyncio.Handle._run))
-    interpreter.resume()
-    yield watch
-    gc.set_threshold(*thresholds)
-    gc.unfreeze()
-
-
-@pytest.fixture
-async def node() -> AsyncIterator[Node]:
-    """An in-memory node, because closing thousands of logs can take minutes on a busy disk."""
-    plan = Plan.create(brokers=1, profile="test")
-    config = load(profile="test", planned=plan.properties(1), settings=["blumfeld.metrics.port=0"])
-    node = Node(plan, 1, config, lambda what: None)
-    await node.start()
-    yield node
-    await node.stop()
-
-
-def create(raw: Raw, partitions: int) -> None:
-    wanted = CreateTopicsRequest.Topic(
-        name=TOPIC, num_partitions=partitions, replication_factor=1, assignments=[], configs=[]
-    )
-    response = raw.ask(CreateTopicsRequest(topics=[wanted], timeout_ms=TIMEOUT_S * 1000), 5)
-    assert response.topics[0].error_code == ErrorCode.NONE
-
-
-def produce(raw: Raw, partitions: int) -> None:
-    batch = build_batch([Record(0, int(time.time() * 1000), None, b"value")])
-    data = [ProduceRequest.Topic.Partition(index=index, records=batch) for index in range(partitions)]
-    wanted = [ProduceRequest.Topic(name=TOPIC, partition_data=data)]
-
-    def is_accepted() -> bool:
-        (response,) = raw.ask(ProduceRequest(acks=1, timeout_ms=1000, topic_data=wanted), 9).responses
-        return not any(partition.error_code for partition in response.partition_responses)
-
-    wait_until(is_accepted, "every partition has a leader and accepts the record", timeout_s=TIMEOUT_S)
 
 
 def fetch(raw: Raw, partitions: int) -> None:
@@ -147,10 +71,6 @@ def list_offsets(raw: Raw, partitions: int) -> None:
     request = ListOffsetsRequest(replica_id=-1, topics=[ListOffsetsRequest.Topic(name=TOPIC, partitions=requested)])
     (response,) = raw.ask(request, 5).topics
     assert min(partition.offset for partition in response.partitions) >= 1
-
-
-def find_coordinator(raw: Raw) -> None:
-    wait_until(lambda: not raw.ask(FindCoordinatorRequest(key=GROUP), 2).error_code)
 
 
 async def test_requests_for_thousands_of_partitions_do_not_block_the_loop(node: Node, watch: CallbackMonitor) -> None:

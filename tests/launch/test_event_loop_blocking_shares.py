@@ -13,7 +13,7 @@ from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.protocol.messages.share_acknowledge import ShareAcknowledgeRequest
 from blumfeld.protocol.messages.share_fetch import ShareFetchRequest, ShareFetchResponse
 from blumfeld.protocol.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
-from tests.launch.test_event_loop_blocking import (
+from tests.launch.loop_blocking import (
     MAX_BLOCKED_MS,
     TIMEOUT_S,
     TOPIC,
@@ -21,13 +21,9 @@ from tests.launch.test_event_loop_blocking import (
     CallbackMonitor,
     create,
     find_coordinator,
-    node,
     produce,
-    watch,
 )
 from tests.raw import Raw
-
-__all__ = ["node", "watch"]
 
 PARTITIONS = 2000
 """Enough partitions that each request would exceed the limit if it were processed without yielding."""

@@ -6,7 +6,7 @@ import shutil
 from pathlib import Path
 
 from tests.launch.brokers import failed_start_output
-from tests.launch.test_data_directories import create_data_directory, fill, small_disk
+from tests.launch.data_directories import create_data_directory, fill, small_disk
 
 
 def test_the_error_names_the_path_and_the_fix(tmp_path: Path) -> None:

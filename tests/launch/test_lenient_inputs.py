@@ -9,10 +9,8 @@ import pytest
 from blumfeld.config.values import ConfigError
 from blumfeld.launch.container import variable_checks
 from tests.launch.admission import PLAIN, accepts_password, node, started, variables, warnings_of, write_properties
-from tests.launch.test_bitnami import bitnami, image
-from tests.launch.test_container import image_environment
-
-__all__ = ["image"]
+from tests.launch.bitnami import bitnami
+from tests.launch.dockerfile import image_environment
 
 SAMPLE_FILE = {
     "listeners": "PLAINTEXT://:39511,CONTROLLER://:39512",

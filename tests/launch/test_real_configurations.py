@@ -19,12 +19,10 @@ from blumfeld.protocol.messages.sasl_handshake import SaslHandshakeRequest
 from blumfeld.testing import Cluster, Kafka
 from tests.launch.admission import JAAS, PLAIN, node, started, variables, write_properties
 from tests.launch.brokers import contents, failed_start_output, running
-from tests.launch.test_compose_files import TIMEOUT_S, Services, services
-from tests.launch.test_container import image_environment
+from tests.launch.compose import TIMEOUT_S, Services
+from tests.launch.dockerfile import image_environment
 from tests.raw import Closed, Raw
 from tests.secured_broker import jaas
-
-__all__ = ["services"]
 
 SECRET = "s3cr3t-of-sam"
 

@@ -8,19 +8,15 @@ import pytest
 
 from blumfeld.config import unsupported
 from blumfeld.config.values import ConfigError
-from blumfeld.launch.resolution import Resolved, StartOptions, resolve
 from blumfeld.node.plan import PLAN_FILE
 from tests.launch.brokers import running
+from tests.launch.resolution import found
 
 TWO_LISTENERS = {
     "KAFKA_ADVERTISED_LISTENERS": "INSIDE://kafka:29092,OUTSIDE://localhost:9092",
     "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP": "INSIDE:PLAINTEXT,OUTSIDE:PLAINTEXT",
     "KAFKA_INTER_BROKER_LISTENER_NAME": "INSIDE",
 }
-
-
-def found(environment: dict[str, str] | None = None, *, node_id: int | None = None, **request: object) -> Resolved:
-    return resolve(StartOptions(**request), environment or {}, node_id=node_id, dry=True)  # type: ignore[arg-type]
 
 
 @pytest.fixture

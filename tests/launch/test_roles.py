@@ -26,32 +26,15 @@ from blumfeld.rpc.node_client import LinkError, NodeClient
 from blumfeld.storage.directories.checkpoint import decode_properties
 from blumfeld.testing import Kafka
 from tests.launch.brokers import contents, failed_start_output
+from tests.launch.roles import CLUSTER_ID, formatted, options
 from tests.waiting import wait_until
 
 HOST = "127.0.0.1"
-CLUSTER_ID = "4L6g3nShT-eMCtK--X86sw"
 CONTROLLERS = (101, 102, 103)
 BROKERS = (1, 2, 3)
 NAME = "QUORUM"
 READY_S = 60.0
 TIMEOUT_S = 60.0
-
-
-def formatted(*arguments: str) -> str:
-    """Run `blumfeld format ARGUMENTS` and return its output."""
-    done = subprocess.run(
-        [sys.executable, "-m", "blumfeld", "format", *arguments],
-        capture_output=True,
-        text=True,
-        timeout=60,
-        check=False,
-    )
-    assert done.returncode == 0, done.stderr
-    return done.stdout
-
-
-def options(properties: Mapping[str, str]) -> list[str]:
-    return [part for name, value in properties.items() for part in ("--set", f"{name}={value}")]
 
 
 class SplitCluster:

@@ -11,12 +11,10 @@ import pytest
 
 from blumfeld.testing import Kafka
 from tests.certificates import Certificates
-from tests.launch.test_compose_files import TIMEOUT_S, Services, services
+from tests.launch.compose import TIMEOUT_S, Services
 from tests.launch.trio import plain_users
 from tests.secured_broker import jaas
 from tests.waiting import wait_until
-
-__all__ = ["services"]
 
 
 def bitnami_settings(directory: Path) -> tuple[dict[str, str], dict[str, str]]:

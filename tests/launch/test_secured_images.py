@@ -13,15 +13,13 @@ from confluent_kafka import KafkaError, Producer
 from blumfeld.node.ports import free_port
 from tests.certificates import Certificates
 from tests.launch.admission import JAAS, PLAIN, node, variables, write_properties
+from tests.launch.bitnami import bitnami, mount_certificates
 from tests.launch.brokers import MountedBroker
+from tests.launch.compose import TIMEOUT_S, Services
+from tests.launch.dockerfile import image_environment
 from tests.launch.hosts import Hosts
 from tests.launch.mounts import Mounts
-from tests.launch.test_bitnami import bitnami, mount_certificates
-from tests.launch.test_compose_files import TIMEOUT_S, Services, services
-from tests.launch.test_container import image_environment
-from tests.security.tls.test_trust_stores_with_keys import key_entry
-
-__all__ = ["services"]
+from tests.security.tls.key_entries import key_entry
 
 # An unprivileged user cannot create /bitnami, so the namespace gets a new root that mirrors the real one.
 ROOT_WITH_BITNAMI = """

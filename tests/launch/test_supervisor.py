@@ -24,7 +24,7 @@ from blumfeld.launch.supervisor import Supervisor
 from blumfeld.node.plan import PLAN_FILE, Plan
 from blumfeld.node.ready_file import BANNER_MARKER, Ready, ReadyBroker
 from blumfeld.testing import Kafka
-from tests.node.test_raft_manager import voters
+from tests.node.quorum_requests import voters
 from tests.waiting import wait_until
 
 READY_S = 60.0

@@ -2,56 +2,28 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import os
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from blumfeld.env.environment import Env
 from blumfeld.launch.process import BrokerProcess
 from blumfeld.node.plan import PLAN_FILE
 from blumfeld.node.ports import free_port
 from blumfeld.protocol.messages.api_versions import ApiVersionsRequest
-from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 from blumfeld.protocol.messages.update_features import UpdateFeaturesRequest
 from blumfeld.protocol.primitives import ZERO_UUID
-from blumfeld.protocol.schema import Request
-from blumfeld.rpc.node_client import LinkError, NodeClient
 from blumfeld.testing import Cluster, Kafka
 from tests.cli.shell import blumfeld
-from tests.cluster_e2e.helpers import METADATA_TOPIC, wait_for_isr
+from tests.cluster_e2e.helpers import wait_for_isr
+from tests.node.quorum_requests import HOST, ask, voters
 from tests.waiting import wait_until
 
-HOST = "127.0.0.1"
 READY_S = 60.0
 FIRST, SECOND, THIRD = 1, 2, 3
-
-
-def ask(port: int, request: Request) -> Any:
-    async def ask() -> Any:
-        link = NodeClient(Env.real(), HOST, port)
-        try:
-            return await link.send(request, timeout_ms=10_000)
-        finally:
-            link.close()
-
-    return asyncio.run(ask())
-
-
-def voters(port: int) -> dict[int, bytes]:
-    """Return the directory ID of each voter, by node ID."""
-    topic = DescribeQuorumRequest.Topic
-    requested = topic(topic_name=METADATA_TOPIC, partitions=[topic.Partition(partition_index=0)])
-    try:
-        found = ask(port, DescribeQuorumRequest(topics=[requested])).topics
-    except LinkError:
-        return {}
-    return {v.replica_id: v.replica_directory_id for v in found[0].partitions[0].current_voters} if found else {}
 
 
 class GrowingCluster:

@@ -82,3 +82,6 @@ class Api:
         topic = DescribeProducersRequest.Topic(name=self.store.topic, partition_indexes=[0])
         response = await self.client.broker(leader, DescribeProducersRequest(topics=[topic]))
         return len(response.topics[0].partitions[0].active_producers)
+
+
+EAGER_COMPACTION = {"segment.ms": "1", "min.cleanable.dirty.ratio": "0", "delete.retention.ms": "0"}

@@ -13,9 +13,8 @@ import pytest
 
 from blumfeld.client.admin.configs import ConfigResourceType, Configs
 from blumfeld.testing import Cluster
-from tests.registry.api import Api, avro
+from tests.registry.api import EAGER_COMPACTION, Api, avro
 from tests.registry.process import RegistryProcess
-from tests.registry.test_store import EAGER_COMPACTION
 from tests.waiting import until
 
 WRITERS = 20

@@ -13,10 +13,8 @@ from blumfeld.client.producer.transactional import TransactionalProducer
 from blumfeld.client.producing import Message, Producer
 from blumfeld.registry import records, service
 from blumfeld.testing import Cluster
-from tests.registry.api import Api, avro
+from tests.registry.api import EAGER_COMPACTION, Api, avro
 from tests.waiting import until
-
-EAGER_COMPACTION = {"segment.ms": "1", "min.cleanable.dirty.ratio": "0", "delete.retention.ms": "0"}
 
 
 def stored(subject: str, version: int, schema_id: int, schema: str, **fields: Any) -> Message:

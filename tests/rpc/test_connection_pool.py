@@ -7,7 +7,7 @@ from functools import partial
 from blumfeld.rpc.connection_pool import AddressPool, ConnectionPool
 from blumfeld.rpc.node_client import NodeClient
 from tests.cluster.peers import listening
-from tests.rpc.test_node_client import ENV, FETCH, LIST, peer
+from tests.rpc.samples import ENV, FETCH, LIST, peer
 
 
 async def test_requests_to_one_address_share_a_connection() -> None:

@@ -14,7 +14,7 @@ from blumfeld.node.ports import free_port
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.fetch import FetchRequest, FetchResponse
-from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
+from blumfeld.protocol.messages.list_offsets import ListOffsetsResponse
 from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.messages.sasl_authenticate import SaslAuthenticateResponse
 from blumfeld.protocol.messages.sasl_handshake import SaslHandshakeResponse
@@ -33,11 +33,8 @@ from blumfeld.security.client_security import ClientSecurity
 from blumfeld.security.sasl.exchange import ClientLogin
 from blumfeld.security.sasl.plain import PlainClient
 from tests.cluster.peers import CUT, Peer, listening
+from tests.rpc.samples import ENV, FETCH, LIST, peer
 from tests.waiting import until
-
-ENV = Env.in_memory()
-FETCH = FetchRequest(max_wait_ms=0, min_bytes=0, topics=[])
-LIST = ListOffsetsRequest(replica_id=-1, topics=[])
 
 
 class SilentNetwork(RealNetwork):
@@ -49,16 +46,6 @@ class SilentNetwork(RealNetwork):
 
 
 SILENT = Env(ENV.clock, ENV.entropy, ENV.disk, SilentNetwork())
-
-
-def peer(**options: Any) -> Peer:
-    return Peer(
-        options.get("versions", {ApiKey.FETCH: (4, 17), ApiKey.LIST_OFFSETS: (1, 9)}),
-        {
-            ApiKey.FETCH: options.get("fetch", lambda request: FetchResponse(session_id=7, responses=[])),
-            ApiKey.LIST_OFFSETS: options.get("list_offsets", lambda request: ListOffsetsResponse(topics=[])),
-        },
-    )
 
 
 def test_client_works_on_uvloop() -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.storage.builders import LogHarness
-from tests.storage.test_transactions import end, write
+from tests.storage.transactional_writes import end, write
 
 
 def test_truncation_keeps_the_last_stable_offset(bench: LogHarness) -> None:

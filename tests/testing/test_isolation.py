@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from blumfeld.testing import Kafka
-from tests.testing.test_plugin import run
+from tests.testing.pytest_runs import run
 
 LEAKING_SUITE = """
     import pytest

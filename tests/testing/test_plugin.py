@@ -5,19 +5,13 @@ from __future__ import annotations
 import os
 import signal
 import subprocess
-import sys
 from pathlib import Path
-from textwrap import dedent
 
 import pytest
 
 from blumfeld.node.ports import free_port
 from blumfeld.testing import Cluster, Kafka, unique_name
-
-PATIENCE_S = 200.0
-PYTEST = [sys.executable, "-m", "pytest", "-c", os.devnull, "-p", "no:hypothesispytest"]
-"""The pytest command, without the Hypothesis plugin, which would more than double the start-up time."""
-
+from tests.testing.pytest_runs import PYTEST, run
 
 NEIGHBOUR = """
     import pytest
@@ -30,16 +24,6 @@ NEIGHBOUR = """
         return "theirs"
 """
 """A plugin with the same option and fixture names as `pytest-kafka-broker`."""
-
-
-def run(directory: Path, *arguments: str, conftest: str = "", code: int = 0, **files: str) -> str:
-    """Write the files, run pytest, assert that it exits with `code`, and return its output."""
-    for name, text in {"conftest": conftest, **files}.items():
-        (directory / f"{name}.py").write_text(dedent(text))
-    command = [*PYTEST, "--rootdir", str(directory), "-rs", *arguments]
-    done = subprocess.run(command, cwd=directory, capture_output=True, text=True, timeout=PATIENCE_S)
-    assert done.returncode == code, done.stdout + done.stderr
-    return done.stdout + (done.stderr if code else "")
 
 
 def test_fixtures_work_in_functions_classes_and_user_fixtures(tmp_path: Path) -> None:

@@ -15,7 +15,7 @@ from confluent_kafka.serialization import MessageField, SerializationContext
 
 from blumfeld.launch.seed.seed_file import SeedError, read_seed
 from blumfeld.testing import Cluster, Kafka, RegistryError, SchemaRegistry
-from tests.testing.test_plugin import run
+from tests.testing.pytest_runs import run
 
 ORDER: dict[str, Any] = {
     "type": "record",

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.testing.examples import examples, run_shell_examples, shell_steps
-from tests.testing.test_plugin import run
+from tests.testing.pytest_runs import run
 
 PAGE = Path(__file__).parents[2] / "docs" / "guides" / "schema-registry.md"
 

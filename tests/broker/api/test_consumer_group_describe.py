@@ -8,7 +8,7 @@ from blumfeld.broker.api.describe_groups import ALL_OPERATIONS
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.consumer_group_describe import ConsumerGroupDescribeRequest
 from blumfeld.protocol.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
-from tests.broker.api.test_consumer_group_heartbeat import JOINING, brokers_with_groups
+from tests.broker.api.consumer_groups import JOINING, brokers_with_groups
 from tests.cluster.fake_cluster import TOPIC
 from tests.coordinator.brokers import Brokers
 

@@ -9,24 +9,8 @@ import pytest
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
 from blumfeld.protocol.messages.metadata_log import ConfigRecord, FeatureLevelRecord
-from tests.cluster.fake_cluster import TOPIC
+from tests.broker.api.consumer_groups import JOINING, brokers_with_groups
 from tests.coordinator.brokers import Brokers
-
-JOINING: dict[str, Any] = {
-    "group_id": "g",
-    "member_id": "ada",
-    "member_epoch": 0,
-    "rebalance_timeout_ms": 60_000,
-    "subscribed_topic_names": [TOPIC],
-    "topic_partitions": [],
-}
-
-
-def brokers_with_groups(**settings: str) -> Brokers:
-    brokers = Brokers(**settings)
-    brokers.world.commit(FeatureLevelRecord(name="group.version", feature_level=1))
-    brokers.world.create_topic([1])
-    return brokers
 
 
 @pytest.mark.parametrize("version", range(2))

@@ -8,7 +8,7 @@ import pytest
 
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.delete_groups import DeleteGroupsRequest
-from tests.broker.api.test_offset_commit import commit
+from tests.broker.api.offset_commits import commit
 from tests.coordinator.brokers import Brokers
 
 

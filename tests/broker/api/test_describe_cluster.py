@@ -15,7 +15,7 @@ from blumfeld.protocol.messages.describe_topic_partitions import DescribeTopicPa
 from blumfeld.protocol.messages.list_config_resources import ListConfigResourcesRequest
 from blumfeld.protocol.messages.metadata_log import ConfigRecord
 from tests.broker.api.admin_harness import Admin
-from tests.cluster.controller.test_features import register_controller
+from tests.cluster.controller.requests import register_controller
 
 
 @pytest.fixture

@@ -8,24 +8,12 @@ from typing import Any
 import pytest
 
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
+from blumfeld.protocol.messages.offset_commit import OffsetCommitResponse
 from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
+from tests.broker.api.offset_commits import commit
 from tests.coordinator.brokers import Brokers
 
-Topic = OffsetCommitRequest.Topic
 Wanted = OffsetFetchRequest.Group.Topic
-
-
-def commit(*topics: tuple[Any, list[int]], **fields: Any) -> OffsetCommitRequest:
-    """Build a request from (topic name or ID, partitions) pairs that commits offset 10 + partition index."""
-    made = []
-    for topic, partitions in topics:
-        named = {"name": topic} if isinstance(topic, str) else {"topic_id": topic}
-        offsets = [
-            Topic.Partition(partition_index=p, committed_offset=10 + p, committed_metadata="m") for p in partitions
-        ]
-        made.append(Topic(**named, partitions=offsets))
-    return OffsetCommitRequest(**{"group_id": "g", "member_id": "", "topics": made, **fields})
 
 
 def errors(response: OffsetCommitResponse) -> dict[tuple[Any, int], ErrorCode]:

@@ -6,7 +6,7 @@ import asyncio
 
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.offset_delete import OffsetDeleteRequest
-from tests.broker.api.test_offset_commit import commit
+from tests.broker.api.offset_commits import commit
 from tests.coordinator.brokers import Brokers
 
 Topic = OffsetDeleteRequest.Topic

@@ -8,7 +8,7 @@ import pytest
 
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
-from tests.broker.api.test_offset_commit import commit
+from tests.broker.api.offset_commits import commit
 from tests.coordinator.brokers import Brokers
 
 Group = OffsetFetchRequest.Group

@@ -13,36 +13,13 @@ from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.produce import ProduceRequest, ProduceResponse
 from blumfeld.storage.log.log_config import LogConfig
+from tests.broker.api.produce_requests import request
 from tests.cluster.fake_cluster import FakeCluster, batch, context
-
-_Data = ProduceRequest.Topic.Partition
 
 
 @pytest.fixture
 def world() -> FakeCluster:
     return FakeCluster(2)
-
-
-def request(
-    *data: tuple[int, Any],
-    acks: int = 1,
-    topic: str = "t",
-    topic_id: bytes = bytes(16),
-    timeout_ms: int = 1000,
-    transactional_id: str | None = None,
-) -> ProduceRequest:
-    return ProduceRequest(
-        transactional_id=transactional_id,
-        acks=acks,
-        timeout_ms=timeout_ms,
-        topic_data=[
-            ProduceRequest.Topic(
-                name=topic,
-                topic_id=topic_id,
-                partition_data=[_Data(index=index, records=records) for index, records in data],
-            )
-        ],
-    )
 
 
 def call_produce(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.streams_group_describe import StreamsGroupDescribeRequest
 from blumfeld.protocol.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest
-from tests.broker.api.test_streams_group_heartbeat import JOINING, brokers_with_groups
+from tests.broker.api.streams_groups import JOINING, brokers_with_groups
 from tests.coordinator.brokers import Brokers
 
 

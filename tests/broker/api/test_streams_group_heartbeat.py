@@ -7,30 +7,13 @@ from typing import Any
 import pytest
 
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.protocol.messages.metadata_log import FeatureLevelRecord
 from blumfeld.protocol.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest, TaskIds
+from tests.broker.api.streams_groups import JOINING, brokers_with_groups
 from tests.cluster.fake_cluster import TOPIC
 from tests.coordinator.brokers import Brokers
 from tests.coordinator.group.streams.members import subtopology, topology
 
-JOINING: dict[str, Any] = {
-    "group_id": "g",
-    "member_id": "ada",
-    "member_epoch": 0,
-    "endpoint_information_epoch": 0,
-    "rebalance_timeout_ms": 60_000,
-    "topology": topology(subtopology("0", TOPIC)),
-    "process_id": "p",
-}
 TASKS = [TaskIds(subtopology_id="0", partitions=[0])]
-AT_ONCE = {"group_streams_initial_rebalance_delay_ms": "0", "group_streams_assignment_interval_ms": "0"}
-
-
-def brokers_with_groups(**settings: str) -> Brokers:
-    brokers = Brokers(**AT_ONCE, **settings)
-    brokers.world.commit(FeatureLevelRecord(name="streams.version", feature_level=1))
-    brokers.world.create_topic([1])
-    return brokers
 
 
 async def test_member_joins_heartbeats_and_leaves() -> None:

@@ -16,7 +16,7 @@ from blumfeld.env.environment import Env
 from blumfeld.env.net import RealNetwork
 from blumfeld.node.ports import free_port
 from blumfeld.testing import Cluster
-from tests.cli.test_connection_errors import fake_server
+from tests.cli.fake_server import fake_server
 from tests.launch.fake_names import KnownNames
 
 HOST = "127.0.0.1"

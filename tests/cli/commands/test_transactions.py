@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from blumfeld.testing import Kafka, unique_name
-from tests.cli.commands.test_completion import completions
+from tests.cli.commands.completions import completions
 from tests.cli.shell import Shell, in_terminal
 
 

@@ -12,10 +12,19 @@ from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest
 from blumfeld.protocol.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest
 from blumfeld.protocol.messages.metadata_log import ConfigRecord
 from blumfeld.protocol.messages.unregister_broker import UnregisterBrokerRequest
-from tests.cluster.controller.api.test_alter_configs import BROKER, DELETE, SET, change, set_topic_config
-from tests.cluster.controller.api.test_elections import UNCLEAN, elect
 from tests.cluster.controller.harness import Controller, uuid
-from tests.cluster.controller.test_features import SAFE, UPGRADE, update
+from tests.cluster.controller.requests import (
+    BROKER,
+    DELETE,
+    SAFE,
+    SET,
+    UNCLEAN,
+    UPGRADE,
+    change,
+    elect,
+    set_topic_config,
+    update,
+)
 
 ELIGIBLE = "eligible.leader.replicas.version"
 MIN_IN_SYNC = "min.insync.replicas"

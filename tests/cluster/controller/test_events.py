@@ -10,7 +10,7 @@ import pytest
 from blumfeld.cluster.controller import events
 from blumfeld.cluster.metadata.delta import MetadataDelta
 from blumfeld.protocol.schema import Record
-from tests.cluster.controller.test_unclean_recovery import BLANK, COMPLETE, NEW_DISK, SHORT, Outage
+from tests.cluster.controller.outage import BLANK, COMPLETE, NEW_DISK, SHORT, Outage
 from tests.waiting import until
 
 

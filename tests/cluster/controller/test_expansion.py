@@ -17,8 +17,8 @@ from blumfeld.coordinator.runtime.internal_topic import replication_of
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest
 from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
-from tests.cluster.controller.api.test_reassignments import reassign
 from tests.cluster.controller.harness import Controller
+from tests.cluster.controller.requests import reassign
 
 OFFSETS, TRANSACTIONS = "offsets.topic", "transaction.state.log"
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import pytest
 
 from blumfeld.cluster.controller.activation import activation_records, feature_records
@@ -11,25 +9,10 @@ from blumfeld.cluster.metadata.features import UnsupportedFeature, default_level
 from blumfeld.cluster.metadata.image import EMPTY_IMAGE
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.allocate_producer_ids import AllocateProducerIdsRequest
-from blumfeld.protocol.messages.controller_registration import ControllerRegistrationRequest
 from blumfeld.protocol.messages.metadata_log import AbortTransactionRecord, ConfigRecord, FeatureLevelRecord
 from blumfeld.protocol.messages.update_features import UpdateFeaturesRequest
 from tests.cluster.controller.harness import Controller, uuid
-
-UPGRADE, SAFE, UNSAFE = 1, 2, 3
-
-
-def update(controller: Controller, *changes: tuple[str, int, int], **more: Any) -> tuple[ErrorCode, str | None]:
-    version = more.pop("version", None)
-    request = UpdateFeaturesRequest(
-        feature_updates=[
-            UpdateFeaturesRequest.FeatureUpdate(feature=name, max_version_level=level, upgrade_type=kind)
-            for name, level, kind in changes
-        ],
-        **more,
-    )
-    response = controller.send(request, version)
-    return ErrorCode(response.error_code), response.error_message
+from tests.cluster.controller.requests import SAFE, UNSAFE, UPGRADE, register_controller, update
 
 
 def test_metadata_version_downgrade_is_allowed_only_without_metadata_changes() -> None:
@@ -136,25 +119,6 @@ def test_version_0_uses_allow_downgrade_and_per_feature_results() -> None:
     response = controller.send(request, version=0)
     assert [(r.feature, r.error_code) for r in response.results] == [("metadata.version", ErrorCode.NONE)]
     assert controller.image.features.metadata_version == 24
-
-
-def register_controller(controller: Controller, node_id: int, levels: tuple[int, int]) -> None:
-    response = controller.send(
-        ControllerRegistrationRequest(
-            controller_id=node_id,
-            incarnation_id=uuid(node_id),
-            zk_migration_ready=False,
-            listeners=[
-                ControllerRegistrationRequest.Listener(name="CONTROLLER", host="h", port=1, security_protocol=0)
-            ],
-            features=[
-                ControllerRegistrationRequest.Feature(
-                    name="metadata.version", min_supported_version=levels[0], max_supported_version=levels[1]
-                )
-            ],
-        )
-    )
-    assert response.error_code == ErrorCode.NONE
 
 
 def test_controller_registration_stores_endpoints() -> None:

@@ -16,7 +16,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 from blumfeld.protocol.messages.metadata_log import ConfigRecord
 from tests.cluster.controller.harness import Controller, new_topic
-from tests.cluster.controller.test_quorum_controller import Harness
+from tests.cluster.controller.quorum_harness import Harness
 from tests.waiting import until
 
 PARTITIONS = precompute.EXPENSIVE_PARTITION_COUNT + 1

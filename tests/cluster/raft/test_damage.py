@@ -24,7 +24,7 @@ from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.protocol.batch import CorruptBatch
 from blumfeld.protocol.records import read_records
 from tests.cluster.raft.drivers import DIRECTORY, Machine, Machines
-from tests.cluster.raft.io.test_storage import opened
+from tests.cluster.raft.io.small_storage import opened
 from tests.cluster.raft.quorum import voters_of
 from tests.waiting import until
 

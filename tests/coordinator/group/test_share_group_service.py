@@ -17,7 +17,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_share_group_offsets import AlterShareGroupOffsetsRequest
 from blumfeld.protocol.messages.share_group_heartbeat import ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse
 from tests.coordinator.group.harness import CapturedResponse, GroupHarness
-from tests.coordinator.group.share.test_heartbeat import NO_DELAY_SETTINGS
+from tests.coordinator.group.share.settings import NO_DELAY_SETTINGS
 
 
 class Harness:

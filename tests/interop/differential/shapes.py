@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from blumfeld.protocol.keys import request_class
-from tests.broker.test_every_version import CASES, REQUESTS
+from tests.broker.sample_requests import CASES, REQUESTS
 from tests.interop.differential.barrier import wait_for_metadata
 from tests.interop.differential.records import batch, topic_data
 from tests.interop.differential.script import Script
@@ -26,7 +26,7 @@ ELSEWHERE = (
 
 
 class Stage:
-    """The topic context that the request builders of `test_every_version` expect."""
+    """The topic context that the request builders of `sample_requests` expect."""
 
     def __init__(self, topic: str, topic_id: bytes) -> None:
         self.topic = topic

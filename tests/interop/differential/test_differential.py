@@ -21,17 +21,8 @@ from tests.interop.differential.compare import (
     unexplained,
 )
 from tests.interop.differential.play import run_script
+from tests.interop.differential.settings import SETTINGS
 from tests.interop.java import require_java
-
-SETTINGS = {
-    "group.initial.rebalance.delay.ms": "0",
-    "group.consumer.assignment.interval.ms": "0",
-    "group.share.assignment.interval.ms": "0",
-    "group.streams.initial.rebalance.delay.ms": "0",
-    "group.streams.assignment.interval.ms": "0",
-    "offsets.topic.replication.factor": "1",
-    "log.retention.ms": "-1",  # the script's records have old timestamps
-}
 
 
 @pytest.fixture

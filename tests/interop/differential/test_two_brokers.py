@@ -9,7 +9,7 @@ import pytest
 from bench.peers.kafka import KafkaPeer
 from blumfeld.testing import Cluster
 from tests.interop.differential.compare import Row, differences, rows, unexplained
-from tests.interop.differential.test_differential import SETTINGS
+from tests.interop.differential.settings import SETTINGS
 from tests.interop.differential.two_brokers import run_script
 from tests.interop.java import require_java
 

@@ -8,27 +8,13 @@ from blumfeld.protocol.schema import Message
 from tests.interop.java import require_java
 from tests.protocol.messages.catalogue import Versioned, all_messages, all_versions
 from tests.protocol.messages.definitions import (
+    NEWER_THAN_THE_JARS,
     Definition,
     differences,
     jar_definitions,
     kafka_python_definitions,
     versions_of,
 )
-
-NEWER_THAN_THE_JARS = frozenset(
-    {
-        "ApiVersionsRequest-v5",
-        "ApiVersionsResponse-v5",
-        "DeleteGroupsRequest-v3",
-        "DeleteGroupsResponse-v3",
-        "TxnOffsetCommitRequest-v6",
-        "TxnOffsetCommitResponse-v6",
-        "UnregisterControllerRecord-v0",
-        "UnregisterControllerRequest-v0",
-        "UnregisterControllerResponse-v0",
-    }
-)
-"""Message versions added in Kafka 4.4. The test jars are 4.3.1, so recordings from 4.4.0 cover these."""
 
 messages = pytest.mark.parametrize("message", all_messages(), ids=lambda message: message.__name__)
 

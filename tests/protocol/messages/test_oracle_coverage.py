@@ -6,7 +6,8 @@ A test here fails when an oracle gains a message. Remove the entry from the list
 from __future__ import annotations
 
 from tests.protocol.messages.catalogue import Versioned, all_versions
-from tests.protocol.messages.oracles import KafkaPython, Kio
+from tests.protocol.messages.oracle_gaps import gaps
+from tests.protocol.messages.oracles import KafkaPython
 from tests.protocol.messages.recordings import recordings
 
 MODULES_IN_NEITHER = frozenset({"metadata_log", "offsets_log", "transactions_log", "share_state_log", "quorum_state"})
@@ -74,11 +75,6 @@ APIS_NOT_IN_KAFKA_PYTHON = frozenset(
 
 def module_of(subject: Versioned) -> str:
     return subject.message.__module__.rpartition(".")[2]
-
-
-def gaps() -> list[Versioned]:
-    oracles = (Kio(), KafkaPython())
-    return [subject for subject in all_versions() if not any(oracle.has(subject) for oracle in oracles)]
 
 
 def test_only_the_listed_messages_lack_an_oracle() -> None:

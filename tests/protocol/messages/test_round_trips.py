@@ -16,9 +16,9 @@ from blumfeld.protocol.schema import Message, Struct
 from tests.interop.java import require_java
 from tests.protocol.messages.catalogue import Versioned, all_versions
 from tests.protocol.messages.conftest import sized
+from tests.protocol.messages.definitions import NEWER_THAN_THE_JARS
 from tests.protocol.messages.oracles import Kafka, KafkaPython, Kio, Oracle, disagreements
 from tests.protocol.messages.strategies import messages
-from tests.protocol.messages.test_definitions import NEWER_THAN_THE_JARS
 
 ORACLES: tuple[Oracle, ...] = (Kio(), KafkaPython())
 

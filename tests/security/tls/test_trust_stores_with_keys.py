@@ -7,14 +7,13 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.serialization import pkcs12
-from cryptography.x509 import load_pem_x509_certificate
 
 from blumfeld.config.kafka_config import Config
 from blumfeld.security.tls.stores import as_pem, read_key_store
 from tests.certificates import Certificates
 from tests.launch.admission import node, principal_by_tls, started, variables
+from tests.security.tls.key_entries import key_entry
 
 needs_keytool = pytest.mark.skipif(shutil.which("keytool") is None, reason="needs Java's keytool")
 
@@ -32,24 +31,6 @@ def trusting(store: Path) -> Config:
 def keytool(store: Path, *arguments: str) -> None:
     command = ["keytool", "-keystore", str(store), "-storepass", "secret", "-noprompt", *arguments]
     subprocess.run(command, check=True, capture_output=True, timeout=120)
-
-
-def key_entry(files: Certificates, scheme: pkcs12.PBES = pkcs12.PBES.PBESv2SHA256AndAES256CBC) -> Path:
-    """Write the client's key and certificate, with the CA as the rest of its chain, to a PKCS12 store."""
-    pem = Path(files.client).read_bytes()
-    encryption = serialization.PrivateFormat.PKCS12.encryption_builder().key_cert_algorithm(scheme)
-    authority = pkcs12.PKCS12Certificate(load_pem_x509_certificate(Path(files.ca).read_bytes()), b"root")
-    store = files.directory / "a.p12"
-    store.write_bytes(
-        pkcs12.serialize_key_and_certificates(
-            b"a",
-            serialization.load_pem_private_key(pem, None),
-            load_pem_x509_certificate(pem),
-            [authority],
-            encryption.hmac_hash(hashes.SHA256()).build(b"secret"),
-        )
-    )
-    return store
 
 
 def assert_only_the_entry_is_trusted(config: Config, files: Certificates) -> None:

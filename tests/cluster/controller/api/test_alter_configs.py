@@ -9,38 +9,18 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest
 from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from tests.cluster.controller.harness import Controller
-
-TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP = 2, 4, 8, 16, 32
-SET, DELETE, APPEND, SUBTRACT = range(4)
-
-
-def change(
-    controller: Controller, kind: int, name: str, *changes: tuple[str, int, str | None], validate_only: bool = False
-) -> tuple[ErrorCode, str | None]:
-    response = controller.send(
-        IncrementalAlterConfigsRequest(
-            resources=[
-                IncrementalAlterConfigsRequest.Resource(
-                    resource_type=kind,
-                    resource_name=name,
-                    configs=[
-                        IncrementalAlterConfigsRequest.Resource.Config(
-                            name=key, config_operation=operation, value=value
-                        )
-                        for key, operation, value in changes
-                    ],
-                )
-            ],
-            validate_only=validate_only,
-        )
-    )
-    [answer] = response.responses
-    assert (answer.resource_type, answer.resource_name) == (kind, name)
-    return ErrorCode(answer.error_code), answer.error_message
-
-
-def set_topic_config(controller: Controller, topic: str, key: str, value: str) -> None:
-    assert change(controller, TOPIC, topic, (key, SET, value))[0] is ErrorCode.NONE
+from tests.cluster.controller.requests import (
+    APPEND,
+    BROKER,
+    BROKER_LOGGER,
+    CLIENT_METRICS,
+    DELETE,
+    GROUP,
+    SET,
+    SUBTRACT,
+    TOPIC,
+    change,
+)
 
 
 @pytest.fixture

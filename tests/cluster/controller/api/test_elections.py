@@ -10,24 +10,8 @@ from blumfeld.cluster.metadata.topics import NO_LEADER_CHANGE
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.delete_topics import DeleteTopicsRequest
 from blumfeld.protocol.messages.elect_leaders import ElectLeadersRequest, ElectLeadersResponse
-from tests.cluster.controller.api.test_alter_configs import set_topic_config
 from tests.cluster.controller.harness import Controller
-
-PREFERRED, UNCLEAN = 0, 1
-
-
-def elect(controller: Controller, kind: int, **partitions: list[int]) -> Any:
-    wanted = [
-        ElectLeadersRequest.TopicPartitions(topic=topic, partitions=indexes) for topic, indexes in partitions.items()
-    ]
-    response: ElectLeadersResponse = controller.send(
-        ElectLeadersRequest(election_type=kind, topic_partitions=wanted or None)
-    )
-    return {
-        (result.topic, part.partition_id): ErrorCode(part.error_code)
-        for result in response.replica_election_results
-        for part in result.partition_result
-    }
+from tests.cluster.controller.requests import PREFERRED, UNCLEAN, elect, set_topic_config
 
 
 def test_the_first_replica_in_sync_takes_over() -> None:

@@ -2,35 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Any
-
 import pytest
 
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest
 from blumfeld.protocol.messages.list_partition_reassignments import ListPartitionReassignmentsRequest
 from tests.cluster.controller.harness import Controller, uuid
+from tests.cluster.controller.requests import reassign
 
 
 @pytest.fixture
 def controller() -> Controller:
     return Controller().with_brokers(1, 2, 3, 4).with_topic("orders", assignments=[[1, 2, 3], [2, 3, 1]])
-
-
-def reassign(
-    controller: Controller, replicas: Sequence[int] | None, index: int = 0, name: str = "orders", **changes: Any
-) -> tuple[ErrorCode, str | None]:
-    partition = AlterPartitionReassignmentsRequest.Topic.Partition(
-        partition_index=index, replicas=None if replicas is None else list(replicas)
-    )
-    request = AlterPartitionReassignmentsRequest(
-        topics=[AlterPartitionReassignmentsRequest.Topic(name=name, partitions=[partition])], **changes
-    )
-    response = controller.send(request)
-    assert response.error_code == ErrorCode.NONE
-    answer = response.responses[0].partitions[0]
-    return ErrorCode(answer.error_code), answer.error_message
 
 
 def test_a_reassignment_lasts_until_the_new_replica_is_in_sync(controller: Controller) -> None:

@@ -17,7 +17,7 @@ from blumfeld.cluster.raft.io.salvage import salvage
 from blumfeld.cluster.raft.io.storage import RaftStorage
 from blumfeld.env.environment import Env
 from blumfeld.env.faulty_disk import FaultyDisk
-from tests.cluster.raft.io.test_storage import DIRECTORY, SMALL, opened
+from tests.cluster.raft.io.small_storage import DIRECTORY, SMALL, opened
 
 BATCH_BYTES = 129
 ONE_SEGMENT = RaftOptions()

@@ -6,27 +6,19 @@ from itertools import count
 
 import pytest
 
-from blumfeld.cluster.raft.core.log_outline import LogOutline
 from blumfeld.cluster.raft.core.messages import BatchInfo
-from blumfeld.cluster.raft.core.options import RaftOptions
-from blumfeld.cluster.raft.core.voters import NO_VOTERS
 from blumfeld.cluster.raft.io import checkpoint
 from blumfeld.cluster.raft.io.batches import data_batch
 from blumfeld.cluster.raft.io.storage import RaftStorage
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.env import paths
-from blumfeld.env.clock import ManualClock
-from blumfeld.env.entropy import SeededEntropy
-from blumfeld.env.environment import Env
 from blumfeld.env.faulty_disk import FaultyDisk, PowerCut
 from blumfeld.env.memory_disk import MemoryDisk
-from blumfeld.env.net import RealNetwork
+from tests.cluster.raft.io.small_storage import DIRECTORY, opened
 from tests.cluster.raft.quorum import voters_of
 
-DIRECTORY = "/data/__cluster_metadata-0"
 LOCAL_SNAPSHOT = OffsetAndEpoch(3, 1)
 LEADER_SNAPSHOT = OffsetAndEpoch(48, 2)
-SMALL = RaftOptions(segment_bytes=200)
 MANY_CALLS = 100
 """More disk calls than any operation in this module makes."""
 
@@ -39,15 +31,6 @@ def fetched_bytes() -> bytes:
         disk, DIRECTORY, LEADER_SNAPSHOT, checkpoint.SnapshotContents(voters_of(1, 2), 1, 5, [b"a", b"b"]), now_ms=1
     )
     return disk.read_file(paths.join(DIRECTORY, checkpoint.file_name(LEADER_SNAPSHOT)))
-
-
-def storage_of(disk: FaultyDisk) -> RaftStorage:
-    return RaftStorage(Env(ManualClock(), SeededEntropy(1), disk, RealNetwork()), DIRECTORY, SMALL)
-
-
-def opened(disk: FaultyDisk) -> tuple[RaftStorage, LogOutline]:
-    storage = storage_of(disk)
-    return storage, storage.open(NO_VOTERS)[0]
 
 
 def behind(disk: FaultyDisk) -> RaftStorage:

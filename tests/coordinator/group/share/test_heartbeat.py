@@ -11,12 +11,7 @@ from blumfeld.coordinator.group.share.group import StateTopic
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
 from tests.coordinator.group.harness import CapturedResponse, FakeTopics, GroupHarness
-
-NO_DELAY_SETTINGS = {
-    "share.session.timeout.ms": 45_000,
-    "share.heartbeat.interval.ms": 5_000,
-    "share.assignment.interval.ms": 0,
-}
+from tests.coordinator.group.share.settings import NO_DELAY_SETTINGS
 
 
 @pytest.fixture

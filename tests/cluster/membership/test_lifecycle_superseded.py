@@ -11,10 +11,8 @@ from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
 from blumfeld.cluster.metadata.cluster import BrokerRegistration, ClusterImage, ControllerRegistration, Endpoint
 from blumfeld.env.clock import ManualClock
 from blumfeld.protocol.errors import ErrorCode
-from tests.cluster.membership.test_broker_lifecycle import EPOCH, LISTENERS, Harness, harness
+from tests.cluster.membership.lifecycle_harness import EPOCH, LISTENERS, Harness
 from tests.waiting import until
-
-__all__ = ["harness"]
 
 OTHER_PROCESS = b"o" * 16
 

@@ -1,0 +1,9 @@
+"""Resolves the launch settings from arguments and variables."""
+
+from __future__ import annotations
+
+from blumfeld.launch.resolution import Resolved, StartOptions, resolve
+
+
+def found(environment: dict[str, str] | None = None, *, node_id: int | None = None, **request: object) -> Resolved:
+    return resolve(StartOptions(**request), environment or {}, node_id=node_id, dry=True)  # type: ignore[arg-type]

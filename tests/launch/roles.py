@@ -1,0 +1,26 @@
+"""Formats and configures nodes that have separate roles."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from collections.abc import Mapping
+
+CLUSTER_ID = "4L6g3nShT-eMCtK--X86sw"
+
+
+def formatted(*arguments: str) -> str:
+    """Run `blumfeld format ARGUMENTS` and return its output."""
+    done = subprocess.run(
+        [sys.executable, "-m", "blumfeld", "format", *arguments],
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
+    )
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+def options(properties: Mapping[str, str]) -> list[str]:
+    return [part for name, value in properties.items() for part in ("--set", f"{name}={value}")]
