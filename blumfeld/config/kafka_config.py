@@ -286,13 +286,23 @@ class Config(Mapping[str, Value]):
 
     @property
     def log_dirs(self) -> Sequence[_Str]:
-        """The value of log.dirs, or of log.dir if log.dirs is not set."""
+        """The value of the first of log.dirs, log.dir and metadata.log.dir that is set.
+
+        Apache Kafka never falls back to metadata.log.dir. It uses /tmp/kafka-logs, which does not survive a reboot.
+        """
+        if self.keeps_data and not self.has_log_dirs:
+            return [self.str("metadata.log.dir")]
         return self.list("log.dirs") or self.list("log.dir")
 
     @property
-    def keeps_data(self) -> _Bool:
-        """Whether log.dirs or log.dir is set. If neither is, data is kept in memory."""
+    def has_log_dirs(self) -> _Bool:
+        """Whether log.dirs or log.dir is set."""
         return self.is_given("log.dirs") or self.is_given("log.dir")
+
+    @property
+    def keeps_data(self) -> _Bool:
+        """Whether log.dirs, log.dir or metadata.log.dir is set. If none is, data is kept in memory."""
+        return self.has_log_dirs or bool(self.optional_str("metadata.log.dir"))
 
 
 _INT, _BOOL, _STR, _LIST = int, bool, str, list

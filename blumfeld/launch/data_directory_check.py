@@ -72,6 +72,13 @@ def check_new_plan(plan: Plan, data: str) -> None:
             )
 
 
+def holds_only_metadata(path: str) -> bool:
+    """Return whether `path` is the separate `metadata.log.dir` of a node whose log directories are elsewhere."""
+    from blumfeld.node.formatting import METADATA_DIRECTORY
+
+    return not is_log_directory(path) and _is_partition(os.path.join(path, METADATA_DIRECTORY))
+
+
 def _is_partition(path: str) -> bool:
     try:
         with os.scandir(path) as entries:

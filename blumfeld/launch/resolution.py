@@ -27,7 +27,12 @@ from blumfeld.config.values import ConfigError, split_list
 from blumfeld.config.variables import CLUSTER_ID, CLUSTER_ID_SYNONYMS, default_properties
 from blumfeld.launch import kept_settings
 from blumfeld.launch.container.mounted import mounted_data
-from blumfeld.launch.data_directory_check import check_data_directory, check_data_format, check_new_plan
+from blumfeld.launch.data_directory_check import (
+    check_data_directory,
+    check_data_format,
+    check_new_plan,
+    holds_only_metadata,
+)
 from blumfeld.launch.inputs import Inputs, read_inputs
 from blumfeld.launch.kept_settings import CONTROL_PORT, NO_SETTINGS, SavedSettings, Settings, without_names
 from blumfeld.node.plan import (
@@ -59,6 +64,7 @@ _FACTORS = (
     "default.replication.factor",
 )
 _DIRECTORIES = ("log.dirs", "log.dir")
+_METADATA = "metadata.log.dir"
 _KEPT = "--set of an earlier start"
 _QUORUM = ("controller.quorum.voters", "controller.quorum.bootstrap.servers")
 
@@ -127,12 +133,13 @@ class _Sources(NamedTuple):
         environment = inputs.environment
         image = default_properties(environment)
         layers = [Layer(IMAGE, image)] if image else []
+        sources = cls(request, environment, inputs, [*layers, *inputs.layers], inherited)
         directory = mounted_data(environment) if mounted else None
+        if directory is None or (not holds_data(directory) and _needs_only_metadata_directory(sources.config())):
+            return sources
         # Any other source can override `log.dir`. Use `log.dirs` for existing data, so that it is not abandoned.
-        if directory is not None:
-            name = "log.dirs" if holds_data(directory) else "log.dir"
-            layers.append(Layer(IMAGE, {name: [directory]}))
-        return cls(request, environment, inputs, [*layers, *inputs.layers], inherited)
+        volume = Layer(IMAGE, {"log.dirs" if holds_data(directory) else "log.dir": [directory]})
+        return sources._replace(image=[*layers, volume, *inputs.layers])
 
     def inheriting(self, kept: Settings, directory: str) -> _Sources:
         """Return these configuration sources combined with the settings that are saved in `directory`.
@@ -179,6 +186,15 @@ class _Sources(NamedTuple):
         )
 
 
+def _needs_only_metadata_directory(given: Config) -> bool:
+    """Return whether the node is a controller that can keep all its files in `metadata.log.dir`.
+
+    Its identity then stays with its metadata, even if the container is recreated without the image's own volume.
+    """
+    directory = given.optional_str(_METADATA)
+    return bool(directory and "broker" not in given.list("process.roles") and not holds_only_metadata(directory))
+
+
 def _inherited(kept: Settings, request: StartOptions, directory: str) -> Settings:
     """Return the settings saved by earlier starts that the current command line does not replace.
 
@@ -215,6 +231,8 @@ def resolve(
     home = _cluster_directory(request, given)
     existing = Plan.load(os.path.join(home, PLAN_FILE)) if home and is_cluster_directory(home) else None
     count = request.brokers or (len(existing.nodes) if existing else 1)
+    if count == 1 and request.data is None and given.keeps_data and not given.has_log_dirs:
+        _check_metadata_directory(given)
     if home is None and count == 1:
         resolved = _resolve_single_with_saved(sources, given, dry=dry)
     else:
@@ -278,8 +296,10 @@ def _resolve_single_with_saved(sources: _Sources, given: Config, *, dry: bool) -
     resolved = _resolve_single(sources, given, directories if is_redirected else None, dry=dry)
     after = before.updated_with(request.changes)
     profile = after.profile or (None if resolved.plan.profile == "dev" else resolved.plan.profile)
-    settings = Settings(profile, after.config_file or None, without_names(_DIRECTORIES, after.values))
-    changes = request.changes._replace(values=without_names(_DIRECTORIES, request.settings))
+    # The properties that locate the directory are not saved in it, so that it can be moved.
+    unsaved = _DIRECTORIES if resolved.config.has_log_dirs else (*_DIRECTORIES, _METADATA)
+    settings = Settings(profile, after.config_file or None, without_names(unsaved, after.values))
+    changes = request.changes._replace(values=without_names(unsaved, request.settings))
     files = kept_settings.files_of_log_directories(resolved.config.log_dirs, settings, changes)
     warnings = [*_unset_warnings(request, before.values), *_override_warnings(given)]
     return resolved._replace(kept=SavedSettings(settings, files, warnings, are_copies=True))
@@ -390,6 +410,17 @@ def _cluster_directory(request: StartOptions, given: Config) -> str | None:
     return None
 
 
+def _check_metadata_directory(given: Config) -> None:
+    """Raise ConfigError if `metadata.log.dir` cannot also be the log directory, because the logs are elsewhere."""
+    directory = given.str(_METADATA)
+    if holds_only_metadata(directory) or is_cluster_directory(directory):
+        reason = (
+            "The directory belongs to a node that has a separate log directory. Give the log.dirs or --data with "
+            "which that node was started"
+        )
+        raise ConfigError(_METADATA, directory, given.origin(_METADATA), reason=reason)
+
+
 def _is_described(given: Config) -> bool:
     """Return whether the properties set the node's ID, roles, listeners or voters."""
     return any(given.is_given(name) for name in _NODE_PROPERTIES)
@@ -471,8 +502,9 @@ def _plan(sources: _Sources, given: Config, home: str | None, count: int, *, dry
             )
         return plan
     _check_multi_broker(request, given, count)
+    unsaved = (*_DIRECTORIES, _METADATA)
     if not any(given.is_given(name) for name in ("listeners", "advertised.listeners")):
-        return replace(plan, settings=without_names(_DIRECTORIES, plan.settings))
+        return replace(plan, settings=without_names(unsaved, plan.settings))
     one = {"process.roles": "broker,controller", "node.id": "1"}
     keeps_ports = request.port is None or (request.port == 0 and given.origin("listeners") == _KEPT)
     port = None if keeps_ports else plan.nodes[0].port
@@ -481,7 +513,7 @@ def _plan(sources: _Sources, given: Config, home: str | None, count: int, *, dry
     addresses = per_broker_listeners(described, [node.controller_port for node in plan.nodes], LOOPBACK)
     nodes = tuple(replace(node, addresses=found) for node, found in zip(plan.nodes, addresses, strict=True))
     given_addresses = tuple(text for text in plan.settings if not without_names(addresses[0], [text]))
-    for_all = without_names((*_DIRECTORIES, *addresses[0]), plan.settings)
+    for_all = without_names((*unsaved, *addresses[0]), plan.settings)
     return replace(plan, nodes=nodes, settings=for_all, address_settings=given_addresses)
 
 
@@ -506,8 +538,8 @@ def _planned_config(sources: _Sources, plan: Plan, node_id: int) -> Config:
     ]
     if node.directory is not None:
         directories: dict[str, str | list[str]] = {"log.dirs": _legacy_log_dirs(plan, given) or [node.directory]}
-        if is_multi_broker and given.is_given("metadata.log.dir"):
-            directories["metadata.log.dir"] = node.directory
+        if is_multi_broker and given.is_given(_METADATA):
+            directories[_METADATA] = node.directory
         command.append(Layer("--brokers" if sources.request.data is None else "--data", directories))
     planned = plan.properties(node_id)
     if plan.guard is not None:
@@ -544,7 +576,7 @@ def _legacy_log_dirs(plan: Plan, given: Config) -> list[str]:
     own = plan.nodes[0].directory
     if own is None or len(plan.nodes) > 1 or is_log_directory(own) or not is_cluster_directory(os.path.dirname(own)):
         return []
-    directories = list(given.log_dirs) if given.keeps_data else split_list(own)
+    directories = list(given.log_dirs) if given.has_log_dirs else split_list(own)
     return directories if any(stored_cluster_id(path) == plan.cluster_id for path in directories) else []
 
 
@@ -569,7 +601,14 @@ def _check_multi_broker(request: StartOptions, given: Config, count: int) -> Non
     for name, is_conflict in conflicts.items():
         if is_conflict:
             raise ConfigError(name, given.text(name), given.origin(name), reason=reason)
-    for name in _DIRECTORIES:
+    metadata = given.optional_str(_METADATA)
+    if metadata and holds_only_metadata(metadata) and (request.grow or not (request.data or given.has_log_dirs)):
+        reason = (
+            f"The directory holds a node's metadata log, but the nodes of --brokers {count} keep their metadata in "
+            "their log directories. Move its contents into that node's log directory, and remove the property"
+        )
+        raise ConfigError(_METADATA, metadata, given.origin(_METADATA), reason=reason)
+    for name in (*_DIRECTORIES, _METADATA):
         if request.data is not None and given.origin(name) == "--set":
             raise ConfigError(
                 name,
@@ -583,7 +622,7 @@ def _check_multi_broker(request: StartOptions, given: Config, count: int) -> Non
 def _check(config: Config, node_id: int, *, alone: bool) -> None:
     """Validate the configuration of one node, and the format of its data. Raises ConfigError and PlanError."""
     if config.keeps_data:
-        check_data_format([*config.log_dirs, config.optional_str("metadata.log.dir")])
+        check_data_format([*config.log_dirs, config.optional_str(_METADATA)])
     for name in ("node.id", "broker.id"):  # only --set can override the planned ID
         if config.origin(name) == "--set" and config.int(name) != node_id:
             reason = f"Blumfeld assigns the node IDs automatically, and this is node {node_id}. Remove the property"

@@ -19,7 +19,8 @@ OPTIONS = (
         "log.dirs",
         Type.LIST,
         None,
-        "The directories that store the logs. If neither this nor log.dir is set, data is kept in memory.",
+        "The directories that store the logs. If this is not set, log.dir or else metadata.log.dir is used. If none of "
+        "the three is set, data is kept in memory.",
         Members(can_be_empty=False),
     ),
     Option(
