@@ -4,8 +4,8 @@
 - `system`: other tests marked `slow`, unless they are marked `readme`.
 - `quick`: all other tests.
 
-Outside the `interop` tier, the programs of other languages are replaced with ones that fail. A test that lacks its marker
-therefore fails on every machine, instead of downloading packages on some and being skipped on others.
+Outside the `interop` tier, the programs of other languages are replaced with ones that fail. A test that lacks its
+marker therefore fails on every machine, instead of downloading packages on some and being skipped on others.
 """
 
 from __future__ import annotations
