@@ -9,12 +9,15 @@ from pathlib import Path
 
 import pytest
 
+from blumfeld.protocol.messages.list_transactions import ListTransactionsRequest
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import Kafka
 from tests.interop.broker_swap import blumfeld_broker, unexpected_errors
 from tests.interop.java import require_java
 from tests.interop.kafka import ApacheKafka
 from tests.interop.word_count import TIMEOUT_S, WordCount
+from tests.raw import Raw
+from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.java, pytest.mark.slow, pytest.mark.timeout(900)]
 
@@ -61,6 +64,19 @@ class Scenario:
             self.had = members
 
 
+def kill_without_prepared_transactions(cluster: Cluster) -> None:
+    """Kill the broker while every transaction is open or complete, although the application keeps committing.
+
+    Apache Kafka can complete a prepared transaction without writing its markers (see "Replace a broker in place" in the
+    migration guide).
+    """
+    cluster.fault("EndTxn", error="COORDINATOR_NOT_AVAILABLE")
+    request = ListTransactionsRequest(state_filters=["PrepareCommit", "PrepareAbort"], producer_id_filters=[])
+    with Raw(cluster.bootstrap_servers) as broker:
+        wait_until(lambda: not broker.ask(request, 0).transaction_states, "no transaction is prepared")
+    cluster.broker.kill()
+
+
 @pytest.mark.full
 def test_streams_application_survives_swap_to_apache_kafka(tmp_path: Path) -> None:
     jars, data = require_java(), tmp_path / "data"
@@ -68,7 +84,7 @@ def test_streams_application_survives_swap_to_apache_kafka(tmp_path: Path) -> No
         scenario = Scenario(cluster.bootstrap_servers, tmp_path)
         with scenario.app.running():
             scenario.verify_after_swap()
-            cluster.broker.kill()
+            kill_without_prepared_transactions(cluster)
             with ApacheKafka.in_place_of(tmp_path / "kafka", jars, data, properties=QUICK) as theirs:
                 scenario.verify_after_swap()
                 errors = unexpected_errors(theirs, after_kill=True)

@@ -1,6 +1,9 @@
-"""Tests that open, prepared and completed transactions survive swapping the broker to or from Apache Kafka.
+"""Tests that transactions survive swapping the broker to or from Apache Kafka.
 
 The producers keep running. The new broker listens on the same port and takes over as coordinator.
+
+Blumfeld may take over a prepared transaction. Apache Kafka gets only open and completed ones, because it can complete a
+prepared transaction without writing its markers (see "Replace a broker in place" in the migration guide).
 """
 
 from __future__ import annotations
@@ -11,13 +14,13 @@ import pytest
 
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import Kafka
+from tests.cluster_e2e.helpers import wait_for_markers
 from tests.interop.broker_swap import blumfeld_broker
 from tests.interop.clients.interface import TIMEOUT_S
 from tests.interop.clients.transactions import ConfluentTransactions, Fenced, read_with_confluent
 from tests.interop.java import require_java
 from tests.interop.java_tools import DUMP, tool
 from tests.interop.kafka import ApacheKafka
-from tests.waiting import wait_until
 
 pytestmark = pytest.mark.java
 
@@ -51,30 +54,30 @@ class Scenario:
 
     def advance(self) -> None:
         """Check on the new broker that the producers continue and that a new instance fences the old one."""
-        assert self._seen() in ([b"finished"], [b"finished", b"decided"])
+        self._assert_committed("done", [b"finished", b"decided"])
         self.open.send(TOPIC, b"still open")
         self.open.commit()
-        self._assert_committed([b"finished", b"decided", b"open", b"still open"])
+        self._assert_committed("open", [b"finished", b"decided", b"open", b"still open"])
         successor = ConfluentTransactions(self.servers, "done")
         self._write(successor, b"by the heir")
         successor.commit()
+        self._assert_committed("done", [b"finished", b"decided", b"open", b"still open", b"by the heir"])
         with pytest.raises(Fenced):
             self._write(self.done, b"by the zombie")
-        self._assert_committed([b"finished", b"decided", b"open", b"still open", b"by the heir"])
+        self._assert_committed("done", [b"finished", b"decided", b"open", b"still open", b"by the heir"])
 
-    def _assert_committed(self, values: list[bytes]) -> None:
-        """Wait for the transaction markers, which a broker writes after its EndTxn response, and compare the values."""
-        wait_until(lambda: len(self._seen()) >= len(values), f"{len(values)} records are committed")
-        assert self._seen() == values
-
-    def _seen(self) -> list[bytes]:
-        return read_with_confluent(self.servers, TOPIC, committed=True)
+    def _assert_committed(self, transactional_id: str, values: list[bytes]) -> None:
+        """Read the committed values once, as soon as the coordinator reports the transaction as complete."""
+        with Kafka(self.servers, timeout_s=TIMEOUT_S) as kafka:
+            wait_for_markers(kafka, transactional_id)
+        assert read_with_confluent(self.servers, TOPIC, committed=True) == values
 
 
 def test_transactions_survive_swap_to_apache_kafka(tmp_path: Path) -> None:
     jars, data = require_java(), tmp_path / "data"
     with Cluster(data=data, timeout_s=TIMEOUT_S) as cluster:
         scenario = Scenario(cluster.bootstrap_servers)
+        wait_for_markers(cluster.kafka, "done")
         cluster.broker.kill()
     logs = sorted(str(log) for log in (data / "1").glob("__transaction_state-*/*.log") if log.stat().st_size)
     dumped = tool(DUMP, "--transaction-log-decoder", "--files", ",".join(logs))
