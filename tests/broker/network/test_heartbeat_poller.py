@@ -81,11 +81,12 @@ async def test_rejoining_the_poller_requires_consecutive_heartbeats(
 
 
 async def test_produce_request_does_not_wait_for_all_heartbeats(scene: ListenerHarness) -> None:
-    producer = (await scene.connect())[1]  # It connects first, so that the listener has accepted it before it writes.
-    members = [await scene.connect() for _ in range(10 * budgets.HEARTBEAT_CONNECTIONS)]
+    members = [await scene.connect() for _ in range(5 * budgets.HEARTBEAT_CONNECTIONS)]
+    producer = (await scene.connect())[1]
     for number, (_, writer) in enumerate(members):
         writer.write(heartbeat(number))
-    await until(lambda: size(scene) == len(members))
+    # A connection joins the poller when its heartbeat is read, which can be several scheduler passes before it starts.
+    await until(lambda: size(scene) == len(members) == len(scene.started) == scene.listener.connections - 1)
     while scene.waiting:
         scene.respond(-1)
         scene.waiting.pop()
@@ -94,7 +95,7 @@ async def test_produce_request_does_not_wait_for_all_heartbeats(scene: ListenerH
         writer.write(heartbeat(number))
     producer.write(produce(-7))
     await until(lambda: len(scene.started) == len(members) + 1)
-    assert scene.started.index(-7) < len(members) / 2
+    assert scene.started.index(-7) <= 2 * budgets.HEARTBEAT_CONNECTIONS
 
 
 async def test_heartbeats_are_read_in_arrival_order(scene: ListenerHarness) -> None:
