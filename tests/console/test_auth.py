@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
 from urllib.parse import urlsplit
 
 import pytest
@@ -89,20 +88,29 @@ async def test_concurrent_login_attempts_are_limited(monkeypatch: pytest.MonkeyP
 async def test_idle_connections_time_out_and_free_their_slots(
     monkeypatch: pytest.MonkeyPatch, refusing_address: str
 ) -> None:
-    monkeypatch.setattr(server, "MAX_CONNECTIONS", 3)
-    monkeypatch.setattr(server, "REQUEST_TIMEOUT_S", 0.1)
-    async with (
-        site_of(refusing_address, password="secret") as url,
-        asyncio.timeout(60),
-        AsyncClient(timeout=60) as browser,
-    ):
-        place = urlsplit(url)
-        silent = [await asyncio.open_connection(place.hostname, place.port) for _ in range(3)]
-        silent[0][1].write(b"GET /login HTTP/1.1\r\nHost: ")
-        for reader, writer in silent:
-            with suppress(ConnectionResetError):  # the timeout can expire before the server reads the partial request
+    monkeypatch.setattr(server, "MAX_CONNECTIONS", 4)
+    has_read = asyncio.Event()
+    data_received = server._Connection.data_received
+
+    def note_data(connection: server._Connection, data: bytes) -> None:
+        data_received(connection, data)
+        has_read.set()
+
+    monkeypatch.setattr(server._Connection, "data_received", note_data)
+    loop = asyncio.get_running_loop()
+    async with site_of(refusing_address, password="secret") as url, AsyncClient(timeout=None) as browser:
+        with monkeypatch.context() as frozen:
+            now = loop.time()
+            frozen.setattr(loop, "time", lambda: now)
+            place = urlsplit(url)
+            silent = [await asyncio.open_connection(place.hostname, place.port) for _ in range(3)]
+            silent[-1][1].write(b"GET /login HTTP/1.1\r\nHost: ")
+            await has_read.wait()  # Closing a socket that has unread data would reset the connection.
+            now += 9.9
+            assert (await browser.get(f"{url}/login")).status_code == 503
+            now += 0.2
+            for reader, writer in silent:
                 assert await reader.read() == b""
-            writer.close()
-        monkeypatch.setattr(server, "REQUEST_TIMEOUT_S", 60)  # a busy machine can take 0.1 s to send a request
-        for _ in range(2):
-            assert (await browser.get(f"{url}/login")).status_code == 200
+                writer.close()
+            for _ in range(2):
+                assert (await browser.get(f"{url}/login")).status_code == 200

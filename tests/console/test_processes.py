@@ -69,6 +69,7 @@ def test_console_starts_restarts_on_the_same_port_and_stops_with_the_broker(tmp_
         (console,) = consoles(broker.process.pid)
         os.kill(console, signal.SIGKILL)
         assert get(url)[0] == 200  # the connection waits for the restarted console
+        # The first page waits only briefly for the broker. `test_limits.py` tests both outcomes.
         wait_until(lambda: topic in get(url)[1], "the restarted console lists the topic")
         (again,) = consoles(broker.process.pid)
         assert again != console
