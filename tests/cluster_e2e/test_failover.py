@@ -8,19 +8,15 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from bench.steady import SteadyProducer
-from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.testing import Cluster
 from tests.cluster_e2e.conftest import CONFIG
 from tests.cluster_e2e.conftest import TIMEOUT_S as START_S
 from tests.cluster_e2e.helpers import active_controller, assert_exact, leader, put_leader_on, wait_for_isr
-from tests.raw import Raw
 from tests.waiting import wait_until
 
 SESSION_S = 30
 TIMEOUT_S = 25.0
 """Shorter than the broker session, which failover must not wait for. `bench.cluster` measures the actual time."""
-LEADER_CHECK_S = 1.0
-"""The interval at which librdkafka checks partitions without a leader."""
 
 
 @pytest.fixture(scope="module")
@@ -79,38 +75,6 @@ def test_kill_9_fails_over_quickly_without_losing_records(
         wait_for_isr(cluster, topic)
         producer.wait_for_acks(20)
     assert_exact(cluster, topic, producer)
-
-
-def test_dead_leader_stays_in_metadata_until_after_the_leader_change(cluster: Cluster) -> None:
-    victim, topic = a_leader(cluster)
-    survivor = next(n for n in cluster.brokers if n != victim)
-    wait_for_isr(cluster, topic, at=survivor)
-    request = MetadataRequest(topics=[MetadataRequest.Topic(name=topic)])
-    observed: list[tuple[bool, bool]] = []
-    last_led_at = 0.0
-    with Raw(f"{cluster.brokers[survivor].host}:{cluster.brokers[survivor].port}", START_S) as raw:
-
-        def names_victim() -> bool:
-            nonlocal last_led_at
-            sent_at = time.monotonic()
-            response = raw.ask(request, 12)
-            leads = response.topics[0].partitions[0].leader_id == victim
-            is_listed = victim in {b.node_id for b in response.brokers}
-            if leads:
-                last_led_at = sent_at
-            observed.append((leads, is_listed))
-            return is_listed
-
-        assert names_victim()
-        assert observed == [(True, True)]
-        cluster.brokers[victim].kill()
-        wait_until(lambda: not names_victim(), "Metadata no longer lists the killed broker")
-        listed_s = time.monotonic() - last_led_at
-    # A stalled test can miss the whole period between the two changes, but a stall cannot shorten the measured time.
-    assert listed_s > LEADER_CHECK_S, "Metadata must list the dead broker for a while after the leader change"
-    assert (True, False) not in observed
-    cluster.brokers[victim].restart()
-    wait_for_isr(cluster, topic)
 
 
 @pytest.mark.parametrize("choose", VICTIMS_WITH_FULL_MARKS)

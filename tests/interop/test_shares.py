@@ -208,25 +208,22 @@ class Worker(threading.Thread):
         super().__init__(daemon=True)
         self._member = member
         self._is_done = is_done
-        self.taken: list[tuple[float, DeliveredRecord]] = []
-        self.confirmed: dict[str, float] = {}
+        self.taken: list[DeliveredRecord] = []
+        self.confirmed: list[str] = []
         self.in_doubt: set[str] = set()
         """The values whose commit failed. The broker may still have stored the acknowledgement."""
 
     def run(self) -> None:
         while not self._is_done.is_set():
-            # A time taken after the poll could be later than another member's commit of a valid redelivery.
-            started = time.monotonic()
             taken = self._member.poll(200)
-            self.taken += [(started, record) for record in taken]
+            self.taken += taken
             if not taken:
                 continue
             self._member.acknowledge("ACCEPT", *values(taken))
             errors = self._member.commit()
-            now = time.monotonic()
             for record in taken:
                 if not any(place.endswith(f"-{record.partition}") for place in errors):
-                    self.confirmed.setdefault(record.value, now)
+                    self.confirmed.append(record.value)
                 else:
                     self.in_doubt.add(record.value)
 
@@ -269,12 +266,10 @@ def test_broker_failure_neither_loses_nor_redelivers_accepted_records(client: Cl
             worker.join(TIMEOUT_S)
         for member in members:
             member.close()
-    confirmed: dict[str, float] = {}
-    for worker in workers:
-        for value, when in worker.confirmed.items():
-            confirmed[value] = min(when, confirmed.get(value, when))
-    deliveries = [(when, record) for worker in workers for when, record in worker.taken if record.value in confirmed]
-    late = [record for when, record in deliveries if when > confirmed[record.value] + 0.05]
-    times = Counter(record.value for worker in workers for _, record in worker.taken)
-    assert not late, f"{len(late)} accepted records were redelivered, for example {late[:5]}"
+    # Members accept every delivery, so a record that was redelivered after a successful commit is committed twice. The
+    # time of a poll proves nothing, because a client can return records that it fetched before the failover.
+    commits = Counter(value for worker in workers for value in worker.confirmed)
+    repeated = [value for value, times in commits.items() if times > 1]
+    assert not repeated, f"{len(repeated)} accepted records were redelivered, for example {repeated[:5]}"
+    times = Counter(record.value for worker in workers for record in worker.taken)
     assert max(times.values()) <= 5
