@@ -1,9 +1,8 @@
-"""Idempotent producing to real brokers: ordering, duplicates and outcomes when leaders crash or hang."""
+"""Idempotent producing to a simulated cluster: ordering, duplicates and outcomes when leaders crash or hang."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
 import pytest
@@ -14,37 +13,20 @@ from blumfeld.client.errors import RequestFailed
 from blumfeld.client.producer.idempotence import DeliveryStatus
 from blumfeld.client.producer.sender import Sender
 from blumfeld.client.producing import IdempotentProducer, Message, Outcome, Producer
-from blumfeld.env.environment import Env
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.testing import Cluster, unique_name
-from tests.cluster_e2e.helpers import wait_for_isr
+from blumfeld.protocol.messages.metadata import MetadataRequest
+from blumfeld.testing.simulation import World, simulated
+from tests.waiting import until
 
 COUNT = 3000
+CONFIG = {"min.insync.replicas": "2"}
+TOPIC = "orders"
 
 
-@pytest.fixture(scope="module")
-def brokers() -> Iterator[Cluster]:
-    with Cluster(brokers=3, config={"min.insync.replicas": "2"}, timeout_s=60) as cluster:
-        yield cluster
-
-
-@pytest.fixture
-async def cluster(brokers: Cluster) -> AsyncIterator[ClusterClient]:
-    cluster = ClusterClient(Env.real(), brokers.bootstrap_servers, timeout_s=60)
-    yield cluster
-    await cluster.close()
-    for broker in brokers.brokers.values():
-        broker.resume()
-        if not broker.is_running:
-            await asyncio.to_thread(broker.restart)
-
-
-def with_short_request_timeout(cluster: ClusterClient) -> ClusterClient:
-    """Return a client that detects a paused broker quickly.
-
-    Use it only for producing: a CreateTopics request that is resent after a timeout fails with TOPIC_ALREADY_EXISTS.
-    """
-    return cluster.patient(cluster.timeout_s, request_timeout_ms=1000)
+def client_of(world: World) -> ClusterClient:
+    """Return a client that detects a paused broker within a second."""
+    env = world.universe.host("client").env()
+    return ClusterClient(env, world.bootstrap_servers, timeout_s=60, request_timeout_ms=1000)
 
 
 async def read(cluster: ClusterClient, topic: str) -> list[Consumed]:
@@ -70,14 +52,15 @@ def assert_log_matches_outcomes(records: list[Consumed], outcomes: list[Outcome]
             assert number not in values
 
 
-async def test_records_with_the_same_key_stay_in_order(cluster: ClusterClient) -> None:
-    topic = unique_name("topic")
-    await cluster.create_topic(topic, 3)
+@simulated(brokers=1)
+async def test_records_with_the_same_key_stay_in_order(world: World) -> None:
+    cluster = client_of(world)
+    await cluster.create_topic(TOPIC, 3)
     producer = IdempotentProducer(cluster, batch_bytes=1000)
-    waits = [await producer.post(topic, Message(str(n).encode(), key=str(n % 7).encode())) for n in range(COUNT)]
+    waits = [await producer.post(TOPIC, Message(str(n).encode(), key=str(n % 7).encode())) for n in range(COUNT)]
     await producer.flush()
     assert {wait.result().status for wait in waits} == {DeliveryStatus.ACKNOWLEDGED}
-    records = await read(cluster, topic)
+    records = await read(cluster, TOPIC)
     assert len(records) == COUNT
     for key in {record.key for record in records}:
         numbers = [int(record.value or b"") for record in records if record.key == key]
@@ -86,132 +69,146 @@ async def test_records_with_the_same_key_stay_in_order(cluster: ClusterClient) -
 
 
 @pytest.mark.parametrize("how", ["killed", "hangs"])
-async def test_leader_failure_causes_no_loss_or_duplicates(brokers: Cluster, cluster: ClusterClient, how: str) -> None:
-    topic = unique_name("topic")
-    await cluster.create_topic(topic, 1, 3)
-    producer = IdempotentProducer(with_short_request_timeout(cluster), batch_bytes=500)
+@simulated(config=CONFIG)
+async def test_leader_failure_causes_no_loss_or_duplicates(world: World, how: str) -> None:
+    cluster = client_of(world)
+    await cluster.create_topic(TOPIC, 1, 3)
+    producer = IdempotentProducer(cluster, batch_bytes=500)
     waits = []
     for number in range(COUNT):
-        waits.append(await producer.post(topic, Message(str(number).encode(), partition=0)))
+        waits.append(await producer.post(TOPIC, Message(str(number).encode(), partition=0)))
         if number == COUNT // 3:
-            leader = brokers.brokers[await leader_of(cluster, topic)]
+            leader = world.brokers[await leader_of(cluster, TOPIC)]
             if how == "killed":
                 leader.kill()
             else:
-                leader.pause()
+                leader.host.pause()
         if number % 10 == 0:
             await asyncio.sleep(0.001)
     await asyncio.wait_for(producer.flush(), 100)
-    successor = await leader_of(cluster, topic)
-    leader.resume()
-    if not leader.is_running:
-        await asyncio.to_thread(leader.restart)
-    # Until the old leader has rejoined the ISR, it may act as leader and report the ISR from before its failure.
-    await asyncio.to_thread(wait_for_isr, brokers, topic, at=successor)
+    successor = await leader_of(cluster, TOPIC)
+    world.stop_faults()
+
+    async def has_rejoined() -> bool:
+        # Until the old leader has rejoined the ISR, it may act as leader and report the ISR from before its failure.
+        response = await cluster.broker(successor, MetadataRequest(topics=[MetadataRequest.Topic(name=TOPIC)]))
+        return len(response.topics[0].partitions[0].isr_nodes) == 3
+
+    await until(has_rejoined, interval_s=0.1)
     outcomes = [wait.result() for wait in waits]
     assert {outcome.status for outcome in outcomes} == {DeliveryStatus.ACKNOWLEDGED}
-    records = await read(cluster, topic)
+    records = await read(cluster, TOPIC)
     assert len(records) == COUNT
     assert_log_matches_outcomes(records, outcomes)
     await producer.close()
 
 
+@pytest.mark.parametrize(
+    ("paused_before", "status"),
+    [("any_broker", DeliveryStatus.REJECTED), ("broker", DeliveryStatus.UNKNOWN)],
+    ids=["during the leader lookup", "during the Produce request"],
+)
+@simulated(brokers=1)
 async def test_delivery_timeout_completes_futures_and_the_producer_recovers(
-    brokers: Cluster, cluster: ClusterClient, monkeypatch: pytest.MonkeyPatch
+    world: World, monkeypatch: pytest.MonkeyPatch, paused_before: str, status: DeliveryStatus
 ) -> None:
-    topic = unique_name("topic")
-    await cluster.create_topic(topic, 1, 1)
-    client = with_short_request_timeout(cluster)
-    producer = IdempotentProducer(client, batch_bytes=100, delivery_timeout_s=4)
-    first = await (await producer.post(topic, Message(b"0", partition=0)))
-    leader = brokers.brokers[await leader_of(cluster, topic)]
-    send = client.broker
+    cluster, leader = client_of(world), world.brokers[1]
+    await cluster.create_topic(TOPIC, 1, 1)
+    producer = IdempotentProducer(cluster, batch_bytes=100, delivery_timeout_s=4)
+    first = await (await producer.post(TOPIC, Message(b"0", partition=0)))
+    send = getattr(cluster, paused_before)
 
     async def pause_and_send(*arguments: Any, **options: Any) -> Any:
-        leader.pause()  # An earlier pause could block the leader lookup until the batch expires unsent.
+        leader.host.pause()
         return await send(*arguments, **options)
 
+    started = cluster.env.clock.monotonic()
     with monkeypatch.context() as patch:
-        patch.setattr(client, "broker", pause_and_send)
-        waits = [await producer.post(topic, Message(str(number).encode(), partition=0)) for number in range(1, 20)]
-        outcomes = [first, *await asyncio.wait_for(asyncio.gather(*waits), 30)]
-    assert outcomes[1].status is DeliveryStatus.UNKNOWN
+        patch.setattr(cluster, paused_before, pause_and_send)
+        waits = [await producer.post(TOPIC, Message(str(number).encode(), partition=0)) for number in range(1, 20)]
+        outcomes = [first, *await asyncio.gather(*waits)]
+    assert cluster.env.clock.monotonic() - started == pytest.approx(4, abs=0.1)
+    assert outcomes[1].status is status
     assert DeliveryStatus.ACKNOWLEDGED not in {outcome.status for outcome in outcomes[1:]}
     with pytest.raises(RequestFailed, match="the delivery timeout expired"):
         outcomes[-1].partition_and_offset()
-    leader.resume()
+    leader.host.resume()
     while (
-        last := await (await producer.post(topic, Message(b"20", partition=0)))
+        last := await (await producer.post(TOPIC, Message(b"20", partition=0)))
     ).status is not DeliveryStatus.ACKNOWLEDGED:
         assert last.status is DeliveryStatus.REJECTED
-    assert_log_matches_outcomes(await read(cluster, topic), [*outcomes, last])
+    assert_log_matches_outcomes(await read(cluster, TOPIC), [*outcomes, last])
     await producer.close()
 
 
-async def test_rejected_record_does_not_affect_other_records(cluster: ClusterClient) -> None:
-    topic = unique_name("topic")
-    await cluster.create_topic(topic, 1, configs={"max.message.bytes": "1000"})
+@simulated(brokers=1)
+async def test_rejected_record_does_not_affect_other_records(world: World) -> None:
+    cluster = client_of(world)
+    await cluster.create_topic(TOPIC, 1, configs={"max.message.bytes": "1000"})
     producer = IdempotentProducer(cluster, batch_bytes=100)
-    await (await producer.post(topic, Message(b"0", partition=0)))
+    await (await producer.post(TOPIC, Message(b"0", partition=0)))
     waits = [
-        await producer.post(topic, Message(b"9" * 2000 if number % 4 == 2 else str(number).encode(), partition=0))
+        await producer.post(TOPIC, Message(b"9" * 2000 if number % 4 == 2 else str(number).encode(), partition=0))
         for number in range(1, 20)
     ]
     outcomes = await asyncio.wait_for(asyncio.gather(*waits), 30)
     rejected = [outcome.error for outcome in outcomes if outcome.status is DeliveryStatus.REJECTED]
     assert [error.code for error in rejected if isinstance(error, RequestFailed)] == [ErrorCode.MESSAGE_TOO_LARGE] * 5
-    records = await read(cluster, topic)
+    records = await read(cluster, TOPIC)
     assert [int(record.value or b"") for record in records] == [0, *(n for n in range(1, 20) if n % 4 != 2)]
     await producer.close()
 
 
 @pytest.mark.parametrize("message", [Message(b"x", timestamp=1 << 80), Message("text")])  # type: ignore[arg-type]
-async def test_unencodable_record_is_rejected_immediately(cluster: ClusterClient, message: Message) -> None:
-    topic = unique_name("topic")
-    await cluster.create_topic(topic, 1, 1)
+@simulated(brokers=1)
+async def test_unencodable_record_is_rejected_immediately(world: World, message: Message) -> None:
+    cluster = client_of(world)
+    await cluster.create_topic(TOPIC, 1, 1)
     message.partition = 0
     with pytest.raises(Exception) as rejected:
-        await asyncio.wait_for(Producer(cluster).append(topic, 0, [message], now_ms=1), 30)
+        await asyncio.wait_for(Producer(cluster).append(TOPIC, 0, [message], now_ms=1), 30)
     assert not isinstance(rejected.value, TimeoutError)
     producer = IdempotentProducer(cluster)
-    waits = [await producer.post(topic, one) for one in (message, Message(b"good", partition=0))]
+    waits = [await producer.post(TOPIC, one) for one in (message, Message(b"good", partition=0))]
     await asyncio.wait_for(producer.flush(), 30)
     assert waits[0].result().status is DeliveryStatus.REJECTED
-    last = await (await producer.post(topic, Message(b"good", partition=0)))
+    last = await (await producer.post(TOPIC, Message(b"good", partition=0)))
     assert last.status is DeliveryStatus.ACKNOWLEDGED
     await producer.close()
 
 
-async def test_buffer_is_bounded_and_close_completes_pending_futures(brokers: Cluster, cluster: ClusterClient) -> None:
-    topic = unique_name("topic")
-    await cluster.create_topic(topic, 1, 1)
+@simulated(brokers=1)
+async def test_buffer_is_bounded_and_close_completes_pending_futures(world: World) -> None:
+    cluster = client_of(world)
+    await cluster.create_topic(TOPIC, 1, 1)
     producer = IdempotentProducer(cluster, batch_bytes=100, buffer_bytes=1000)
-    await producer.post(topic, Message(b"0", partition=0))
-    leader = brokers.brokers[await leader_of(cluster, topic)]
-    leader.pause()
+    await producer.post(TOPIC, Message(b"0", partition=0))
+    leader = world.brokers[await leader_of(cluster, TOPIC)]
+    leader.host.pause()
     waits: list[asyncio.Future[Outcome]] = []
 
     async def produce_forever() -> None:
         while True:
-            waits.append(await producer.post(topic, Message(b"x" * 100, partition=0)))
+            waits.append(await producer.post(TOPIC, Message(b"x" * 100, partition=0)))
 
     with pytest.raises(TimeoutError):
         await asyncio.wait_for(produce_forever(), 1)
     assert 3 < len(waits) < 10
     await producer.close()
     assert all(wait.result().status is not DeliveryStatus.ACKNOWLEDGED for wait in waits)
-    leader.resume()
+    leader.host.resume()
 
 
-async def test_cancelled_append_stops_the_sender(brokers: Cluster, cluster: ClusterClient) -> None:
-    topic = unique_name("topic")
-    await cluster.create_topic(topic, 1, 1)
-    leader = brokers.brokers[await leader_of(cluster, topic)]
-    leader.pause()
+@simulated(brokers=1)
+async def test_cancelled_append_stops_the_sender(world: World) -> None:
+    cluster = client_of(world)
+    await cluster.create_topic(TOPIC, 1, 1)
+    leader = world.brokers[await leader_of(cluster, TOPIC)]
+    leader.host.pause()
     delivery = Sender(cluster)
     with pytest.raises(TimeoutError):
-        await asyncio.wait_for(Producer(cluster, delivery).append(topic, 0, [Message(b"x")], now_ms=1), 0.3)
+        await asyncio.wait_for(Producer(cluster, delivery).append(TOPIC, 0, [Message(b"x")], now_ms=1), 0.3)
     await asyncio.sleep(0.05)
     assert not delivery._tasks
     assert not delivery._states
-    leader.resume()
+    leader.host.resume()
