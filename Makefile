@@ -11,28 +11,31 @@ CONSTRAINTS ?= constraints.txt
 
 .PHONY: help constraints docs run test test-system test-interop test-full test-install test-containers smoke check check-platforms accidents bench bench-cluster chaos churn fuzz sim sim-cluster sim-groups sim-raft sim-shares sim-storage sim-transactions clean venv
 
-venv: $(VENV)/.installed
+venv: $(VENV)/.installed  ## install all extras and the development tools
 
-$(VENV)/.installed: pyproject.toml blumfeld/kernel/source.py $(CONSTRAINTS)
+$(VENV)/.installed: EXTRAS := [dev]
+$(VENV)/.installed $(VENV)/.installed-broker: pyproject.toml blumfeld/kernel/source.py $(CONSTRAINTS)
 	@$(PYTHON) -c 'import sys; sys.exit(0 if sys.version_info >= (3, 11) else "Python 3.11 or newer is needed: make PYTHON=python3.12 …")'
 	test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check $(addprefix --constraint ,$(CONSTRAINTS)) --editable '.[dev]'
+	$(BIN)/python -m pip install --quiet --disable-pip-version-check $(addprefix --constraint ,$(CONSTRAINTS)) --editable '.$(EXTRAS)'
 	touch $@
 
 help:  ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-18s %s\n", $$1, $$2 }' Makefile
 
-constraints:  ## pin the newest versions of all development dependencies in constraints.txt
+# pip resolves for one interpreter only. uv resolves for every Python from 3.11.0 on, and keeps the existing pins.
+constraints:  ## update constraints.txt from pyproject.toml (ARGS=--upgrade pins the newest versions)
 	set -e; scratch=$$(mktemp -d); trap 'rm -rf "$$scratch"' EXIT; $(PYTHON) -m venv "$$scratch"; \
-	"$$scratch/bin/python" -m pip install --quiet --disable-pip-version-check --editable '.[dev]'; \
-	{ echo '# Versions for development and CI, written by `make constraints`.'; \
-	  "$$scratch/bin/python" -m pip freeze --exclude-editable; } > constraints.txt
+	"$$scratch/bin/python" -m pip install --quiet --disable-pip-version-check uv; \
+	"$$scratch/bin/uv" pip compile pyproject.toml --extra dev --universal --python-version 3.11.0 --quiet \
+	  --no-annotate --custom-compile-command 'make constraints' --output-file constraints.txt $(ARGS)
 
 docs: venv  ## regenerate the reference pages that are derived from the code
 	$(BIN)/python -m blumfeld.config.document > docs/reference/configuration.md
 	$(BIN)/python docs/generate.py
 
-run: venv  ## start one broker on 127.0.0.1:9092 (ARGS="--port 0")
+# A broker needs no extras or development tools. If they are installed already, they are kept up to date.
+run: $(or $(wildcard $(VENV)/.installed),$(VENV)/.installed-broker)  ## start one broker on 127.0.0.1:9092 (ARGS="--port 0")
 	$(BIN)/blumfeld up --own-foreground $(ARGS)
 
 PYTEST := $(BIN)/python -m pytest -n $(TEST_WORKERS) --dist worksteal
