@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import json
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
-
-from tests.promise.surface import surface
 
 RELEASES = sorted(Path(__file__).parent.glob("surface-*.json"))
 
@@ -15,7 +15,7 @@ RELEASES = sorted(Path(__file__).parent.glob("surface-*.json"))
 @pytest.mark.slow
 def test_nothing_was_removed_and_no_argument_became_required() -> None:
     """This is one test because every xdist worker would collect the interface again for a shared fixture."""
-    today = surface()
+    today = json.loads(subprocess.check_output([sys.executable, "-m", "tests.promise.surface"]))
     broken = []
     for path in RELEASES:
         released = json.loads(path.read_text(encoding="utf-8"))
