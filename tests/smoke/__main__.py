@@ -43,7 +43,7 @@ def require(*programs: str) -> None:
 
 def requirements(*extras: str) -> list[str]:
     """Return the requirements of the extras, or those of the package itself if no extra is given."""
-    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
     return [item for extra in extras for item in project["optional-dependencies"][extra]] or project["dependencies"]
 
 
@@ -53,7 +53,7 @@ def lowest(items: list[str]) -> list[str]:
 
 def new_environment(directory: Path, python: str = sys.executable) -> Path:
     run(python, "-m", "venv", "--without-pip", directory / "venv")
-    return directory / "venv/bin/python"
+    return directory / ("venv/Scripts/python.exe" if os.name == "nt" else "venv/bin/python")
 
 
 def run_tests(directory: Path, suite: str, *python: object, **options: Any) -> None:
@@ -99,6 +99,13 @@ def latest(directory: Path, wheel: Path) -> None:
     python = new_environment(directory)
     pip("install", f"{ROOT}[{','.join(EXTRAS)}]", "pytest", *TEST_TOOLS, python=python, BLUMFELD_KERNEL="compiled")
     run(python, "-I", "-c", "from blumfeld.kernel import IS_COMPILED; assert IS_COMPILED")
+    run_tests(directory, "every_platform", python)
+
+
+def native(directory: Path, wheel: Path) -> None:
+    """The pure Python wheel with this Python and the newest dependencies. It also runs on macOS and Windows."""
+    python = new_environment(directory)
+    pip("install", f"{wheel}[{','.join(EXTRAS)}]", "pytest", *TEST_TOOLS, python=python)
     run_tests(directory, "every_platform", python)
 
 
@@ -154,7 +161,7 @@ def adapt_to_wine_8(base: Path) -> None:
     run("ld", "-m", "i386pep", "--shared", "-e", "0", "-o", "bcryptprimitives.dll", "b.obj", "b.def", cwd=base)
 
 
-VARIANTS: dict[str, Callable[[Path, Path], None]] = {f.__name__: f for f in (minimal, latest, conda, wine)}
+VARIANTS: dict[str, Callable[[Path, Path], None]] = {f.__name__: f for f in (minimal, latest, native, conda, wine)}
 
 
 def main(names: list[str]) -> None:
