@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import signal
 from collections.abc import Generator
 from contextlib import suppress
@@ -23,8 +24,19 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--require-java", action="store_true", help="Fail tests that need Java instead of skipping them")
 
 
-@pytest.hookimpl(tryfirst=True)
-def pytest_collection(session: pytest.Session) -> None:
+@pytest.hookimpl(wrapper=True)
+def pytest_collection(session: pytest.Session) -> Generator[None, object, object]:
+    """Keep the garbage collector away from the modules and tests, which live until the end of the run."""
+    gc.disable()
+    try:
+        _import_share_of_modules(session)
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
+
+
+def _import_share_of_modules(session: pytest.Session) -> None:
     """Import a different share of the test modules in each xdist worker, so that each module is compiled only once."""
     worker: dict[str, str] | None = getattr(session.config, "workerinput", None)
     if worker is None or session.config.args != session.config.getini("testpaths"):

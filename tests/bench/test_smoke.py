@@ -37,6 +37,7 @@ def rows(output: str, column: int = 3) -> dict[str, str]:
     return {row[1]: row[column] for row in cells[2:]}
 
 
+@pytest.mark.slow
 def test_broker_benchmark_fills_every_row(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(broker, "SETTLE_S", 0.05)
     monkeypatch.setattr(broker, "PAUSE_S", 0.0)
@@ -54,6 +55,7 @@ def test_topics_benchmark_fills_every_row(capsys: pytest.CaptureFixture[str], mo
     assert all(found.values())
 
 
+@pytest.mark.slow
 def test_neighbours_benchmark_fills_every_row(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -75,6 +77,7 @@ def test_cluster_benchmark_fills_every_row(capsys: pytest.CaptureFixture[str], m
     assert all(found.values())
 
 
+@pytest.mark.interop
 @pytest.mark.full
 @pytest.mark.skipif(shutil.which("go") is None, reason="the load generator requires Go")
 def test_workloads_benchmark_fills_every_row_for_both_checkouts(capsys: pytest.CaptureFixture[str]) -> None:
@@ -95,6 +98,7 @@ def test_background_benchmark_fills_every_row(capsys, monkeypatch):
     assert all(found.values())
 
 
+@pytest.mark.slow
 def test_scale_benchmark_fills_every_row(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(scale, "SETTLE_S", 0.0)
     monkeypatch.setattr(scale, "VICTIMS", {"a broker": False})
@@ -105,6 +109,7 @@ def test_scale_benchmark_fills_every_row(capsys: pytest.CaptureFixture[str], mon
     assert all(found.values())
 
 
+@pytest.mark.slow
 def test_transactions_benchmark_fills_every_row(capsys: pytest.CaptureFixture[str]) -> None:
     assert transactions.main(["--alone", "--rounds", "1", "--seconds", "0.05"]) == 0
     found = rows(capsys.readouterr().out)

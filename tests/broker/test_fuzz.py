@@ -25,6 +25,7 @@ HANDSHAKE_FRAMES = 500
 SEED = 1
 
 
+@pytest.mark.slow
 def test_broker_serves_valid_requests_after_each_mutated_frame(tmp_path: Path) -> None:
     if not Path("/proc/self/status").exists():
         pytest.skip("the memory of a process is read from /proc")
@@ -41,6 +42,7 @@ def test_controller_survives_mutated_frames() -> None:
     assert tally.reached * 2 >= tally.sent == CONTROLLER_FRAMES
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fuzz_door", [fuzz_sasl, fuzz_tls])
 def test_mutated_sasl_and_tls_handshakes_do_not_bypass_authentication(
     fuzz_door: Callable[..., FuzzStats], tmp_path: Path

@@ -29,6 +29,7 @@ def test_immediately_closed_connection_suggests_tls_or_sasl() -> None:
     assert f"`blumfeld doctor {address}` to see which settings" in message
 
 
+@pytest.mark.slow
 def test_unreachable_advertised_address_is_reported(tmp_path: Path) -> None:
     ready = tmp_path / "ready.json"
     port = free_port("127.0.0.1")

@@ -23,9 +23,10 @@ blumfeld() {
 """The reader runs `blumfeld up` in a second terminal, and stops it before the next `blumfeld up`."""
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not has_network_namespaces(), reason="the examples use port 9092, so they need a network namespace")
 @pytest.mark.timeout(SHELL_TIMEOUT_S + 30)
-@pytest.mark.parametrize("page", ["command-line.md", "security.md"])
+@pytest.mark.parametrize("page", [pytest.param("command-line.md", marks=pytest.mark.readme), "security.md"])
 def test_shell_examples_run_as_printed(page: str, tmp_path: Path) -> None:
     steps = list(shell_steps((GUIDES / page).read_text()))
     assert any(step.output for step in steps)

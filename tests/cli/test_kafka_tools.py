@@ -50,6 +50,7 @@ def tools(tmp_path_factory: pytest.TempPathFactory, kafka_broker: Cluster) -> To
     return Tools(root, kafka_broker.bootstrap_servers)
 
 
+@pytest.mark.slow
 def test_kafka_topics_creates_lists_describes_and_deletes(tools: Tools) -> None:
     name = unique_name("made.by")
     create = f"kafka-topics --create --if-not-exists --bootstrap-server $B --topic {name}"
@@ -100,6 +101,7 @@ def test_unsupported_option_is_rejected(tools: Tools) -> None:
     assert "unrecognized arguments: --group g" in refused.stderr
 
 
+@pytest.mark.slow
 def test_entrypoint_runs_up_options_blumfeld_commands_and_other_programs(tools: Tools) -> None:
     start = "./usr/local/bin/container-entrypoint"
     name = unique_name("entry")

@@ -8,6 +8,7 @@ import pytest
 from confluent_kafka import Consumer, Producer
 
 from blumfeld.testing import Cluster
+from blumfeld.testing.faults import take_unfired
 
 ACLS = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -43,6 +44,7 @@ def test_faults_do_not_affect_replication(cluster: Cluster) -> None:
         assert (rejected.times, unread.times) == (1, 0)
         assert {fault["broker"] for fault in cluster.faults()} == {1, 2, 3}
         assert cluster.kafka.isr(orders) == [1, 2, 3]
+    assert take_unfired() == [unread]
     produced = cluster.requests(api="produce", client_id="waiter")
     assert [(request.broker, request.errors) for request in produced] == [
         (leader, []),

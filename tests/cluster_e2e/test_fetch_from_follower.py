@@ -73,6 +73,7 @@ def fetching_from(cluster: Cluster, name: str, broker: int) -> Callable[[], bool
     return lambda: last_read_from(cluster, name) == broker
 
 
+@pytest.mark.slow
 def test_consumer_fetches_from_its_rack_and_survives_that_brokers_death(cluster: Cluster) -> None:
     topic = put_leader_on(cluster, 1)
     wait_for_isr(cluster, topic)

@@ -89,6 +89,7 @@ class PythonMember:
         self._thread.join(30)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", ["killed", "stopped"])
 @pytest.mark.parametrize("kind", [ConfluentMember, PythonMember])
 def test_group_survives_coordinator_failover(cluster: Cluster, kind: Any, how: str) -> None:

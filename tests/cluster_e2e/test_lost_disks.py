@@ -92,6 +92,7 @@ def values(kafka: Kafka, topic: str, partition: int = 0) -> list[bytes | None]:
     return [record.value for record in kafka.consume(topic, partition=partition)]
 
 
+@pytest.mark.slow
 def test_survivors_lead_after_all_brokers_are_killed_and_one_volume_is_wiped(tmp_path: Path) -> None:
     config = {"min.insync.replicas": "2", **SHORT_SESSIONS}
     with Cluster(3, data=tmp_path, config=config, timeout_s=TIMEOUT_S) as cluster:
@@ -130,6 +131,7 @@ def test_a_survivor_leads_after_a_clean_stop_and_the_loss_of_the_last_leader(nod
         assert values(kafka, "orders") == VALUES
 
 
+@pytest.mark.slow
 def test_a_stale_survivor_needs_the_logged_command(nodes: Nodes) -> None:
     nodes.start(CONTROLLER, "1", "2")
     with nodes.client("2") as kafka:
@@ -151,6 +153,7 @@ def test_a_stale_survivor_needs_the_logged_command(nodes: Nodes) -> None:
         nodes.wait_for_log(CONTROLLER, text)
 
 
+@pytest.mark.slow
 def test_an_unclean_election_recreates_single_replicas_after_a_disk_is_replaced(nodes: Nodes) -> None:
     def has_coordinator() -> bool:
         response = ask(nodes.ports["1"], FindCoordinatorRequest(key_type=0, coordinator_keys=["billing"]))
@@ -173,6 +176,7 @@ def test_an_unclean_election_recreates_single_replicas_after_a_disk_is_replaced(
         assert kafka.committed("billing") == {}
 
 
+@pytest.mark.slow
 def test_a_frozen_broker_does_not_take_its_id_back_from_a_copy_of_its_disk(nodes: Nodes) -> None:
     nodes.sessions = SHORT_SESSIONS  # the copy can register only after the frozen broker's session has expired
     nodes.start(CONTROLLER, "1")

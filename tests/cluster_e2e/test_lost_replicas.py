@@ -29,6 +29,7 @@ def flip_a_bit(path: Path) -> None:
         file.write(b"s")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("is_killed", "min_isr"),
     [

@@ -25,6 +25,7 @@ def test_acks_all_succeeds_with_one_broker_down(cluster: Cluster) -> None:
     wait_for_isr(cluster, topic)
 
 
+@pytest.mark.slow
 def test_acks_all_is_rejected_below_the_topics_min_isr(cluster: Cluster) -> None:
     topic = put_leader_on(cluster, 1, config={"min.insync.replicas": "3"})
     cluster.kafka.produce(topic, b"three in sync")
@@ -43,6 +44,7 @@ def test_acks_all_is_rejected_below_the_topics_min_isr(cluster: Cluster) -> None
     assert [r.value for r in cluster.kafka.consume(topic)] == [b"three in sync", b"one is enough"]
 
 
+@pytest.mark.slow
 def test_two_brokers_down_acknowledges_nothing_and_loses_nothing(cluster: Cluster) -> None:
     topic = put_leader_on(cluster, 1)
     cluster.kafka.produce(topic, b"before")

@@ -22,6 +22,7 @@ def with_free_ports(text: str) -> str:
     return re.sub(r"\b9\d9[23]\b", lambda found: str(ports[found[0]]), text)
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform == "win32" or shutil.which("bash") is None, reason="the guide uses bash")
 @pytest.mark.timeout(SHELL_TIMEOUT_S + 30)
 def test_every_command_of_the_operations_guide_works_as_printed(tmp_path: Path) -> None:

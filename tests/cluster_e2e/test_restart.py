@@ -14,6 +14,7 @@ from tests.cluster_e2e.helpers import assert_exact, wait_for_isr
 TIMEOUT_S = 20.0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM], ids=["kill -9", "stop"])
 def test_the_whole_cluster_restarts(cluster: Cluster, number: signal.Signals) -> None:
     topic = cluster.kafka.topic(partitions=1)

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import pytest
+
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.producing import Message, Producer
 from blumfeld.console.active_faults import _from_cluster_fault, _from_request_fault, merge_nodes
 from blumfeld.console.control import Controls
 from blumfeld.env.environment import Env
 from blumfeld.testing import Cluster, Kafka
+from blumfeld.testing.faults import take_unfired
 from tests.console.surfer import Surfer
 
 
@@ -65,10 +68,11 @@ async def test_fault_is_shown_on_every_page_until_it_is_removed(kafka_broker: Cl
         assert page.soup.select_one("#state form") is None
         kafka.produce(topic, "two coffees")
     async with Surfer(kafka.bootstrap_servers, controls=controls, is_read_only=True) as surfer:
-        with kafka_broker.fault("produce", delay=1, topic=topic):
+        with kafka_broker.fault("produce", delay=1, topic=topic) as shown:
             page = await surfer.get("/faults")
             assert "delayed by 1 s" in page.text
             assert page.soup.select("form button") == []
+    assert take_unfired() == [shown]
 
 
 async def test_fault_actions_are_rejected_without_control_ports(surfer: Surfer) -> None:
@@ -79,6 +83,7 @@ async def test_fault_actions_are_rejected_without_control_ports(surfer: Surfer) 
         assert (page.status, "no control ports are available" in page.main) == (400, True), path
 
 
+@pytest.mark.slow
 async def test_clock_and_snapshots_of_several_brokers() -> None:
     with Cluster(brokers=3) as cluster:
         kafka = cluster.kafka

@@ -35,6 +35,7 @@ def test_cluster_changes_are_described() -> None:
         assert list(describe_change(what)) == words
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("default_page_wait")
 async def test_replicas_page_shows_leader_failover() -> None:
     with Cluster(brokers=3) as cluster:

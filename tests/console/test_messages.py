@@ -51,6 +51,7 @@ async def follow(surfer: Surfer, page: Page, most: int = 1000) -> list[str]:
     return found
 
 
+@pytest.mark.slow
 async def test_records_are_listed_newest_first_or_from_a_chosen_position(surfer: Surfer, kafka: Kafka) -> None:
     name = kafka.topic(partitions=3)
     for number in range(250):
@@ -181,6 +182,7 @@ async def test_hostile_records_are_escaped_and_exported_intact(surfer: Surfer, k
             assert cell[:1] not in ("+", "-") or cell.lstrip("+-").replace(".", "").isdecimal()
 
 
+@pytest.mark.slow
 async def test_large_records_are_truncated_on_pages_but_downloaded_whole(surfer: Surfer, kafka: Kafka) -> None:
     name = kafka.topic(config={"max.message.bytes": "20000000"})
     text, noise = b'=1+1,"' + b"x" * 10_000_000, b"\xff\x00" * 5_000_000

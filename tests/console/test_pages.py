@@ -16,6 +16,7 @@ from tests.cli.shell import commit
 from tests.console.surfer import ORIGIN, Surfer
 
 
+@pytest.mark.slow
 async def test_topic_is_created_expanded_and_deleted(surfer: Surfer, kafka: Kafka) -> None:
     name = unique_name("console")
     form = await surfer.get("/new-topic")
@@ -151,6 +152,7 @@ async def test_topic_list_shows_consumer_lag(surfer: Surfer, kafka: Kafka, kafka
     assert kafka_group in (await surfer.get(f"/topics/{name}/delete")).main
 
 
+@pytest.mark.slow
 async def test_read_only_mode_and_csrf_checks_reject_changes(kafka_broker: Cluster, kafka: Kafka) -> None:
     name = kafka.topic()
     url = f"/topics/{name}/delete"

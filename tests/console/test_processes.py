@@ -59,6 +59,7 @@ def consoles(of: int) -> list[int]:
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="finds the console's process by /proc")
 def test_console_starts_restarts_on_the_same_port_and_stops_with_the_broker(tmp_path: Path) -> None:
     with running(tmp_path, "--console=0") as broker:
@@ -91,6 +92,7 @@ def test_console_of_a_secured_cluster_requires_a_password(tmp_path: Path) -> Non
         del os.environ["BLUMFELD_CONSOLE_PASSWORD"]
 
 
+@pytest.mark.slow
 def test_standalone_console_connects_to_a_running_cluster(kafka_broker: Cluster, tmp_path: Path) -> None:
     servers = kafka_broker.bootstrap_servers
     file = tmp_path / "client.properties"

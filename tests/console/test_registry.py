@@ -30,6 +30,7 @@ def console(kafka: Kafka, registry: RegistryClient, **options: bool) -> Surfer:
     return Surfer(kafka.bootstrap_servers, schemas=Schemas(registry=registry), **options)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["AVRO", *(pytest.param(n, marks=pytest.mark.full) for n in ("PROTOBUF", "JSON"))])
 async def test_records_are_decoded_searched_and_produced(kafka: Kafka, registry: RegistryClient, name: str) -> None:
     topic, serde = kafka.topic(), Serde(registry)

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from blumfeld.testing.simulation import World, simulated
 from tests.console.surfer import Surfer
 
 
+@pytest.mark.slow
 @simulated(brokers=3)
 async def test_lost_broker_is_shown_on_every_page_and_blocks_none(world: World) -> None:
     env = world.universe.host("console").env()

@@ -12,6 +12,7 @@ from tests.crash.churn import Group, Member, run
 from tests.crash.churn_member import LIBRDKAFKA
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("groups", [("eager", "consumer"), ("share",)], ids=" and ".join)
 def test_groups_stay_consistent_while_members_join_and_leave(groups: tuple[str, ...]) -> None:
     run(3, seed=7, groups=groups, members=5)

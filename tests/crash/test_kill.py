@@ -126,6 +126,7 @@ def _read(cluster: Cluster, topic: str) -> dict[int, list[int]]:
     return read
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(600)  # The many restarts take long on a slow machine.
 def test_acknowledged_records_and_offsets_survive_sigkill_under_load(tmp_path: Path) -> None:
     with Cluster(data=tmp_path / "data") as cluster:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import closing
 
+import pytest
 from confluent_kafka import Consumer, KafkaException, TopicPartition
 
 from blumfeld.testing import Cluster
@@ -30,6 +31,7 @@ def commit_through(server: str, offset: int) -> bool:
         return len(consumer.list_topics(timeout=60).brokers) == 2 and commit(consumer, offset)
 
 
+@pytest.mark.slow
 def test_rewind_ignores_a_replaced_coordinator() -> None:
     with Cluster(3, config=CONFIG) as cluster:
         cluster.kafka.topic("input")

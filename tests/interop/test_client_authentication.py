@@ -222,6 +222,7 @@ NO_ERROR_MESSAGE = {(aiokafka, "OAUTHBEARER"), (kafkajs, "OAUTHBEARER")}
 """These clients treat any OAUTHBEARER response as success, and only see the connection close."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "client",
     [kafka_python, confluent, aiokafka, kafkajs, pytest.param(java, marks=pytest.mark.java)],

@@ -72,6 +72,7 @@ def test_joining_and_leaving_rebalance_partitions(client: Client, topic: str, gr
     wait_until(lambda: client.group_members(group) == 0, "the group is empty")
 
 
+@pytest.mark.slow
 def test_partitions_of_a_killed_member_are_reassigned(
     client: Client, durable_broker: Cluster, topic: str, group: str
 ) -> None:

@@ -16,6 +16,7 @@ ROOT = Path(__file__).parents[2]
 NEEDS_JAVA = "tests/coordinator/group/test_records.py::test_kafka_still_writes_these_bytes"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "code", "outcome"),
     [((), 0, "SKIPPED"), (("--require-java",), 1, "FAILED")],

@@ -91,6 +91,7 @@ async def test_aiokafka_authenticates_with_output_of_token_command(guarded: OAut
         assert (await producer.send_and_wait("payments", b"one")).offset == 0
 
 
+@pytest.mark.slow
 def test_invalid_credentials_are_rejected_and_tokens_are_not_logged(guarded: OAuthBroker) -> None:
     late = guarded.run("token", "carol", "--expires", "1ms").stdout.strip()
     other = guarded.run("topics", token=late[:-9] + "AAAAAAAAA")

@@ -108,7 +108,11 @@ def kafkajs(address: str, client_id: str, topic: str) -> float:
     return waited
 
 
-@pytest.mark.parametrize("client", [kafka_python, librdkafka, aiokafka, kafkajs], ids=lambda client: client.__name__)
+@pytest.mark.parametrize(
+    "client",
+    [kafka_python, librdkafka, aiokafka, pytest.param(kafkajs, marks=pytest.mark.interop)],
+    ids=lambda client: client.__name__,
+)
 def test_only_the_producer_over_its_quota_is_throttled(
     broker: Cluster, limit: SetQuotas, client: Callable[[str, str, str], float]
 ) -> None:

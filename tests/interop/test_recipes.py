@@ -38,6 +38,7 @@ def assert_written_once(command: str, **environment: str) -> None:
     assert [(fault["api"], fault["times"]) for fault in json.loads(output[1])] == [("PRODUCE", 1)]
 
 
+@pytest.mark.slow
 def test_curl_recipe(tmp_path: Path) -> None:
     """Only the `links/cut` line fails, because a single broker has no link to cut."""
     if shutil.which("curl") is None:
@@ -59,6 +60,7 @@ def test_curl_recipe(tmp_path: Path) -> None:
         consumer.close()
 
 
+@pytest.mark.interop
 def test_javascript_recipe(tmp_path: Path) -> None:
     modules = require_kafkajs()
     write_recipe("javascript", tmp_path / "order.js")
@@ -72,6 +74,7 @@ def test_java_recipe(tmp_path: Path) -> None:
     assert_written_once(f"java {tmp_path}/Order.java", CLASSPATH=class_path(jars))
 
 
+@pytest.mark.interop
 @pytest.mark.full
 def test_go_recipe(tmp_path: Path) -> None:
     if shutil.which("go") is None:

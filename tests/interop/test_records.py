@@ -141,6 +141,7 @@ def test_topic_is_auto_created_on_first_produce(client: Client, durable_broker: 
     assert [r.value for r in client.consume(name, [0], 1)] == [b"first"]
 
 
+@pytest.mark.slow
 def test_backlog_fetch_does_not_wait_for_unreachable_min_bytes(
     client: Client, durable_broker: Cluster, topic: str
 ) -> None:

@@ -23,7 +23,7 @@ from tests.schemas.samples import ORDERS, SAMPLES, Sample
 
 PROGRAMS = Path(__file__).parent / "registry_clients"
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.interop]
 
 
 @pytest.fixture(scope="module", params=["confluent.js", "kafkajs.js", "franz-go"])

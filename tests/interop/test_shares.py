@@ -59,6 +59,7 @@ def values(taken: list[DeliveredRecord]) -> list[str]:
     return [record.value for record in taken]
 
 
+@pytest.mark.slow
 def test_members_share_a_partition(kafka: Kafka, client: Client, group: str) -> None:
     topic = kafka.topic(unique_name("topic"), partitions=1)
     members = [client.member(kafka.bootstrap_servers, group, topic, max_poll_records=5) for _ in range(3)]
@@ -101,6 +102,7 @@ def test_only_released_records_are_redelivered_up_to_the_delivery_limit(
     member.close()
 
 
+@pytest.mark.slow
 def test_records_are_redelivered_after_acquisition_lock_expires(kafka: Kafka, client: Client, group: str) -> None:
     set_group_config(kafka.bootstrap_servers, group, share_record_lock_duration_ms=15_000)
     topic = kafka.topic(unique_name("topic"), partitions=1)
@@ -228,6 +230,7 @@ class Worker(threading.Thread):
                     self.in_doubt.add(record.value)
 
 
+@pytest.mark.slow
 def test_broker_failure_neither_loses_nor_redelivers_accepted_records(client: Client) -> None:
     count = 3_000
     with Cluster(brokers=3, timeout_s=TIMEOUT_S) as cluster:

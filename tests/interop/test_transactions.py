@@ -64,6 +64,7 @@ def start(request: pytest.FixtureRequest) -> Iterator[Start]:
             app.close()
 
 
+@pytest.mark.slow
 def test_consume_transform_produce_is_exactly_once(kafka: Kafka, start: Start) -> None:
     servers, group, name = kafka.bootstrap_servers, unique_name("group"), unique_name("app")
     source, target = kafka.topic("source-" + name), kafka.topic("target-" + name)
@@ -144,6 +145,7 @@ def test_read_committed_stops_at_open_and_skips_aborted_transactions(kafka: Kafk
     assert READERS[0](servers, topic, committed=True) == [b"before", b"later", b"plain", b"the next"]
 
 
+@pytest.mark.slow
 def test_timed_out_transaction_is_aborted(kafka: Kafka, start: Start) -> None:
     servers, name = kafka.bootstrap_servers, unique_name("app")
     topic = kafka.topic(name)

@@ -20,6 +20,7 @@ from tests.launch.dockerfile import image_environment
 from tests.raw import Raw
 
 
+@pytest.mark.slow
 def test_single_combined_node_example(services: Services) -> None:
     host, inside, controller = services.port(), services.port(), services.port()
     services.start(
@@ -44,6 +45,7 @@ def test_single_combined_node_example(services: Services) -> None:
     assert services.stop("broker") == 0
 
 
+@pytest.mark.slow
 def test_separate_controllers_and_brokers_example(services: Services) -> None:
     controllers = {f"controller-{n}": services.port() for n in (1, 2, 3)}
     voters = ",".join(f"{n}@localhost:{port}" for n, port in enumerate(controllers.values(), 1))

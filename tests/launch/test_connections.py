@@ -66,6 +66,7 @@ async def reply_id(reader: asyncio.StreamReader) -> int:
     return correlation_id
 
 
+@pytest.mark.slow
 async def test_thousand_concurrent_connections_are_served(serving: Serving) -> None:
     raise_limit()
     async with asyncio.timeout(TIMEOUT_S):
@@ -160,6 +161,7 @@ def raise_limit() -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (min(hard, 4 * CONCURRENT_CONNECTIONS), hard))
 
 
+@pytest.mark.slow
 def test_unread_fetch_responses_are_not_buffered_in_memory(tmp_path: Path) -> None:
     """Each of 16 connections requests 55 MiB (fetch.max.bytes) four times and reads only the size prefix."""
     if not Path("/proc/self/status").exists():

@@ -151,6 +151,7 @@ def in_sync(kafka: Kafka, topic: str, partition: int) -> bool:
     return kafka.isr(topic, partition) == [1, 2, 3]
 
 
+@pytest.mark.slow
 def test_compose_environments_form_a_three_broker_cluster(local: Local) -> None:
     with Kafka(",".join(local.all_at("9094")), timeout_s=TIMEOUT_S) as kafka:
         topic = kafka.topic(partitions=3)
@@ -164,6 +165,7 @@ def test_compose_environments_form_a_three_broker_cluster(local: Local) -> None:
         assert len(kafka.consume(topic)) == 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_command", [True, pytest.param(False, marks=pytest.mark.full)])
 def test_compose_registry_serves_the_cluster_and_passes_the_health_check(
     local: Local, tmp_path: Path, has_command: bool
@@ -190,6 +192,7 @@ def test_compose_registry_serves_the_cluster_and_passes_the_health_check(
     assert registry.returncode == 0
 
 
+@pytest.mark.slow
 def test_health_check_passes_only_for_a_running_node(local: Local) -> None:
     check = json.loads(dict(dockerfile())["HEALTHCHECK"].partition("CMD")[2])
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
+import pytest
+
 from blumfeld.broker.dynamic_config.controller_loggers import with_log_levels
 from blumfeld.cluster.metadata.configs import ConfigResourceType
 from blumfeld.protocol.errors import ErrorCode
@@ -25,6 +27,7 @@ def set_level(raw, node, level):
     return raw.ask(Alter(resources=[resource], validate_only=False), 1).responses[0].error_code
 
 
+@pytest.mark.slow
 def test_every_controller_describes_credentials_and_changes_its_log_levels(tmp_path):
     with Trio(tmp_path, ("PLAINTEXT", "CONTROLLER"), {}) as trio:
         trio.format("--add-scram", "SCRAM-SHA-256=[name=alice,password=secret]")

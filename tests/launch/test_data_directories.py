@@ -33,6 +33,7 @@ def assert_serves(data: Path, root: Path, *values: bytes) -> None:
 # Failures at start-up
 
 
+@pytest.mark.slow
 def test_locked_directory_is_rejected_and_its_broker_keeps_running(tmp_path: Path) -> None:
     data = tmp_path / "data"
     with running(tmp_path, "--data", str(data)) as broker:
@@ -49,6 +50,7 @@ def test_locked_directory_is_rejected_and_its_broker_keeps_running(tmp_path: Pat
     assert_serves(data, tmp_path, b"still here")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["cluster.id", "node.id"])
 def test_directory_of_another_cluster_or_node_is_rejected(tmp_path: Path, name: str) -> None:
     data = create_data_directory(tmp_path)
@@ -97,6 +99,7 @@ def test_disk_too_small_for_a_new_broker_fails_the_start(tmp_path: Path, size: s
     assert f"{tmp_path}/disk" in output.splitlines()[-1]
 
 
+@pytest.mark.slow
 def test_full_disk_fails_the_start_without_data_loss(tmp_path: Path) -> None:
     data = create_data_directory(tmp_path)
     with small_disk(tmp_path / "disk") as mounts:
@@ -110,6 +113,7 @@ def test_full_disk_fails_the_start_without_data_loss(tmp_path: Path) -> None:
             assert [record.value for record in broker.kafka.consume("t")] == [b"kept"]
 
 
+@pytest.mark.slow
 def test_unparsable_quorum_state_fails_the_start(tmp_path: Path) -> None:
     data = create_data_directory(tmp_path)
     state = data / "1" / "__cluster_metadata-0" / "quorum-state"
@@ -139,6 +143,7 @@ def produce_until_full(broker: RunningBroker, topic: str, partition: int) -> int
     raise AssertionError("the disk did not fill up")
 
 
+@pytest.mark.slow
 def test_full_disk_stops_the_broker_without_losing_acknowledged_records(tmp_path: Path) -> None:
     with small_disk(tmp_path / "disk") as mounts:
         ballast = mounts.path(tmp_path / "disk") / "ballast"
@@ -178,6 +183,7 @@ def leaderless(broker: RunningBroker) -> list[int]:
     return [partition for partition, leader in broker.kafka.leaders("t").items() if leader < 0]
 
 
+@pytest.mark.slow
 def test_failed_log_directory_goes_offline_and_others_keep_serving(tmp_path: Path) -> None:
     with small_disk(tmp_path / "disk") as mounts:
         second = tmp_path / "disk" / "logs"
@@ -239,6 +245,7 @@ def test_voter_with_separate_metadata_dir_survives_offline_first_log_dir(tmp_pat
         )
 
 
+@pytest.mark.slow
 def test_corrupt_flushed_segment_keeps_partition_offline_until_repaired(tmp_path: Path) -> None:
     data = tmp_path / "data"
     with running(tmp_path, "--data", str(data)) as broker:

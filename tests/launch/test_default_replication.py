@@ -65,6 +65,7 @@ def min_isr(address: str, topic: str) -> str:
     return str(future.result(TIMEOUT_S)["min.insync.replicas"].value)
 
 
+@pytest.mark.slow
 def test_default_replication_grows_as_brokers_join(nodes: Nodes) -> None:
     nodes.start(9, "controller")
     nodes.start(1)

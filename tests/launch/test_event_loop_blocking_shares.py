@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import time
 
+import pytest
+
 from blumfeld.node.server import Node
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_share_group_offsets import DescribeShareGroupOffsetsRequest
@@ -123,6 +125,7 @@ class Member:
         assert len(found.topics[0].partitions) == PARTITIONS
 
 
+@pytest.mark.slow
 async def test_share_requests_for_thousands_of_partitions_do_not_block_the_loop(
     node: Node, watch: CallbackMonitor
 ) -> None:

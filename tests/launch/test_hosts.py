@@ -150,6 +150,7 @@ def test_isolated_nodes_log_the_missing_quorum_and_stop_promptly(tmp_path: Path)
         assert [node.stop(STOP_S) for node in nodes] == [0, 0, 0]
 
 
+@pytest.mark.slow
 def test_node_logs_why_peers_are_unreachable_and_stops_despite_hanging_dns(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

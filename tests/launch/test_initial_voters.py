@@ -117,6 +117,7 @@ def test_kafka_initial_controllers_variable_sets_the_initial_voters(tmp_path: Pa
         assert set().union(*(voters_known_at(trio.ports[node, "CONTROLLER"]) for node in NODES)) == set(NODES)
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="other systems have only one loopback address")
 def test_controllers_with_one_port_on_three_loopback_addresses_form_one_cluster(tmp_path: Path) -> None:
     with Trio(tmp_path, ("PLAINTEXT", "CONTROLLER"), {}) as trio:

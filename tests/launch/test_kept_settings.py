@@ -131,6 +131,7 @@ def test_grow_adds_nodes_that_join_the_quorum(tmp_path: Path) -> None:
     assert child(tmp_path, 3)["log.retention.ms"] == -1
 
 
+@pytest.mark.slow
 def test_old_records_survive_a_restart_without_flags(tmp_path: Path) -> None:
     data = str(tmp_path / "data")
     settings = (FOREVER, "log.retention.check.interval.ms=50", "log.initial.task.delay.ms=0", "ssl.key.password=hush")

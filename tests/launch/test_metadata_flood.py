@@ -41,6 +41,7 @@ async def flood_metadata(node: Node, times: int) -> list[bytes]:
     return responses
 
 
+@pytest.mark.slow
 async def test_metadata_flood_does_not_block_the_event_loop(node: Node) -> None:
     client = ClusterClient(Env.real(), f"{node.host}:{node.port}", client_id="test", timeout_s=TIMEOUT_S)
     wanted = [

@@ -88,6 +88,7 @@ def test_the_plan_keeps_the_placeholder(tmp_path: Path, monkeypatch: pytest.Monk
     assert not any(SECRET.encode() in content for content in stored.values())
 
 
+@pytest.mark.slow
 def test_controllers_use_plain_although_clients_may_not(services: Services) -> None:
     controllers, clients = [services.port() for _ in range(2)], [services.port() for _ in range(2)]
     for number, ports in enumerate(zip(clients, controllers, strict=True), 1):

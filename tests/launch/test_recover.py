@@ -79,6 +79,7 @@ def data(killed_broker: Path, tmp_path: Path) -> Path:
     return Path(shutil.copytree(killed_broker, tmp_path / "data"))
 
 
+@pytest.mark.slow
 def test_single_broker_reports_a_flipped_bit_and_recover_corrects_it(data: Path, tmp_path: Path) -> None:
     flip(data / "1" / METADATA / SEGMENT, -5)
     damaged = (data / "1" / METADATA / SEGMENT).read_bytes()
@@ -140,6 +141,7 @@ def test_the_only_voter_cannot_rejoin(data: Path) -> None:
     assert "is the only voter" in recover("rejoin", "--data", data, "--execute", exit_code=1)
 
 
+@pytest.mark.slow
 def test_a_cluster_directory_is_copied_and_rebuilt(tmp_path: Path) -> None:
     original, copy = tmp_path / "original", tmp_path / "copy"
     with serving(original, "--brokers", "3", "--port", "0") as kafka:
@@ -164,6 +166,7 @@ def test_a_cluster_directory_is_copied_and_rebuilt(tmp_path: Path) -> None:
         kafka.wait_until(lambda: has_voters(plans[0]["nodes"][2]["controller_port"], *NODES), timeout=READY_S)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "options",
     [
@@ -265,6 +268,7 @@ def variables(trio: Trio, node: int) -> dict[str, str]:
     return {f"KAFKA_{name.upper().replace('.', '_')}": value for name, _, value in properties if value}
 
 
+@pytest.mark.slow
 def test_a_survivor_serves_alone_and_the_former_voters_return(trio: Trio) -> None:
     shutil.rmtree(trio.home / "2")
     recover("quorum", "--execute", env=variables(trio, 1))
@@ -287,6 +291,7 @@ def test_a_survivor_serves_alone_and_the_former_voters_return(trio: Trio) -> Non
         assert values(kafka) == [*VALUES, b"water"]
 
 
+@pytest.mark.slow
 def test_two_blank_voters_that_start_first_destroy_nothing(trio: Trio) -> None:
     for node in "23":
         shutil.rmtree(trio.home / node)

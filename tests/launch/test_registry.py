@@ -35,6 +35,7 @@ def up(directory: Path, *options: str, **variables: str) -> Iterator[tuple[Ready
         process.stop()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("brokers", ["1", pytest.param("3", marks=pytest.mark.full)])
 def test_seeded_schemas_are_served_shown_in_the_console_and_kept(tmp_path: Path, brokers: str) -> None:
     (tmp_path / "seed.json").write_text(json.dumps(SEED))
@@ -72,6 +73,7 @@ def test_secured_cluster_gets_a_generated_password(tmp_path: Path, security: tup
     assert not os.path.exists(ready.registry_credentials)
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(os.name != "posix", reason="the console shows commands for a POSIX shell")
 @pytest.mark.parametrize("brokers", ["1", pytest.param("3", marks=pytest.mark.full)])
 def test_console_command_authenticates_to_the_registry(tmp_path: Path, brokers: str) -> None:

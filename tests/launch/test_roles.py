@@ -226,6 +226,7 @@ def test_roles_that_contradict_the_quorum_are_rejected(tmp_path: Path) -> None:
     assert not (tmp_path / "data").exists()
 
 
+@pytest.mark.slow
 def test_formatted_cluster_starts_with_its_cluster_id(tmp_path: Path) -> None:
     data = tmp_path / "data"
     printed = formatted("--brokers", "3", "--data", str(data), "--cluster-id", CLUSTER_ID)
@@ -252,6 +253,7 @@ def test_formatted_cluster_starts_with_its_cluster_id(tmp_path: Path) -> None:
     assert all(kept[name] == before[name] for name in before if name.endswith("meta.properties"))
 
 
+@pytest.mark.slow
 def test_format_leaves_formatted_directories_unchanged(tmp_path: Path) -> None:
     first, second = tmp_path / "a", tmp_path / "b"
     node = {"node.id": "7", "listeners": "PLAINTEXT://127.0.0.1:0", "log.dirs": str(first)}

@@ -55,6 +55,7 @@ def authenticated_connection(address: str, user: str, password: str) -> Raw:
     return connection
 
 
+@pytest.mark.slow
 def test_secrets_do_not_leak_into_files_logs_or_responses(tmp_path: Path) -> None:
     planted, data, file = PlantedSecrets(), tmp_path / "data", tmp_path / "server.properties"
     password = planted.tls13("jaas in a file")

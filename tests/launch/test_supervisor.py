@@ -55,6 +55,7 @@ def in_sync(kafka: Kafka, topic: str) -> list[int]:
     return sorted(kafka.isr(topic))
 
 
+@pytest.mark.slow
 def test_killed_broker_can_be_restarted_manually_while_others_serve(tmp_path: Path) -> None:
     with supervised(tmp_path) as (process, ready), Kafka(ready.bootstrap_servers, timeout_s=READY_S) as kafka:
         topic = kafka.topic(partitions=1)
@@ -79,6 +80,7 @@ def test_killed_broker_can_be_restarted_manually_while_others_serve(tmp_path: Pa
         assert process.stop() == 0
 
 
+@pytest.mark.slow
 def test_restart_option_restarts_a_killed_broker(tmp_path: Path) -> None:
     with (
         supervised(tmp_path, "--restart") as (process, ready),

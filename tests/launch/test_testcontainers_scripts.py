@@ -179,6 +179,7 @@ def test_the_broker_serves_once_the_awaited_line_is_logged(name: str, tmp_path: 
         assert not re.search("Error|not found|No such file", container.log), container.log
 
 
+@pytest.mark.slow
 def test_the_scram_user_of_the_node_module_can_authenticate(tmp_path: Path) -> None:
     certificates = Certificates(tmp_path)
     variables = KRAFT | {

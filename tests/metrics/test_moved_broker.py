@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from confluent_kafka import Consumer, TopicPartition
 
 from blumfeld.node.ports import free_port
@@ -10,6 +11,7 @@ from tests.launch.trio import HOST, NODES, READY_S, Trio
 from tests.metrics.scraping import Scrape
 
 
+@pytest.mark.slow
 def test_lag_covers_the_partitions_of_a_broker_that_changed_its_port(tmp_path):
     properties = {"blumfeld.metrics.port": "0", "default.replication.factor": "1", "min.insync.replicas": "1"}
     with Trio(tmp_path, ("PLAINTEXT", "CONTROLLER"), properties) as trio:

@@ -60,6 +60,7 @@ BY_SCRAM = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("properties", [BY_PLAIN, BY_CERTIFICATE, BY_SCRAM], ids=["plain", "certificate", "scram"])
 def test_nodes_authenticate_to_each_other(tmp_path: Path, properties: dict[str, str]) -> None:
     """Only super users may replicate, vote or register, so success proves that nodes get the right principal."""

@@ -79,6 +79,7 @@ def shop(tmp_path: Path) -> Iterator[GrowingCluster]:
         process.kill()
 
 
+@pytest.mark.slow
 def test_one_broker_grows_to_three_controllers(shop: GrowingCluster, tmp_path: Path) -> None:
     data = ("--data", str(tmp_path / "shop"))
     port = shop.ports[FIRST, "PLAINTEXT"]
@@ -124,6 +125,7 @@ def test_one_broker_grows_to_three_controllers(shop: GrowingCluster, tmp_path: P
         assert "Traceback" not in shop.processes[node].tail(1000)
 
 
+@pytest.mark.slow
 def test_voter_that_lost_its_directory_rejoins_with_a_new_directory_id(tmp_path: Path) -> None:
     """Its earlier votes were lost with the directory, so it must not keep its old voter identity."""
     with Cluster(brokers=3, data=tmp_path, timeout_s=READY_S) as cluster:

@@ -16,6 +16,7 @@ from tests.waiting import wait_until
 CLEAN_SHUTDOWN = ".kafka_cleanshutdown"
 
 
+@pytest.mark.slow
 def test_failed_start_removes_a_stale_ready_file(tmp_path: Path) -> None:
     ready = tmp_path / "ready.json"
     for brokers in "1", "2":

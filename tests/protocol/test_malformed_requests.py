@@ -112,6 +112,7 @@ def names(count: int) -> bytes:
     return count.to_bytes(4) + bytes(2 * count) + b"\x01"
 
 
+@pytest.mark.slow
 def test_message_is_limited_to_a_million_elements() -> None:
     tracemalloc.start()
     try:

@@ -67,6 +67,7 @@ class Workload:
         await until(lambda: self.acknowledged >= target)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("brokers", "rounds"), [(1, 1), pytest.param(3, 6, marks=pytest.mark.full)])
 async def test_no_acknowledged_schema_is_lost_and_no_id_is_reused(brokers: int, rounds: int, tmp_path: str) -> None:
     with (

@@ -13,6 +13,7 @@ from tests.sim.raft.world import EVENTS, FAULTS, STEPS, World
 SEEDS = 80
 
 
+@pytest.mark.slow
 def test_raft_invariants_hold_and_every_fault_occurs() -> None:
     occurrences, steps, committed, failures = run_seeds(0, SEEDS)
     assert not failures, f"replay: python -m tests.sim.raft --seed {failures[0][0]}\n{failures[0][1]}"

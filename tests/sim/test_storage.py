@@ -11,6 +11,7 @@ _SEEDS = 60
 _CHUNK = 30
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", range(0, _SEEDS, _CHUNK))
 def test_storage_invariants_hold_and_required_events_occur(first: int) -> None:
     occurrences, failures = run_seeds(first, _CHUNK)

@@ -176,6 +176,7 @@ def calls_of_the_work() -> int:
     return 10**9 - never.after
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("code", [errno.EIO, errno.ENOSPC])
 def test_an_error_at_any_call_leaves_a_log_that_opens(code: int) -> None:
     total = calls_of_the_work()
@@ -244,6 +245,7 @@ def test_an_error_at_any_call_of_a_recovery_loses_nothing(code: int) -> None:
     assert bench.read_all() == offsets
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("code", [errno.EIO, errno.ENOSPC])
 def test_an_error_at_any_call_of_a_compaction_loses_nothing(code: int) -> None:
     failed = 0

@@ -87,6 +87,7 @@ def test_a_path_is_not_taken_as_the_seed(
     assert args == expected.split()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("workers", ["0", pytest.param("2", marks=pytest.mark.full)])
 def test_a_failure_shows_the_faults_and_the_seed(tmp_path: Path, workers: str) -> None:
     (tmp_path / "chosen").mkdir()
@@ -111,10 +112,12 @@ def test_invalid_options_are_usage_errors(tmp_path: Path, arguments: list[str], 
     assert message in run(tmp_path, *arguments)
 
 
+@pytest.mark.slow
 def test_the_buggy_services_pass_without_chaos() -> None:
     assert failed_examples("-k", "buggy") == set()
 
 
+@pytest.mark.slow
 def test_two_seeds_fail_the_buggy_services_and_not_the_fixed_ones() -> None:
     first = failed_examples("--kafka-chaos=1", "-k", "not payments")
     assert first | failed_examples("--kafka-chaos=2", "-k", "payments") == BUGGY_TESTS

@@ -38,6 +38,7 @@ def repeated(call: Callable[[], object]) -> Iterator[None]:
         thread.join()
 
 
+@pytest.mark.slow
 def test_advancing_the_clock_expires_only_members_without_heartbeats(
     kafka_broker: Cluster, kafka: Kafka, kafka_group: str
 ) -> None:
@@ -197,6 +198,7 @@ def test_new_records_get_the_time_of_the_test_clock(kafka: Kafka) -> None:
     assert [record.timestamp for record in (*kafka.consume(orders), *kafka.consume(seeded))] == [now_ms] * 3
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("kafka_broker")  # skips the test on an external cluster
 @pytest.mark.parametrize("advance_s", [3600, pytest.param(43, marks=pytest.mark.full)])
 def test_live_member_with_a_long_heartbeat_interval_keeps_its_session(

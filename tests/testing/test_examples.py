@@ -12,9 +12,10 @@ from tests.own_network import has_network_namespaces, in_network_namespace
 from tests.testing.examples import PATIENCE_S, examples
 
 ROOT = Path(__file__).parents[2]
-PAGES = [ROOT / "README.md", ROOT / "docs" / "guides" / "testing.md"]
+PAGES = [pytest.param(ROOT / "README.md", marks=pytest.mark.readme), ROOT / "docs" / "guides" / "testing.md"]
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not has_network_namespaces(), reason="the examples use port 9092, so they need a network namespace")
 @pytest.mark.parametrize("page", PAGES, ids=lambda path: path.name)
 def test_python_examples_run_as_printed(page: Path) -> None:
@@ -24,6 +25,7 @@ def test_python_examples_run_as_printed(page: Path) -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.slow
 def test_package_docstring_example_runs(tmp_path: Path) -> None:
     import inspect
 

@@ -38,6 +38,7 @@ LEAKING_SUITE = """
 """
 
 
+@pytest.mark.slow
 def test_failure_names_leftovers_and_the_mark_removes_them(tmp_path: Path) -> None:
     output = run(tmp_path, code=1, test_suite=LEAKING_SUITE)
     assert "1 failed, 2 passed" in output
@@ -54,6 +55,7 @@ def test_failure_names_leftovers_and_the_mark_removes_them(tmp_path: Path) -> No
     assert "open transaction cashier (Ongoing) blocks read_committed consumers of orders-0" in state + leftovers
 
 
+@pytest.mark.slow
 def test_ini_option_resets_the_session_broker_and_restarted_clusters(tmp_path: Path) -> None:
     text = """
         import pytest
@@ -85,6 +87,7 @@ def test_ini_option_resets_the_session_broker_and_restarted_clusters(tmp_path: P
     assert "7 passed" in run(tmp_path, "-o", "kafka_isolation=reset", test_suite=text)
 
 
+@pytest.mark.slow
 def test_reset_never_applies_to_an_external_cluster(kafka: Kafka, kafka_topic: str, tmp_path: Path) -> None:
     kafka.produce(kafka_topic, "keep me")
     text = """
@@ -145,6 +148,7 @@ FAULT_SUITE = """
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "code", "result"),
     [

@@ -26,6 +26,7 @@ NEIGHBOUR = """
 """A plugin with the same option and fixture names as `pytest-kafka-broker`."""
 
 
+@pytest.mark.slow
 def test_fixtures_work_in_functions_classes_and_user_fixtures(tmp_path: Path) -> None:
     text = """
         import pytest
@@ -57,6 +58,7 @@ def test_fixtures_work_in_functions_classes_and_user_fixtures(tmp_path: Path) ->
     assert "6 passed" in run(tmp_path, "-p", "no:cacheprovider", "-W", "error", "-p", "no:asyncio", test_suite=text)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "plugins",
     [
@@ -111,6 +113,7 @@ def test_a_conftest_may_name_the_plugin_and_override_its_broker(
     assert "1 passed" in run(tmp_path, "--kafka", "builtin", conftest=conftest, test_suite=text)
 
 
+@pytest.mark.slow
 def test_mark_enables_sasl_authentication(tmp_path: Path) -> None:
     text = """
         import pytest
@@ -167,6 +170,7 @@ def test_mark_enables_sasl_authentication(tmp_path: Path) -> None:
     assert "6 passed" in run(tmp_path, "-o", "asyncio_mode=auto", test_suite=text)
 
 
+@pytest.mark.slow
 def test_mark_enables_tls(tmp_path: Path) -> None:
     text = """
         import pytest
@@ -218,6 +222,7 @@ ASYNC = """
 ANYIO_BACKEND = "anyio_backend = pytest.fixture(lambda: 'asyncio')"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mark", ["asyncio", "anyio"])
 def test_fixtures_work_in_async_tests(mark: str, tmp_path: Path) -> None:
     pytest.importorskip("pytest_asyncio" if mark == "asyncio" else "anyio")
@@ -226,6 +231,7 @@ def test_fixtures_work_in_async_tests(mark: str, tmp_path: Path) -> None:
     assert "1 passed" in run(tmp_path, *other, test_suite=ASYNC.format(mark=mark, backend=backend))
 
 
+@pytest.mark.slow
 def test_fixtures_work_with_threads_forks_and_custom_event_loops(tmp_path: Path) -> None:
     text = """
         import asyncio
@@ -276,6 +282,7 @@ def test_fixtures_work_with_threads_forks_and_custom_event_loops(tmp_path: Path)
     assert "4 passed" in run(tmp_path, test_suite=text)
 
 
+@pytest.mark.slow
 def test_failure_report_shows_the_cluster_state(tmp_path: Path) -> None:
     text = """
         import pytest
@@ -324,6 +331,7 @@ def test_failure_report_shows_the_cluster_state(tmp_path: Path) -> None:
     assert "waiter" not in said
 
 
+@pytest.mark.slow
 def test_kafka_keep_leaves_the_cluster_of_a_failed_test_running(tmp_path: Path) -> None:
     (tmp_path / "test_it.py").write_text("def test_it(kafka):\n    kafka.topic('orders')\n    assert False\n")
     command = [*PYTEST, "--kafka-keep", "test_it.py"]
@@ -370,6 +378,7 @@ def test_two_hundred_tests_on_eight_workers(tmp_path: Path) -> None:
     assert "200 passed" in run(tmp_path, "-n", "8", test_suite=text)
 
 
+@pytest.mark.slow
 def test_each_worker_has_its_own_broker(tmp_path: Path) -> None:
     text = """
         import pytest
@@ -383,6 +392,7 @@ def test_each_worker_has_its_own_broker(tmp_path: Path) -> None:
     assert "4 passed" in run(tmp_path, "-n", "2", test_suite=text)
 
 
+@pytest.mark.slow
 def test_plugin_ignores_environment_settings_for_another_broker(tmp_path: Path) -> None:
     conftest = """
         import os

@@ -181,6 +181,7 @@ SUITE = """
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "brokers", "restarts"),
     [

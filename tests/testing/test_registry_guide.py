@@ -20,5 +20,6 @@ def test_seed_example(tmp_path: Path) -> None:
     run_shell_examples(steps, tmp_path)
 
 
+@pytest.mark.slow
 def test_python_examples(tmp_path: Path) -> None:
     assert "1 passed" in run(tmp_path, test_examples="\n".join(examples(PAGE)))  # the script runs on import

@@ -95,6 +95,7 @@ def test_cut_link_causes_not_enough_replicas_and_heals_without_loss(three: Clust
     assert [record.value for record in three.kafka.consume(orders)] == [b"two coffees", b"a tea", b"a cake"]
 
 
+@pytest.mark.slow
 def test_isolated_controller_is_replaced_and_rejoins(three: Cluster) -> None:
     alone = three.active_controller
     assert alone is not None

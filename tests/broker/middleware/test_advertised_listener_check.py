@@ -80,6 +80,7 @@ def aiokafka(servers: str, is_found: Callable[[], bool]) -> None:
     asyncio.run(consume())
 
 
+@pytest.mark.slow
 def test_unreachable_advertised_address_is_logged_once_per_client(tmp_path: Path) -> None:
     def scenario(client: Callable[[str, Callable[[], bool]], None]) -> str:
         port, closed_port = free_port(HOST), free_port(HOST)
@@ -131,6 +132,7 @@ def cluster(home: Path, sent_to: int) -> Iterator[tuple[RunningBroker, str]]:
         yield serving, ",".join(f"{HOST}:{asked + i}" for i in range(3))
 
 
+@pytest.mark.slow
 def test_unreachable_advertised_address_is_logged_in_a_cluster(tmp_path: Path) -> None:
     closed_port = consecutive_ports()
     with cluster(tmp_path, closed_port) as (serving, servers):
@@ -145,6 +147,7 @@ def test_unreachable_advertised_address_is_logged_in_a_cluster(tmp_path: Path) -
         )
 
 
+@pytest.mark.slow
 def test_clients_that_connect_to_other_brokers_are_not_logged(tmp_path: Path) -> None:
     first = consecutive_ports()
     with ExitStack() as stack:
@@ -199,6 +202,7 @@ def working_clients(servers: str) -> Iterator[None]:
     del idle_confluent
 
 
+@pytest.mark.slow
 def test_working_clients_and_cli_commands_are_not_logged(tmp_path: Path) -> None:
     """A port forwarder hides from the broker that clients connect to the advertised address."""
     port = free_port(HOST)

@@ -23,6 +23,7 @@ def older(tmp_path: Path) -> Iterator[Shell]:
         yield Shell(cluster)
 
 
+@pytest.mark.slow
 def test_feature_changes_are_previewed_and_applied_with_execute(older: Shell) -> None:
     listed = {row["feature"]: row["level"] for row in older.json("features")}
     assert (listed["metadata.version"], listed["group.version"], listed["share.version"]) == (25, 1, 0)

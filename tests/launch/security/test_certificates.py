@@ -6,6 +6,7 @@ import json
 import ssl
 from pathlib import Path
 
+import pytest
 from confluent_kafka import Producer
 
 from blumfeld.config.properties import parse_properties
@@ -30,6 +31,7 @@ def test_certificate_covers_local_and_advertised_hosts_and_ca_is_reused(tmp_path
     assert not [path for path in tmp_path.rglob("*") if path.stat().st_mode & 0o077]
 
 
+@pytest.mark.slow
 def test_tls_stays_enabled_after_restart_without_flags(tmp_path: Path) -> None:
     data = tmp_path / "data"
     for arguments in (("--brokers", "2", "--tls"), ()):

@@ -65,6 +65,7 @@ def test_unsupported_scram_user_names_are_rejected(tmp_path: Path, name: str) ->
         saved(tmp_path, {name: "x"})
 
 
+@pytest.mark.slow
 def test_authentication_stays_required_after_restart_without_flags(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

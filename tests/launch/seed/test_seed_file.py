@@ -110,6 +110,7 @@ def test_test_cluster_applies_seed_topics_users_and_acls(tmp_path: Path) -> None
             alice.produce("orders", "not hers to write")
 
 
+@pytest.mark.slow
 def test_seed_is_applied_once_before_the_broker_is_ready(tmp_path: Path) -> None:
     seed = tmp_path / "seed.json"
     seed.write_text(json.dumps({"topics": {"orders": {"records": ["two coffees"]}}, "users": {"alice": "secret"}}))

@@ -55,6 +55,7 @@ def test_issuers_in_an_openssl_store_are_not_trusted(tmp_path: Path, options: li
     assert_only_the_entry_is_trusted(trusting(store), files)
 
 
+@pytest.mark.java
 @needs_keytool
 @pytest.mark.parametrize(
     "options", [pytest.param([], marks=pytest.mark.full), ["-J-Dkeystore.pkcs12.legacy"]], ids=["aes", "rc2"]
@@ -68,6 +69,7 @@ def test_a_ca_imported_beside_the_key_is_trusted(tmp_path: Path, options: list[s
     assert principal_by_tls(trusting(store), files.issue("sibling.pem", "sibling")) == "CN=sibling"
 
 
+@pytest.mark.java
 @needs_keytool
 def test_a_self_signed_jks_serves_as_both_stores(tmp_path: Path) -> None:
     files, store = Certificates(tmp_path), tmp_path / "self.jks"

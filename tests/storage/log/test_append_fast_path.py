@@ -85,6 +85,7 @@ def without_fast_path(log: Log) -> Log:
     return log
 
 
+@pytest.mark.slow
 @settings(max_examples=200, deadline=None)
 @given(st.lists(st.tuples(batches(), st.booleans()), max_size=12))
 def test_both_paths_give_the_same_log(sent: list[tuple[bytearray, bool]]) -> None:

@@ -59,6 +59,7 @@ def test_simulated_minutes_take_seconds_and_are_deterministic(orders: int, tmp_p
     assert min(float(first_s), float(second_s)) < CPU_S * max(orders, 200) / 600
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(PATIENCE_S)
 def test_the_bug_is_found_and_explained(tmp_path: Path) -> None:
     """Search a range of seeds: any change in the broker's timing changes which of them fail."""
@@ -70,6 +71,7 @@ def test_the_bug_is_found_and_explained(tmp_path: Path) -> None:
     assert re.search(r"To reproduce: pytest --seeds \d+ 'test_mail.py::test_one_mail_for_each_order'", output)
 
 
+@pytest.mark.slow
 def test_low_level_example_runs_without_pytest(tmp_path: Path) -> None:
     (tmp_path / "example.py").write_text(examples(PAGE)[2])
     run = _begin(tmp_path, "example.py")

@@ -111,6 +111,7 @@ def test_pytest_timeout_ends_the_simulation(is_restarted: bool) -> None:
         test()
 
 
+@pytest.mark.slow
 def test_cluster_recovers_after_faults_stop() -> None:
     @simulated()
     async def test(world: World) -> None:
@@ -161,6 +162,7 @@ async def test_it(world, tmp_path):
 """
 
 
+@pytest.mark.slow
 def test_seeds_option_overrides_the_default_seeds(tmp_path: Path) -> None:
     (tmp_path / "test_it.py").write_text(_SEEDED)
 
