@@ -225,7 +225,13 @@ NO_ERROR_MESSAGE = {(aiokafka, "OAUTHBEARER"), (kafkajs, "OAUTHBEARER")}
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "client",
-    [kafka_python, confluent, aiokafka, kafkajs, pytest.param(java, marks=pytest.mark.java)],
+    [
+        kafka_python,
+        confluent,
+        aiokafka,
+        pytest.param(kafkajs, marks=pytest.mark.interop),
+        pytest.param(java, marks=pytest.mark.java),
+    ],
     ids=["kafka-python", "confluent", "aiokafka", "kafkajs", "java"],
 )
 def test_client_authenticates_with_every_mechanism_and_listener(

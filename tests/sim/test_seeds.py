@@ -1,0 +1,71 @@
+"""Runs the first seeds of each simulation in `make test`, and seeds that are drawn at random in `make test-full`.
+
+The test file of each simulation runs more fixed seeds, and checks fault coverage and the detection of planted bugs.
+"""
+
+from __future__ import annotations
+
+import os
+import random
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.sim.cluster.world import World as ClusterWorld
+from tests.sim.groups.world import World as GroupWorld
+from tests.sim.raft.world import World as RaftWorld
+from tests.sim.shares.world import World as ShareWorld
+from tests.sim.storage.world import World as StorageWorld
+from tests.sim.transactions.world import World as TransactionWorld
+from tests.sim.universe.runner import run_seed
+
+WORLDS = {
+    "cluster": ClusterWorld,
+    "groups": GroupWorld,
+    "raft": RaftWorld,
+    "shares": ShareWorld,
+    "storage": StorageWorld,
+    "transactions": TransactionWorld,
+}
+NEW_SEEDS = {
+    "cluster": 60,
+    "groups": 80,
+    "raft": 80,
+    "shares": 60,
+    "storage": 60,
+    "storage.moves": 80,
+    "transactions": 100,
+    "universe": 6,
+}
+
+
+@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("simulation", WORLDS)
+def test_invariants_hold_with_the_first_seeds(simulation, seed):
+    print(f"replay: python -m tests.sim.{simulation} --seed {seed}")
+    WORLDS[simulation](seed).run()  # Raises if an invariant is violated.
+
+
+def test_whole_cluster_invariants_hold_with_the_first_seed():
+    result = run_seed(0)
+    assert not result.failure, f"{result.story}\n{result.failure}\nreplay: python -m tests.sim.universe --seed 0"
+
+
+@pytest.mark.full
+@pytest.mark.slow
+@pytest.mark.parametrize("simulation", NEW_SEEDS)
+def test_invariants_hold_with_new_seeds(simulation):
+    first = random.SystemRandom().randrange(1 << 30)
+    arguments = ["-m", f"tests.sim.{simulation}", "--first", str(first), "--seeds", str(NEW_SEEDS[simulation])]
+    done = subprocess.run(
+        [sys.executable, *arguments],
+        cwd=Path(__file__).parents[2],
+        env={**os.environ, "PYTHONHASHSEED": "0"},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert done.returncode == 0, f"{done.stdout}{done.stderr}\nreplay: PYTHONHASHSEED=0 python {shlex.join(arguments)}"
