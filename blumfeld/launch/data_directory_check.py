@@ -35,15 +35,12 @@ def check_data_directory(data: str) -> None:
     """
     path = os.path.abspath(data)
     parent_directory = os.path.dirname(path)
-    if is_cluster_directory(path):
-        check_data_format(node.directory for node in Plan.load(os.path.join(data, PLAN_FILE)).nodes)
+    if (plan := Plan.find(data)) is not None:
+        check_data_format(node.directory for node in plan.nodes)
         return
     check_data_format([data])
     if is_log_directory(path):
-        if (
-            is_cluster_directory(parent_directory)
-            and len(Plan.load(os.path.join(parent_directory, PLAN_FILE)).nodes) > 1
-        ):
+        if (plan := Plan.find(parent_directory)) is not None and len(plan.nodes) > 1:
             node = os.path.basename(path)
             raise PlanError(
                 f"{data} is the directory of one broker in the cluster at {parent_directory}. Use --data "
@@ -57,6 +54,18 @@ def check_data_directory(data: str) -> None:
         )
     elif _is_partition(path):
         raise PlanError(f"{data} is the log of one partition, not a broker's data directory. Choose another --data")
+
+
+def check_cluster_directory(data: str) -> None:
+    """Raise PlanError unless `data` holds a cluster or is a suitable place for a new one."""
+    check_data_directory(data)
+    if is_log_directory(data) and not is_cluster_directory(data):
+        home = os.path.dirname(os.path.abspath(data))
+        fix = f"Use {home}" if is_cluster_directory(home) else f"Start it with `blumfeld up --data {data}`"
+        raise PlanError(
+            f"{data} holds the logs of one broker, so it cannot be the directory of a cluster. {fix}, or choose "
+            "another directory"
+        )
 
 
 def check_new_plan(plan: Plan, data: str) -> None:

@@ -17,15 +17,14 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Container, Iterable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Container, Iterable, Sequence
 from typing import Final, NamedTuple
 
 from blumfeld.config.kafka_config import parse_settings
 from blumfeld.config.options import find_option
 from blumfeld.config.profiles import PROFILES
 from blumfeld.config.values import HIDDEN
-from blumfeld.node.plan import PLAN_FILE, NodePlan, Plan, PlanError, is_cluster_directory
+from blumfeld.node.plan import NodePlan, Plan, PlanError
 
 LOG_DIRECTORY_FILE: Final = "blumfeld-settings.json"
 NODE_SUFFIX: Final = ".settings.json"
@@ -161,11 +160,7 @@ def of_data(data: str | None) -> Settings:
     """
     if data is None:
         return NO_SETTINGS
-    return (
-        of_cluster(Plan.load(os.path.join(data, PLAN_FILE)))
-        if is_cluster_directory(data)
-        else of_log_directories([data])
-    )
+    return of_log_directories([data]) if (plan := Plan.find(data)) is None else of_cluster(plan)
 
 
 def of_node(node: NodePlan) -> Settings:
@@ -213,9 +208,8 @@ def _planned_node(directory: str) -> tuple[Plan, NodePlan] | None:
     or entry.
     """
     path = os.path.abspath(directory)
-    if not is_cluster_directory(os.path.dirname(path)):
+    if (plan := Plan.find(os.path.dirname(path))) is None:
         return None
-    plan = Plan.load(os.path.join(os.path.dirname(path), PLAN_FILE))
     return next(((plan, node) for node in plan.nodes if node.directory == path), None)
 
 
@@ -227,24 +221,6 @@ def remaining_overrides(plan: Plan, newer: Settings) -> list[tuple[str, Settings
     """
     nodes = [(node.directory, of_node(node)) for node in plan.nodes]
     return [(path + NODE_SUFFIX, own.without(newer)) for path, own in nodes if path is not None and own != NO_SETTINGS]
-
-
-@contextmanager
-def restored_on_failure(plan: Plan, home: str | None, *failures: type[Exception]) -> Iterator[None]:
-    """Restore the previous `cluster.json` in `home` if the `with` block raises one of `failures`.
-
-    The block is expected to overwrite that file with `plan`, the new list of nodes and settings. Without the restore, a
-    setting that made one start fail would make every later start fail. The file is not restored if `plan` adds nodes or
-    enables security, because the metadata may already depend on that change.
-    """
-    before = Plan.load(os.path.join(home, PLAN_FILE)) if home is not None and is_cluster_directory(home) else None
-    try:
-        yield
-    except failures:
-        if home and before and (len(before.nodes), bool(before.guard)) == (len(plan.nodes), bool(plan.guard)):
-            with suppress(PlanError, OSError):  # another process runs there, or the disk caused the failure
-                before.save_in(home)
-        raise
 
 
 def _read(path: str) -> Settings:

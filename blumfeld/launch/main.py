@@ -14,33 +14,30 @@ import os
 import signal
 import sys
 import time
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from collections.abc import Coroutine
 from dataclasses import replace
-from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
+from blumfeld import __version__
 from blumfeld.config import rules, unsupported
 from blumfeld.env.platform import system
 from blumfeld.launch import interpreter
 from blumfeld.launch.healthcheck import READY_MESSAGE
 from blumfeld.launch.log_limit import LogRateLimiter
 from blumfeld.launch.open_files import bound_open_files, raise_open_files
+from blumfeld.launch.services import IN_MEMORY, Services, print_banner
 from blumfeld.launch.shutdown_signals import install_shutdown_handlers
 from blumfeld.node.errors import StartError, explain_os_error, explain_start_error, start_failures
 from blumfeld.node.ready_file import BANNER_MARKER, DATA_READY_FILE, Ready, ReadyBroker
 
 if TYPE_CHECKING:
     from blumfeld.config.kafka_config import Config
-    from blumfeld.launch.console import ConsoleProcess
-    from blumfeld.launch.kept_settings import SavedSettings
-    from blumfeld.launch.registry import RegistryProcess
-    from blumfeld.node.plan import Plan
+    from blumfeld.launch.resolution import Resolved
     from blumfeld.node.server import Node
 
 _log = logging.getLogger("blumfeld")
 
 EXIT_FAULT = 70
-NO_CLIENT_FILES: Mapping[str, str] = MappingProxyType({})
 DISABLED_FEATURE_EFFECTS = {
     "transaction.version": "Transactions work as in Apache Kafka 3.x",
     "group.version": "Consumers with group.protocol=consumer are rejected",
@@ -64,55 +61,24 @@ RELEASE_UPGRADE_HINT = (
 LOG_FORMAT = "%(asctime)s.%(msecs)03d %(levelname)-7s %(message)s"
 
 
-def serve(
-    plan: Plan,
-    node_id: int,
-    config: Config,
-    *,
-    ready_file: str | None = None,
-    stop_with_stdin: bool = False,
-    clients: Mapping[str, str] = NO_CLIENT_FILES,
-    load_seed: Callable[[str], Awaitable[object]] | None = None,
-    console: ConsoleProcess | None = None,
-    registry: RegistryProcess | None = None,
-    kept: SavedSettings | None = None,
-) -> int:
-    """Run one node until it is asked to stop, and return the process exit code. Raises StartError.
-
-    Args:
-        clients: The client configuration files of a secured cluster, by client type.
-        load_seed: Called with the broker's address before readiness is reported. It may raise StartError.
-        console: The web console, which is started once the node is serving.
-        registry: The schema registry, which is ready before the seed is loaded.
-        kept: The settings to save and print once the node is serving and holds its directory locks.
-    """
+def serve(resolved: Resolved, services: Services, ready_file: str | None, stop_with_stdin: bool) -> int:
+    """Run one node until it is asked to stop, and return the process exit code. Raises StartError and OSError."""
     started = time.monotonic()
     _set_up_logging()
-    config = bound_open_files(config, raise_open_files())
+    config = bound_open_files(resolved.config, raise_open_files())
     ineffective = unsupported.config_warnings(config, has_drives=system.HAS_DRIVES)
     for warning in (*config.warnings, *rules.config_warnings(config), *ineffective):
         _log.warning("%s", warning)
-    return _run(
-        _serve(plan, node_id, config, ready_file, stop_with_stdin, started, clients, load_seed, console, registry, kept)
-    )
+    return _run(_serve(resolved._replace(config=config), services, ready_file, stop_with_stdin, started))
 
 
 async def _serve(
-    plan: Plan,
-    node_id: int,
-    config: Config,
-    ready_file: str | None,
-    stop_with_stdin: bool,
-    started: float,
-    clients: Mapping[str, str],
-    load_seed: Callable[[str], Awaitable[object]] | None,
-    console: ConsoleProcess | None,
-    registry: RegistryProcess | None,
-    kept: SavedSettings | None,
+    resolved: Resolved, services: Services, ready_file: str | None, stop_with_stdin: bool, started: float
 ) -> int:
     from blumfeld.node.formatting import metadata_directory
     from blumfeld.node.server import Node
 
+    config, kept = resolved.config, resolved.kept
     stopping = asyncio.Event()
     faults: list[str] = []
 
@@ -121,7 +87,7 @@ async def _serve(
         stopping.set()
 
     install_shutdown_handlers(stopping, stop_with_stdin)
-    node = Node(plan, node_id, config, on_fault)
+    node = Node(resolved.plan, resolved.node_id, config, on_fault)
     try:
         is_up = await start_node(node, stopping)
     except start_failures() as error:
@@ -133,57 +99,25 @@ async def _serve(
         if faults:
             raise StartError(faults[0])
         return 0
+    ready, ready_files = _describe(node), [ready_file] if ready_file else []
     try:
         if kept is not None:
-            kept.save()
-    except OSError as error:
-        await stop_node(node)
-        raise StartError(f"Cannot save the settings for the next start: {explain_os_error(error)}") from error
-    local_node = ReadyBroker(node_id, os.getpid(), node.host, node.port, node.has_tls)
-    try:
-        if registry is not None:
-            await _start_registry(registry, local_node.address if node.is_broker else "", stopping)
-        if load_seed is not None and not stopping.is_set():
-            await load_seed(local_node.address)
-    except StartError:
-        await stop_node(node)
-        raise
-    brokers, controllers = ((local_node,), ()) if node.is_broker else ((), (local_node,))
-    control = {} if node.control is None else {str(node_id): node.control}
-    console_url = "" if console is None else console.url
-    metrics = {} if node.metrics is None else {str(node_id): node.metrics}
-    ready = Ready(
-        node.cluster_id,
-        brokers,
-        controllers=controllers,
-        clients=clients,
-        control=control,
-        console=console_url,
-        metrics=metrics,
-        registry="" if registry is None else registry.url,
-        registry_credentials="" if registry is None else registry.credentials_file,
-    )
-    if console is not None:
-        console.start(ready)
-    _print_banner(
-        local_node, node, config, time.monotonic() - started, ready, kept
-    )  # print before writing the ready file, so that the output is complete when the file appears
-    data_ready_file = os.path.join(config.log_dirs[0], DATA_READY_FILE) if config.keeps_data else None
-    ready_files = [ready_file] if ready_file else []
-    if data_ready_file is not None:
-        with contextlib.suppress(OSError):  # the directory may be offline, which must not fail the start
-            Ready.remove_stale(data_ready_file)
-            if control:
-                ready.write(data_ready_file)
-                ready_files.append(data_ready_file)
-    try:
+            kept.save()  # only now does the node hold its directory locks
+        ready = await services.start(ready, stopping.is_set)
+        print_banner(_banner_head(node, config, ready, time.monotonic() - started), ready, kept, _notes(node, config))
+        if config.keeps_data:
+            with contextlib.suppress(OSError):  # the directory may be offline, which must not fail the start
+                Ready.remove_stale(data_ready_file := os.path.join(config.log_dirs[0], DATA_READY_FILE))
+                if ready.control:
+                    ready.write(data_ready_file)
+                    ready_files.append(data_ready_file)
         if ready_file:
             ready.write(ready_file)
-    except OSError as error:
+    except (StartError, OSError):
         for file in ready_files:
             ready.remove_if_unchanged(file)
         await stop_node(node)
-        raise StartError(explain_os_error(error)) from error
+        raise
 
     def on_listeners_changed() -> None:
         nonlocal ready
@@ -202,13 +136,16 @@ async def _serve(
     return 0 if is_clean and not faults else EXIT_FAULT
 
 
-async def _start_registry(registry: RegistryProcess, address: str, stopping: asyncio.Event) -> None:
-    """Start the registry and wait until it is ready or a shutdown is requested. Raises StartError."""
-    from blumfeld.launch.registry import POLL_S
-
-    registry.start(address)
-    while not stopping.is_set() and not registry.is_ready():  # noqa: ASYNC110  the signal is a file
-        await asyncio.sleep(POLL_S)
+def _describe(node: Node) -> Ready:
+    """Return the content of the ready file for a node that is serving."""
+    entry = (ReadyBroker(node.node_id, os.getpid(), node.host, node.port, node.has_tls),)
+    return Ready(
+        node.cluster_id,
+        entry if node.is_broker else (),
+        controllers=() if node.is_broker else entry,
+        control={} if node.control is None else {str(node.node_id): node.control},
+        metrics={} if node.metrics is None else {str(node.node_id): node.metrics},
+    )
 
 
 def _with_current_listener(ready: Ready, node: Node, paths: list[str]) -> Ready:
@@ -251,50 +188,37 @@ async def stop_node(node: Node) -> bool:
     return True
 
 
-def _print_banner(
-    local_node: ReadyBroker,
-    node: Node,
-    config: Config,
-    elapsed_s: float,
-    ready: Ready,
-    kept: SavedSettings | None,
-) -> None:
-    import blumfeld
+def _banner_head(node: Node, config: Config, ready: Ready, elapsed_s: float) -> list[str]:
+    location = ", ".join(config.log_dirs) if config.keeps_data else IN_MEMORY
+    title = f"blumfeld {__version__}  node {node.node_id}{BANNER_MARKER}{elapsed_s:.2f} s"
+    if not node.is_broker:
+        return [title, f"  controller  {ready.controllers[0].address}      data  {location}"]
+    topics = "auto-created" if config.bool("auto.create.topics.enable") else "not auto-created"
+    lines = [title, f"  bootstrap  {ready.bootstrap_servers}      data  {location}      topics  {topics}"]
+    if config.is_given("advertised.listeners"):
+        lines.append(f"  advertised listeners  {', '.join(node.advertised)}")
+    return lines
+
+
+def _notes(node: Node, config: Config) -> list[str]:
+    """Return the last lines of the banner: available upgrades, an overridden setting and the image's ready message."""
     from blumfeld.cluster.controller.settings import SUPPORTED_FEATURES
 
-    location = ", ".join(config.log_dirs) if config.keeps_data else "in memory (lost on exit)"
-    topics = "auto-created" if config.bool("auto.create.topics.enable") else "not auto-created"
-    address = f"bootstrap  {local_node.address}" if node.is_broker else f"controller  {local_node.address}"
-    title = f"blumfeld {blumfeld.__version__}  node {local_node.id}{BANNER_MARKER}{elapsed_s:.2f} s"
-    details = f"  {address}      data  {location}" + (f"      topics  {topics}" if node.is_broker else "")
-    details += "".join(f"\n{line}" for line in (kept.describe() if kept else ()))
-    if node.is_broker and config.is_given("advertised.listeners"):
-        details += f"\n  advertised listeners  {', '.join(node.advertised)}"
-    if node.control is not None and node.control.count("/") == len("//"):  # never print a URL that contains the secret
-        details += f"\n  control port  {node.control}"
-    if ready.console:
-        details += f"\n  console  {ready.console}"
-    details += ready.describe_registry()
-    if node.metrics is not None:
-        details += f"\n  Prometheus metrics  {node.metrics}"
-    if ready.clients:
-        details += f"\n  client config files  {os.path.dirname(next(iter(ready.clients.values())))}"
-    for feature, effect in DISABLED_FEATURE_EFFECTS.items():
-        if node.can_upgrade(feature):
-            details += f"\n  {effect}, {FEATURE_UPGRADE_HINT} {feature}={SUPPORTED_FEATURES[feature].high}"
+    notes = [
+        f"  {effect}, {FEATURE_UPGRADE_HINT} {feature}={SUPPORTED_FEATURES[feature].high}"
+        for feature, effect in DISABLED_FEATURE_EFFECTS.items()
+        if node.can_upgrade(feature)
+    ]
     if node.overriding_min_isr is not None:
-        details += (
-            f"\n  min.insync.replicas is {node.overriding_min_isr} in this cluster, not {config.text(MIN_IN_SYNC)}."
+        notes.append(
+            f"  min.insync.replicas is {node.overriding_min_isr} in this cluster, not {config.text(MIN_IN_SYNC)}."
             f" {MIN_ISR_HINT} {MIN_IN_SYNC}={config.text(MIN_IN_SYNC)}"
         )
     if node.can_upgrade("metadata.version"):
-        details += f"\n  {RELEASE_UPGRADE_HINT}"
+        notes.append(f"  {RELEASE_UPGRADE_HINT}")
     if message := os.environ.get(READY_MESSAGE):
-        details += "\n" + message.replace("{node_id}", str(local_node.id))
-    try:
-        print(f"{title}\n{details}", flush=True)  # noqa: T201  print also works if sys.stdout is None
-    except OSError:  # A closed stdout must not stop the broker or fail the flush at exit.
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        notes.append(message.replace("{node_id}", str(node.node_id)))
+    return notes
 
 
 def _set_up_logging() -> None:

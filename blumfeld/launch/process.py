@@ -16,7 +16,7 @@ import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from blumfeld.env.clock import real_time
 from blumfeld.env.platform import system
@@ -82,12 +82,18 @@ class BrokerProcess:
         """
         self._arguments = tuple(arguments)
         self._on_line = on_line
-        self._ready_file = ready_file
+        self.ready_file = ready_file
         self.log_file = log_file
         self._scratch = scratch
         self._child: subprocess.Popen[bytes] | ForkedProcess | None = None
         self._copier: threading.Thread | None = None
         self._banner_printed = threading.Event()
+
+    @classmethod
+    def for_node(cls, plan_file: str, node_id: int, temp_dir: str, **options: Any) -> BrokerProcess:
+        """Prepare the process of one node in `plan_file`, with its ready file and log in `temp_dir`."""
+        arguments, stem = ["up", "--plan", plan_file, "--node", str(node_id)], os.path.join(temp_dir, str(node_id))
+        return cls(arguments, ready_file=f"{stem}.ready", log_file=f"{stem}.log", **options)
 
     @property
     def pid(self) -> int:
@@ -112,13 +118,13 @@ class BrokerProcess:
         return [sys.executable, "-P", "-m", "blumfeld", *self._own_arguments()]
 
     def _own_arguments(self) -> list[str]:
-        return [*self._arguments, "--ready-file", self._ready_file, "--stop-with-stdin"]
+        return [*self._arguments, "--ready-file", self.ready_file, "--stop-with-stdin"]
 
     def start(self, environment: Mapping[str, str] | None = None) -> None:
         """Start the child with its output appended to the log file. `environment` defaults to that of this process."""
         assert not self.is_running
         self.wait(0.0)  # release the resources of the previous child
-        Ready.remove_stale(self._ready_file)
+        Ready.remove_stale(self.ready_file)
         environment = with_package_path(os.environ if environment is None else environment)
         with open(self.log_file, "ab") as log:
             # runs Blumfeld itself
@@ -168,7 +174,7 @@ class BrokerProcess:
         Before the content is returned, this method waits briefly until the child's startup output has been passed to
         the `on_line` callback. Raises StartFailed if the child exited before it was ready.
         """
-        ready = Ready.read(self._ready_file)
+        ready = Ready.read(self.ready_file)
         if ready is not None and self._copier is not None:
             self._banner_printed.wait(OUTPUT_DRAIN_TIMEOUT_S)
         if ready is None and not self.is_running:

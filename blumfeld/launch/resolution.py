@@ -16,7 +16,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from blumfeld.config.addresses import derive_addresses, metrics_address, per_broker_listeners, shift_metrics
 from blumfeld.config.kafka_config import IMAGE, Config, Layer, load, parse_settings
@@ -30,14 +30,13 @@ from blumfeld.launch.container.mounted import mounted_data
 from blumfeld.launch.data_directory_check import (
     check_data_directory,
     check_data_format,
-    check_new_plan,
     holds_only_metadata,
 )
 from blumfeld.launch.inputs import Inputs, read_inputs
 from blumfeld.launch.kept_settings import CONTROL_PORT, NO_SETTINGS, SavedSettings, Settings, without_names
+from blumfeld.launch.planning import StartOptions, inherited_settings, plan_cluster
 from blumfeld.node.plan import (
     LOOPBACK,
-    PLAN_FILE,
     Plan,
     PlanError,
     holds_data,
@@ -47,9 +46,6 @@ from blumfeld.node.plan import (
     stored_cluster_id,
 )
 from blumfeld.node.ports import free_port
-
-if TYPE_CHECKING:
-    from blumfeld.node.cluster_security import ClusterSecurity
 
 DEFAULT_PORT = 9092
 SHARED_CLUSTER_ID = "5L6g3nShT-eMCtK--X86sw"
@@ -67,30 +63,6 @@ _DIRECTORIES = ("log.dirs", "log.dir")
 _METADATA = "metadata.log.dir"
 _KEPT = "--set of an earlier start"
 _QUORUM = ("controller.quorum.voters", "controller.quorum.bootstrap.servers")
-
-
-class StartOptions(NamedTuple):
-    """The command-line options that describe a broker or cluster to start. None means not given."""
-
-    brokers: int | None = None
-    port: int | None = None
-    data: str | None = None
-    profile: str | None = None
-    config_file: str | None = None
-    settings: tuple[str, ...] = ()
-    cluster_id: str | None = None
-    guard: ClusterSecurity | None = None
-    unset: tuple[str, ...] = ()
-    """The names of saved settings to remove."""
-    grow: bool = False
-    default_profile: str | None = None
-    """The profile to use if none is given or saved."""
-
-    @property
-    def changes(self) -> Settings:
-        """The changes that these options make to the saved settings."""
-        path = self.config_file and os.path.abspath(self.config_file)
-        return Settings(self.profile, path, self.settings, self.unset)
 
 
 class Resolved(NamedTuple):
@@ -149,7 +121,7 @@ class _Sources(NamedTuple):
         request = self.request
         if request.data is not None:  # `resolve` has read them already
             return self
-        inherited = _inherited(kept, request, directory)
+        inherited = inherited_settings(kept, request, directory)
         is_pipe = request.config_file and not os.path.isfile(request.config_file)  # can be read only once
         if is_pipe or not (inherited.config_file or inherited.values):
             return self._replace(inherited=inherited)
@@ -195,18 +167,6 @@ def _needs_only_metadata_directory(given: Config) -> bool:
     return bool(directory and "broker" not in given.list("process.roles") and not holds_only_metadata(directory))
 
 
-def _inherited(kept: Settings, request: StartOptions, directory: str) -> Settings:
-    """Return the settings saved by earlier starts that the current command line does not replace.
-
-    Raises PlanError if the saved `--config` path no longer exists.
-    """
-    inherited = kept.without(request.changes)
-    inherited.check_config_file(directory)
-    if (request.brokers or 1) > 1:  # a single broker that grows into a cluster may have saved its ID
-        inherited = inherited._replace(values=without_names(("node.id", "broker.id"), inherited.values))
-    return inherited
-
-
 def resolve(
     request: StartOptions, environment: Mapping[str, str], *, node_id: int | None = None, dry: bool = False
 ) -> Resolved:
@@ -220,16 +180,15 @@ def resolve(
 
     Raises ConfigError, PlanError, StartError and OSError.
     """
-    if node_id is not None and request.data is not None and is_cluster_directory(request.data):
-        plan = Plan.load(os.path.join(request.data, PLAN_FILE))
+    if node_id is not None and (plan := Plan.find(request.data)) is not None:
         return resolve_planned(plan, node_id, request, environment, is_new_start=True)
     if request.data is not None:
         check_data_directory(request.data)
-    inherited = _inherited(kept_settings.of_data(request.data), request, request.data or "")
+    inherited = inherited_settings(kept_settings.of_data(request.data), request, request.data or "")
     sources = _Sources.read(request, environment, inherited)
     given = sources.config()
     home = _cluster_directory(request, given)
-    existing = Plan.load(os.path.join(home, PLAN_FILE)) if home and is_cluster_directory(home) else None
+    existing = Plan.find(home)
     count = request.brokers or (len(existing.nodes) if existing else 1)
     if count == 1 and request.data is None and given.keeps_data and not given.has_log_dirs:
         _check_metadata_directory(given)
@@ -400,14 +359,8 @@ def _cluster_directory(request: StartOptions, given: Config) -> str | None:
             )
         data = directories[0]
         check_data_directory(data)
-    if data is None or is_cluster_directory(data) or not is_log_directory(data):
-        return data
-    if is_multi_broker:
-        raise PlanError(
-            f"{data} holds the logs of a standalone broker, so it cannot be used for a cluster of {request.brokers} "
-            "brokers: choose another directory"
-        )
-    return None
+    is_standalone = data is not None and is_log_directory(data) and not is_cluster_directory(data)
+    return None if is_standalone and not is_multi_broker else data
 
 
 def _check_metadata_directory(given: Config) -> None:
@@ -478,22 +431,13 @@ def _plan(sources: _Sources, given: Config, home: str | None, count: int, *, dry
     new_id = None if kept else _first(sources.environment, (CLUSTER_ID, *CLUSTER_ID_SYNONYMS))
     if new_id is not None and not is_cluster_id(new_id):
         new_id = None  # the variable is probably meant for another program
-    settings = sources.inherited.updated_with(request.changes)
-    plan = Plan.create(
-        brokers=request.brokers,
-        port=DEFAULT_PORT if request.port is None and not kept else request.port or 0,
-        data=home,
-        profile=sources.profile or ("durable" if sources.image else "dev"),
-        settings=settings.values,
-        grow=request.grow,
+    with_defaults = request._replace(
+        port=DEFAULT_PORT if request.port is None and not kept else request.port,
+        default_profile=request.default_profile or ("durable" if sources.image else "dev"),
         cluster_id=request.cluster_id or new_id,
-        node_id=first,
-        pick=(lambda host, taken: 0) if dry else free_port,
     )
-    if home is not None and not kept:
-        check_new_plan(plan, home)
-    guard = plan.guard if request.guard is None else request.guard.directory
-    plan = replace(plan, config_file=settings.config_file or None, guard=guard)
+    pick = (lambda host, taken: 0) if dry else free_port
+    plan = plan_cluster(with_defaults, home, sources.inherited, node_id=first, pick=pick)
     if count == 1:
         if given.node_id not in (None, plan.nodes[0].id):
             raise PlanError(

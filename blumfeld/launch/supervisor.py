@@ -7,7 +7,6 @@ child that was stopped through its `SupervisedBroker` handle stays stopped until
 
 from __future__ import annotations
 
-import os
 import signal
 import sys
 import threading
@@ -51,12 +50,7 @@ class Supervisor:
         self._restart_command = restart_command
         self._stopping = threading.Event()
         self._children = {
-            node.id: BrokerProcess(
-                ["up", "--plan", plan_file, "--node", str(node.id)],
-                ready_file=os.path.join(temp_dir, f"{node.id}.ready"),
-                log_file=os.path.join(temp_dir, f"{node.id}.log"),
-                on_line=self._printer(node.id),
-            )
+            node.id: BrokerProcess.for_node(plan_file, node.id, temp_dir, on_line=self._printer(node.id))
             for node in plan.nodes
         }
         self._dead: set[int] = set()
@@ -65,7 +59,7 @@ class Supervisor:
         """The lock for starting a child or checking its state, which `SupervisedBroker` does from other threads."""
         self.on_restarted: Callable[[Ready], object] = lambda ready: None
         """A callback that receives a child's new ready file after the control port has restarted the child."""
-        self.ready_files = [os.path.join(temp_dir, f"{node.id}.ready") for node in plan.nodes]
+        self.ready_files = [child.ready_file for child in self._children.values()]
         """The path of each child's ready file."""
 
     @property
@@ -136,6 +130,10 @@ class Supervisor:
     def stop_with_stdin(self) -> None:
         """Treat the end of standard input as a shutdown request."""
         call_at_end_of_stdin(self._stopping.set)
+
+    def is_stopping(self) -> bool:
+        """Return whether a shutdown was requested."""
+        return self._stopping.is_set()
 
     def _on_signal(self, number: int, frame: object) -> None:
         self._stopping.set()

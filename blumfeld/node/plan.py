@@ -116,8 +116,7 @@ class Plan:
 
         Raises PlanError if `data` holds a cluster of another size or ID, and OSError if no port is free.
         """
-        if data is not None and os.path.exists(os.path.join(data, PLAN_FILE)):
-            saved = cls.load(os.path.join(data, PLAN_FILE))
+        if data is not None and (saved := cls.find(data)) is not None:
             is_larger = brokers is not None and brokers > len(saved.nodes)
             if brokers is not None and brokers != len(saved.nodes) and not (grow and is_larger):
                 hint = "add --grow to add brokers, " if is_larger else ""
@@ -152,6 +151,11 @@ class Plan:
             client_port = port + number if port else take(host)
             planned.append(NodePlan(int(own_id), host, client_port, take(LOOPBACK), entropy.uuid(), directory))
         return cls(cluster_id or uuid_to_text(entropy.uuid()), profile, settings, tuple(planned))
+
+    @classmethod
+    def find(cls, data: str | None) -> Plan | None:
+        """Load the plan that is saved in the directory `data`, or return None if there is none."""
+        return cls.load(os.path.join(data, PLAN_FILE)) if data is not None and is_cluster_directory(data) else None
 
     @classmethod
     def load(cls, path: str) -> Plan:

@@ -92,14 +92,6 @@ class Ready:
         with open(self.registry_credentials, encoding="utf-8") as file:
             return file.read().removesuffix("\n")
 
-    def describe_registry(self) -> str:
-        """Return the line of the startup banner that shows the schema registry's URL.
-
-        The line starts with a newline. Return an empty string if there is no schema registry.
-        """
-        credentials = f"      USER:PASSWORD in  {self.registry_credentials}" if self.registry_credentials else ""
-        return f"\n  schema registry  {self.registry}{credentials}" if self.registry else ""
-
     def with_restarted(self, node: Ready) -> Ready:
         """Return a cluster's ready file content, updated with the process ID and URLs of a node that has restarted."""
         restarted = {broker.id: broker for broker in node.brokers}

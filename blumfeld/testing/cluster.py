@@ -10,21 +10,16 @@ import os
 import shutil
 import tempfile
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.config.tables.own import as_version_setting
-from blumfeld.launch.kept_settings import (
-    CONTROL_PORT,
-    SavedSettings,
-    Settings,
-    of_cluster,
-    remaining_overrides,
-    restored_on_failure,
-)
+from blumfeld.launch.kept_settings import CONTROL_PORT, NO_SETTINGS, SavedSettings, of_cluster, remaining_overrides
+from blumfeld.launch.planning import StartOptions, inherited_settings, plan_cluster, saved_plan
 from blumfeld.launch.process import BrokerProcess, StartFailed
 from blumfeld.launch.proxy_bypass import loopback_bypass
-from blumfeld.node.plan import PLAN_FILE, Plan, has_security_files, is_cluster_directory
+from blumfeld.node.plan import PLAN_FILE, Plan, PlanError, has_security_files
 from blumfeld.testing import arguments, broker_events
 from blumfeld.testing.arguments import Configs, Seconds
 from blumfeld.testing.clients import Clients
@@ -61,6 +56,20 @@ def _read_seed(source: SeedSource) -> Seed:
     from blumfeld.launch.seed.seed_file import read_seed
 
     return read_seed(source)
+
+
+def _plan_for_tests(request: StartOptions) -> Plan:
+    """Plan a cluster as `blumfeld up` does, but with a control port and without the saved listener addresses.
+
+    Brokers of a test listen on the plan's ports. The addresses stay saved for `up --brokers N`.
+    """
+    home, inherited, addresses = request.data, NO_SETTINGS, tuple[str, ...]()
+    if home is not None and (before := Plan.find(home)) is not None:
+        addresses = before.address_settings
+        inherited = inherited_settings(of_cluster(replace(before, address_settings=())), request, home)
+    plan = plan_cluster(request, home, inherited)
+    control = () if inherited.profile in (None, "test") else (f"{CONTROL_PORT}=0",)  # for faults and the clock
+    return replace(plan, settings=(*control, *plan.settings), address_settings=addresses)
 
 
 class BrokerHandle:
@@ -238,7 +247,8 @@ class Cluster:
 
     Raises:
         TypeError: If an argument has an unsupported type.
-        ValueError: If an argument has an invalid value.
+        ValueError: If an argument has an invalid value, or if `data` is a broker's log directory, lies inside one, or
+            was written by a newer release.
     """
 
     def __init__(
@@ -277,29 +287,11 @@ class Cluster:
         """A temporary directory that `start` creates and `stop` removes."""
         if directory is None and brokers > 1:
             directory = os.path.join(self._scratch, "data")
-        self._changes = Settings(profile, None, settings)
-        before = (
-            Plan.load(os.path.join(directory, PLAN_FILE))
-            if directory is not None and is_cluster_directory(directory)
-            else None
+        request = StartOptions(
+            brokers, arguments.number("port", port), directory, profile, settings=settings, default_profile="test"
         )
-        # Brokers of a test listen on the plan's ports. The addresses of `up --brokers N` stay kept for that command.
-        addresses = () if before is None else before.address_settings
-        kept = Settings() if before is None else of_cluster(replace(before, address_settings=()))
-        kept.check_config_file(directory or "")
-        merged = kept.updated_with(self._changes)
-        if profile is None and merged.profile not in (None, "test"):  # faults and the clock need a control port
-            merged = merged._replace(values=(f"{CONTROL_PORT}=0", *merged.values))
-        self._plan = Plan.create(
-            brokers=brokers,
-            port=arguments.number("port", port),
-            data=directory,
-            profile=merged.profile or "test",
-            settings=merged.values,
-        )
-        self._plan = replace(
-            self._plan, config_file=merged.config_file or None, address_settings=addresses, is_temporary=data is None
-        )
+        self._changes = request.changes
+        self._plan = replace(_plan_for_tests(request), is_temporary=data is None)
         self._tls_fault = arguments.tls_fault(tls)
         self._issuer: Issuer | None = None
         self._is_issuing = False
@@ -330,41 +322,46 @@ class Cluster:
         Raises:
             StartFailed: If a broker does not become ready. All brokers are then stopped.
         """
-        home = None if self._has_started else os.path.dirname(self._plan_file)
-        with restored_on_failure(self._plan, home, Exception):
-            self._start()
+        with ExitStack() as undo:  # restores the earlier plan, which is possible only after the brokers have stopped
+            try:
+                self._save(undo)
+                self._start_processes()
+            except BaseException as error:
+                self.stop()
+                if isinstance(error, PlanError):
+                    raise StartFailed(str(error)) from None
+                raise
         self._has_started = True
         return self
 
-    def _start(self) -> None:
-        try:
-            os.makedirs(self._scratch, mode=0o700, exist_ok=True)
-            if self._issuer is not None and not self._is_issuing:
-                os.environ.update(loopback_bypass(os.environ))
-                self._issuer.__enter__()
-                self._is_issuing = True
-            if self._security_setup is not None:
-                self._security_setup.save()
-            if not self._has_started or not os.path.exists(self._plan_file):
-                self._plan.save(self._plan_file)
-                SavedSettings(self._changes, remaining_overrides(self._plan, self._changes)).save()
-            self.brokers = self.brokers or Brokers((node.id, self._handle(node.id)) for node in self._plan.nodes)
-            self.resume()
-            stopped = [broker for broker in self.brokers.values() if not broker.is_running]
-            for broker in stopped:
-                broker.start()
-            for broker in self.brokers.values():
-                if broker._is_starting:
-                    broker.wait_ready()
-            if self._uses_registry:
-                self.start_registry()
-            if self._seed is not None and stopped:
-                self._apply_seed(self._seed)
-            if self._logs_requests and stopped:
-                self.clear_requests()
-        except BaseException:
-            self.stop()
-            raise
+    def _save(self, undo: ExitStack) -> None:
+        """Write the files that the brokers read at startup. A restart keeps the existing plan."""
+        os.makedirs(self._scratch, mode=0o700, exist_ok=True)
+        if self._issuer is not None and not self._is_issuing:
+            os.environ.update(loopback_bypass(os.environ))
+            self._issuer.__enter__()
+            self._is_issuing = True
+        is_saved = self._has_started and os.path.exists(self._plan_file)
+        home = None if is_saved else os.path.dirname(self._plan_file)
+        undo.enter_context(saved_plan(self._plan, home, self._security_setup, Exception))
+        if not is_saved:
+            SavedSettings(self._changes, remaining_overrides(self._plan, self._changes)).save()
+
+    def _start_processes(self) -> None:
+        self.brokers = self.brokers or Brokers((node.id, self._handle(node.id)) for node in self._plan.nodes)
+        self.resume()
+        stopped = [broker for broker in self.brokers.values() if not broker.is_running]
+        for broker in stopped:
+            broker.start()
+        for broker in self.brokers.values():
+            if broker._is_starting:
+                broker.wait_ready()
+        if self._uses_registry:
+            self.start_registry()
+        if self._seed is not None and stopped:
+            self._apply_seed(self._seed)
+        if self._logs_requests and stopped:
+            self.clear_requests()
 
     def _set_up_security(
         self, data: str | None, user: str | Sequence[str] | None, sasl: str | None, *, tls: bool
@@ -485,12 +482,7 @@ class Cluster:
         return {**(self.clients.security or {}), **_LENIENT_TLS_SETTINGS.get(self._tls_fault, {})}
 
     def _handle(self, node_id: int) -> BrokerHandle:
-        process = BrokerProcess(
-            ["up", "--plan", self._plan_file, "--node", str(node_id)],
-            ready_file=os.path.join(self._scratch, f"{node_id}.ready"),
-            log_file=os.path.join(self._scratch, f"{node_id}.log"),
-            scratch=self._scratch,
-        )
+        process = BrokerProcess.for_node(self._plan_file, node_id, self._scratch, scratch=self._scratch)
         return BrokerHandle(node_id, process, lambda: environment_of(self._plan))
 
     def stop(self) -> None:

@@ -9,6 +9,7 @@ import pytest
 
 from blumfeld.node.plan import PLAN_FILE, Plan, PlanError
 from blumfeld.storage.directories.checkpoint import META_PROPERTIES, PARTITION_METADATA
+from blumfeld.testing import Cluster
 from tests.launch.brokers import contents, failed_start_output, running
 from tests.launch.resolution import found
 
@@ -61,6 +62,34 @@ def test_missing_plan_file_is_not_recreated_over_existing_logs(tmp_path: Path) -
     assert contents(tmp_path / "data") == before
     with running(tmp_path, "--data", str(tmp_path / "data" / "1")) as broker:
         assert [record.value for record in broker.kafka.consume("t")] == [b"kept"]
+
+
+@pytest.mark.parametrize(
+    ("brokers", "place", "message"),
+    [
+        (1, "1", "holds the logs of one broker, .* Use .*data, or choose"),
+        (3, "1", "is the directory of one broker in the cluster"),
+        (1, "1/orders-0", "is inside a broker's log directory"),
+        (1, "1/new", "is inside a broker's log directory"),
+    ],
+)
+def test_cluster_class_rejects_a_path_inside_existing_data(brokers, place, message, tmp_path):
+    home = create_data_directory(tmp_path / "data", brokers)
+    before = contents(home)
+    with pytest.raises(PlanError, match=message):
+        Cluster(data=home / place)
+    assert contents(home) == before
+
+
+def test_new_cluster_is_not_created_in_or_over_existing_logs(tmp_path):
+    home = create_data_directory(tmp_path / "data", 1)
+    (home / PLAN_FILE).unlink()
+    with pytest.raises(PlanError, match=f"{PLAN_FILE} file is missing"):
+        Cluster(data=home)
+    with pytest.raises(PlanError, match="Start it with `blumfeld up --data"):
+        Cluster(data=home / "1")
+    with pytest.raises(PlanError, match="cannot be the directory of a cluster"):
+        found(data=str(home / "1"), brokers=3)
 
 
 def test_unrelated_files_in_the_data_directory_are_allowed(tmp_path: Path) -> None:

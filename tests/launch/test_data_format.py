@@ -10,7 +10,8 @@ from click.testing import CliRunner
 from blumfeld.cli.main import cli
 from blumfeld.config.kafka_config import load
 from blumfeld.env.environment import Env
-from blumfeld.launch.resolution import StartOptions, resolve
+from blumfeld.launch.planning import StartOptions
+from blumfeld.launch.resolution import resolve
 from blumfeld.node.plan import PLAN_FILE, PlanError
 from blumfeld.storage.directories.checkpoint import META_PROPERTIES, decode_properties, encode_properties
 from blumfeld.storage.directories.data_format import DATA_FORMAT, DATA_FORMAT_KEY
@@ -76,6 +77,8 @@ def test_newer_cluster_is_refused_unchanged(data, file):
     assert REFUSAL in failed_start_output("--data", str(data), "--user", "alice:secret")
     with pytest.raises(PlanError, match=REFUSAL):
         resolve(StartOptions(data=str(data)), {}, node_id=3)
+    with pytest.raises(PlanError, match=REFUSAL):
+        Cluster(3, data=data)
     assert contents(data, exclude=()) == before
 
 

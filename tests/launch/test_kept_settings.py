@@ -12,8 +12,9 @@ import pytest
 
 from blumfeld.config.kafka_config import Config
 from blumfeld.launch.kept_settings import CONTROL_PORT, LOG_DIRECTORY_FILE, NO_FILE
+from blumfeld.launch.planning import StartOptions
 from blumfeld.launch.process import StartFailed
-from blumfeld.launch.resolution import StartOptions, resolve, resolve_planned
+from blumfeld.launch.resolution import resolve, resolve_planned
 from blumfeld.node.plan import PLAN_FILE, Plan, PlanError
 from blumfeld.testing import Cluster
 from tests.cli.shell import blumfeld

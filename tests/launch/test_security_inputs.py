@@ -21,7 +21,8 @@ from blumfeld.config.tables import oauth, sasl, tls, tokens
 from blumfeld.config.values import ConfigError, format_value
 from blumfeld.config.variables import FILE_VARIABLES, JAVA_OPTIONS, USERS, variable_of
 from blumfeld.launch.container import mounted_keys
-from blumfeld.launch.resolution import StartOptions, resolve
+from blumfeld.launch.planning import StartOptions
+from blumfeld.launch.resolution import resolve
 from tests.certificates import Certificates
 from tests.launch.admission import JAAS, PLAIN, node, started, variables, warnings_of
 

@@ -182,7 +182,7 @@ def supervisor(home: Path, monkeypatch: pytest.MonkeyPatch, *programs: str, pyth
     def command(self: BrokerProcess) -> list[str]:
         node_id = int(self._arguments[-1])
         interpreter = python if node_id == len(programs) else sys.executable
-        return [interpreter, "-c", programs[node_id - 1], self._ready_file, "--stop-with-stdin"]
+        return [interpreter, "-c", programs[node_id - 1], self.ready_file, "--stop-with-stdin"]
 
     monkeypatch.setattr(BrokerProcess, "command", command)
     return Supervisor(Plan.create(brokers=len(programs)), str(home / PLAN_FILE), str(home))

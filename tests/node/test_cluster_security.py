@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from blumfeld.config.values import ConfigError
-from blumfeld.launch.resolution import StartOptions, resolve, resolve_planned
+from blumfeld.launch.planning import StartOptions
+from blumfeld.launch.resolution import resolve, resolve_planned
 from blumfeld.launch.security.token_issuer import AUDIENCE, KEY_FILE, PUBLIC_FILE, Issuer, sign
 from blumfeld.node.cluster_security import ClusterSecurity, PortRegistration, security_directory_for_port
 from blumfeld.node.plan import PLAN_FILE, Plan

@@ -136,3 +136,11 @@ def test_public_names_are_attributes_of_the_package() -> None:
     assert set(blumfeld.testing.__all__) <= set(dir(blumfeld.testing))
     with pytest.raises(AttributeError):
         blumfeld.nothing  # noqa: B018
+
+
+def test_second_cluster_leaves_the_settings_of_a_running_one_unchanged(tmp_path):
+    with Cluster(data=tmp_path):
+        before = (tmp_path / "cluster.json").read_text()
+        with pytest.raises(StartFailed, match="is already running"):
+            Cluster(data=tmp_path, config={"log.retention.ms": 1}).start()
+        assert (tmp_path / "cluster.json").read_text() == before

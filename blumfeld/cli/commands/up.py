@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from contextlib import ExitStack
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
@@ -13,12 +13,12 @@ from blumfeld.cli import broker_options
 from blumfeld.cli.startup_errors import report_startup_errors
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine, Mapping
-
     from blumfeld.launch.console import ConsoleProcess
+    from blumfeld.launch.planning import StartOptions
     from blumfeld.launch.registry import RegistryProcess
-    from blumfeld.launch.resolution import Resolved, StartOptions
+    from blumfeld.launch.resolution import Resolved
     from blumfeld.launch.seed.seed_file import Seed
+    from blumfeld.launch.services import Services
     from blumfeld.node.cluster_security import ClusterSecurity
     from blumfeld.node.ready_file import Ready
 
@@ -171,9 +171,10 @@ def command(
 
     interpreter.prepare()
     from blumfeld.launch.data_directory_check import check_data_directory
-    from blumfeld.launch.kept_settings import restored_on_failure
     from blumfeld.launch.main import serve
-    from blumfeld.launch.resolution import StartOptions, resolve, resolve_planned
+    from blumfeld.launch.planning import StartOptions, saved_plan
+    from blumfeld.launch.resolution import resolve, resolve_planned
+    from blumfeld.launch.services import Services
     from blumfeld.node.errors import StartError
     from blumfeld.node.plan import Plan, has_security_files, is_cluster_directory
 
@@ -232,45 +233,17 @@ def command(
         if resolved.config.has_secrets:
             os.umask(0o077)  # dynamic configs may add secrets to the metadata log
         if plan_file is None:
-            if node is None and resolved.home is not None:
-                undo.enter_context(restored_on_failure(resolved.plan, resolved.home, StartError, click.ClickException))
-                resolved.plan.save_in(resolved.home)
+            undo.enter_context(saved_plan(resolved.plan, resolved.home, security, StartError, click.ClickException))
             if security is not None:
-                _save_security(security, resolved)
+                _register_ports(security, resolved)
         for warning in resolved.kept.warnings if resolved.kept else ():
             click.echo(f"Warning: {warning}", err=True)
         registry = None if registry_at is None else _registry(registry_at, security)
-        load_seed = None if seed is None else _seed_loader(seed, security, registry)
         console = None if console_at is None else _console(console_at, security, registry)
+        services = Services(security, registry, seed, console)
         if len(resolved.plan.nodes) == 1 or node is not None:
-            sys.exit(
-                serve(
-                    resolved.plan,
-                    resolved.node_id,
-                    resolved.config,
-                    ready_file=ready_file,
-                    stop_with_stdin=stop_with_stdin,
-                    clients={} if security is None else security.client_files,
-                    load_seed=load_seed,
-                    console=console,
-                    registry=registry,
-                    kept=resolved.kept,
-                )
-            )
-        if resolved.kept is not None:
-            resolved.kept.save()
-        clients = {} if security is None else security.client_files
-        _run_cluster(resolved, ready_file, restart, stop_with_stdin, clients, load_seed, console, registry)
-
-
-def _seed_loader(
-    seed: Seed, security: ClusterSecurity | None, registry: RegistryProcess | None
-) -> Callable[[str], Coroutine[Any, Any, None]]:
-    """Return a coroutine function that loads the seed into the cluster at a given address."""
-    from blumfeld.launch.seed.seed_file import apply_seed_at, superuser_properties
-
-    properties = superuser_properties(security)
-    return lambda address: apply_seed_at(address, seed, properties, registry)
+            sys.exit(serve(resolved, services, ready_file, stop_with_stdin))
+        sys.exit(_run_cluster(resolved, services, ready_file, stop_with_stdin, restart=restart))
 
 
 def _console(address: str, security: ClusterSecurity | None, registry: RegistryProcess | None) -> ConsoleProcess:
@@ -370,50 +343,44 @@ def _password(name: str) -> str:
         raise missing from None
 
 
-def _save_security(security: ClusterSecurity, resolved: Resolved) -> None:
-    """Save the cluster's security files, and record their directory under each broker's port number.
+def _register_ports(security: ClusterSecurity, resolved: Resolved) -> None:
+    """Record the directory of the cluster's security files under each broker's port number.
 
     `blumfeld token` uses this record to find the files of the cluster on a given port.
     """
     from blumfeld.config.listeners import parse_listeners
     from blumfeld.node.cluster_security import PortRegistration
 
-    security.save()
     nodes = resolved.plan.nodes
     ports = [node.port for node in nodes] if len(nodes) > 1 else [parse_listeners(resolved.config).broker[0].port]
     click.get_current_context().with_resource(PortRegistration(security.directory, ports))
 
 
 def _run_cluster(
-    resolved: Resolved,
-    ready_file: str | None,
-    restart: bool,
-    stop_with_stdin: bool,
-    clients: Mapping[str, str],
-    load_seed: Callable[[str], Coroutine[Any, Any, None]] | None,
-    console: ConsoleProcess | None,
-    registry: RegistryProcess | None,
-) -> None:
-    import contextlib
+    resolved: Resolved, services: Services, ready_file: str | None, stop_with_stdin: bool, *, restart: bool
+) -> int:
+    """Run one process per node until a shutdown is requested, and return the exit code."""
+    import asyncio
     import shlex
-    import shutil
     import tempfile
     from dataclasses import replace
 
     from blumfeld.cli.progress import ProgressBar
     from blumfeld.launch import interpreter
     from blumfeld.launch.process import StartFailed
+    from blumfeld.launch.services import IN_MEMORY, print_banner
     from blumfeld.launch.supervisor import Supervisor
     from blumfeld.node.plan import PLAN_FILE
 
     interpreter.resume()
     plan, data = resolved.plan, resolved.home
-    temp_dir = tempfile.mkdtemp(prefix="blumfeld-")
-    try:
-        if data is None:
-            plan.save(os.path.join(temp_dir, PLAN_FILE))
-        restart_command = None if data is None or restart else f"blumfeld up --data {shlex.quote(data)}"
+    if resolved.kept is not None:
+        resolved.kept.save()  # the nodes read these files
+    with tempfile.TemporaryDirectory(prefix="blumfeld-", ignore_cleanup_errors=True) as temp_dir:
         plan_file = os.path.join(data or temp_dir, PLAN_FILE)
+        if data is None:
+            plan.save(plan_file)
+        restart_command = None if data is None or restart else f"blumfeld up --data {shlex.quote(data)}"
         supervisor = Supervisor(plan, plan_file, temp_dir, restart=restart, restart_command=restart_command)
         if stop_with_stdin:
             supervisor.stop_with_stdin()
@@ -423,8 +390,8 @@ def _run_cluster(
         except StartFailed as error:
             raise click.ClickException(str(error)) from error
         if started is None:
-            sys.exit(0)
-        ready = replace(started, clients=clients, console="" if console is None else console.url)
+            return 0
+        ready, control_port = started, None
 
         def update_ready_file(restarted: Ready) -> None:
             nonlocal ready
@@ -433,38 +400,17 @@ def _run_cluster(
                 ready.write(ready_file)
 
         supervisor.on_restarted = update_ready_file
-        control_port, control_line = None, ""
         try:
             if ready.control:
                 from blumfeld.testing.cluster_port import ClusterPort
 
                 control_port = ClusterPort(supervisor.brokers, ready.control.values())
                 ready = replace(ready, cluster_control=control_port.url)
-                control_line = "" if control_port.has_secret else f"\n  cluster control port  {control_port.url}"
-            if registry is not None:
-                registry.start(ready.bootstrap_servers)
-                registry.wait_ready()
-                ready = replace(ready, registry=registry.url, registry_credentials=registry.credentials_file)
-            if load_seed is not None:
-                import asyncio
-
-                asyncio.run(load_seed(ready.bootstrap_servers))
-            if console is not None:
-                console.start(ready, supervisor.ready_files)
+            ready = asyncio.run(services.start(ready, supervisor.is_stopping, supervisor.ready_files))
+            head = [f"blumfeld  {len(ready.brokers)} brokers ready", f"  bootstrap  {ready.bootstrap_servers}"]
+            print_banner([*head, f"  data  {data or IN_MEMORY}"], ready, resolved.kept)
             if ready_file is not None:
                 ready.write(ready_file)
-            location = "in memory (lost on exit)" if data is None else data
-            with contextlib.suppress(OSError):  # a closed stdout must not stop the cluster
-                click.echo(
-                    f"blumfeld  {len(ready.brokers)} brokers ready\n"
-                    f"  bootstrap  {ready.bootstrap_servers}\n  data  {location}"
-                    + "".join(f"\n{line}" for line in (resolved.kept.describe() if resolved.kept else ()))
-                    + control_line
-                    + (f"\n  console  {ready.console}" if ready.console else "")
-                    + ready.describe_registry()
-                    + (f"\n  Prometheus metrics  {', '.join(ready.metrics.values())}" if ready.metrics else "")
-                    + (f"\n  client config files  {os.path.dirname(clients['java'])}" if clients else "")
-                )
             supervisor.watch()
         finally:
             if control_port is not None:
@@ -472,6 +418,4 @@ def _run_cluster(
             if ready_file is not None:
                 ready.remove_if_unchanged(ready_file)
             code = supervisor.stop()
-        sys.exit(code)
-    finally:
-        shutil.rmtree(temp_dir, ignore_errors=True)
+        return code

@@ -19,10 +19,11 @@ from blumfeld.config.addresses import metrics_address
 from blumfeld.config.kafka_config import PLAN
 from blumfeld.config.listeners import parse_listeners
 from blumfeld.launch import kept_settings
+from blumfeld.launch.planning import StartOptions
 from blumfeld.launch.recovery.rebuild import compensate_for_lost_metadata, require_controller, survey
 from blumfeld.launch.recovery.repair import Repair
 from blumfeld.launch.recovery.rewrite import add_backups, add_rewrite
-from blumfeld.launch.resolution import StartOptions, resolve
+from blumfeld.launch.resolution import resolve
 from blumfeld.node.errors import StartError
 from blumfeld.node.plan import LOOPBACK, PLAN_FILE
 from blumfeld.node.ports import free_port

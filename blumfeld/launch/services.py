@@ -1,0 +1,84 @@
+"""The steps of `blumfeld up` that follow the start of its nodes: the schema registry, seed, console and banner.
+
+They are the same for a node in this process and for a cluster of child processes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import sys
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING, NamedTuple
+
+if TYPE_CHECKING:
+    from blumfeld.launch.console import ConsoleProcess
+    from blumfeld.launch.kept_settings import SavedSettings
+    from blumfeld.launch.registry import RegistryProcess
+    from blumfeld.launch.seed.seed_file import Seed
+    from blumfeld.node.cluster_security import ClusterSecurity
+    from blumfeld.node.ready_file import Ready
+
+IN_MEMORY = "in memory (lost on exit)"
+
+
+class Services(NamedTuple):
+    """The optional parts of one `blumfeld up`. The caller stops the registry and the console."""
+
+    security: ClusterSecurity | None = None
+    registry: RegistryProcess | None = None
+    seed: Seed | None = None
+    console: ConsoleProcess | None = None
+
+    async def start(self, ready: Ready, is_stopping: Callable[[], bool], ready_files: Sequence[str] = ()) -> Ready:
+        """Start the registry, load the seed and start the console, and return `ready` with their addresses.
+
+        Args:
+            ready: The nodes, which must be serving.
+            is_stopping: Returns whether a shutdown was requested, which ends the wait for the registry.
+            ready_files: The ready files of the nodes' processes, for the console.
+
+        Raises:
+            StartError: If the registry does not start or the seed cannot be loaded.
+        """
+        if self.security is not None:
+            ready = replace(ready, clients=self.security.client_files)
+        if self.registry is not None:
+            from blumfeld.launch.registry import POLL_S
+
+            self.registry.start(ready.bootstrap_servers)
+            while not is_stopping() and not self.registry.is_ready():  # noqa: ASYNC110  the signal is a file
+                await asyncio.sleep(POLL_S)
+            ready = replace(ready, registry=self.registry.url, registry_credentials=self.registry.credentials_file)
+        if self.seed is not None and not is_stopping():
+            from blumfeld.launch.seed.seed_file import apply_seed_at, superuser_properties
+
+            address = ready.bootstrap_servers or ready.controllers[0].address
+            await apply_seed_at(address, self.seed, superuser_properties(self.security), self.registry)
+        if self.console is not None:
+            ready = replace(ready, console=self.console.url)
+            self.console.start(ready, ready_files)
+        return ready
+
+
+def print_banner(head: Sequence[str], ready: Ready, kept: SavedSettings | None, notes: Sequence[str] = ()) -> None:
+    """Print the lines in `head`, the saved settings, the addresses in `ready`, and the lines in `notes`.
+
+    Call this before writing the ready file, so that the output is complete when the file appears.
+    """
+    control = ready.cluster_control or next(iter(ready.control.values()), "")
+    has_secret = control.count("/") > len("//")
+    credentials = f"      USER:PASSWORD in  {ready.registry_credentials}" if ready.registry_credentials else ""
+    addresses = {
+        "cluster control port" if ready.cluster_control else "control port": "" if has_secret else control,
+        "console": ready.console,
+        "schema registry": ready.registry + credentials,
+        "Prometheus metrics": ", ".join(ready.metrics.values()),
+        "client config files": os.path.dirname(ready.clients.get("java", "")),
+    }
+    lines = [f"  {name}  {value}" for name, value in addresses.items() if value]
+    try:  # print also works if sys.stdout is None
+        print("\n".join([*head, *(kept.describe() if kept else ()), *lines, *notes]), flush=True)  # noqa: T201
+    except OSError:  # A closed stdout must not stop the broker or fail the flush at exit.
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
