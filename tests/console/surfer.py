@@ -76,6 +76,7 @@ class Surfer:
         security: Mapping[str, str] | None = None,
         **options: Any,
     ) -> None:
+        self._is_real_time = env is None
         env = env or Env.real()
         access = client_security_from_properties(dict(security), "security", env) if security else PLAINTEXT_SECURITY
         self.of_pages = unique_name("pages")
@@ -129,10 +130,16 @@ class Surfer:
         return Page(await self._http.post(url, data=data, headers=headers))
 
     async def until(self, url: str, holds: Callable[[Page], object]) -> Page:
-        """Reload a page until the predicate holds."""
+        """Reload a page until the predicate holds.
+
+        In simulated time, the console's caches expire by themselves. In real time, each reload drops them instead.
+        """
         pages: list[Page] = []
 
         async def reload_and_check() -> object:
+            if pages and self._is_real_time:
+                self.console.cache.invalidate()
+                self.console.overview.invalidate()
             pages[:] = [await self.get(url)]
             return holds(pages[0])
 

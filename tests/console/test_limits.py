@@ -93,6 +93,21 @@ async def test_page_after_an_idle_period_shows_fresh_data(world: World) -> None:
         assert column(await surfer.get("/topics"), "topic") == ["orders", "payments"]
 
 
+@simulated(brokers=1)
+async def test_details_are_cached_for_three_seconds(world: World) -> None:
+    async def records() -> list[str]:
+        return column(await surfer.get("/topics/orders"), "records")
+
+    await world.topic("orders")
+    async with console_of(world) as surfer:
+        assert await records() == ["0"]
+        await world.produce("orders", "two coffees")
+        await asyncio.sleep(2.8)
+        assert await records() == ["0"]
+        await asyncio.sleep(0.3)
+        assert await records() == ["1"]
+
+
 @pytest.mark.parametrize("step", ["_apply_metadata", "_refresh_offsets"])
 @simulated(brokers=1)
 async def test_one_stall_does_not_postpone_later_refreshes(
