@@ -102,26 +102,29 @@ def test_only_released_records_are_redelivered_up_to_the_delivery_limit(
     member.close()
 
 
-@pytest.mark.slow
-def test_records_are_redelivered_after_acquisition_lock_expires(kafka: Kafka, client: Client, group: str) -> None:
-    set_group_config(kafka.bootstrap_servers, group, share_record_lock_duration_ms=15_000)
-    topic = kafka.topic(unique_name("topic"), partitions=1)
-    kafka.produce(topic, b"one", b"two")
-    servers = kafka.bootstrap_servers
-    silent = client.member(servers, group, topic, **EXPLICIT)
-    assert len(take(silent, 2)) == 2
-    other = client.member(servers, group, topic, **EXPLICIT)
-    assert other.poll(1_000) == []
-    again = take(other, 2, SESSION_S)
-    assert [(record.value, record.deliveries) for record in again] == [("one", 2), ("two", 2)]
-    other.acknowledge("ACCEPT", "two")
-    assert other.commit() == {}
-    silent.acknowledge("RELEASE", "one", "two")
-    assert silent.commit(), "an acknowledgement after the lock expired must fail"
-    other.acknowledge("ACCEPT", "one")
-    assert other.commit() == {}
-    silent.close()
-    other.close()
+def test_records_are_redelivered_after_acquisition_lock_expires(client: Client) -> None:
+    with Cluster(timeout_s=TIMEOUT_S) as cluster:
+        kafka, servers, group = cluster.kafka, cluster.bootstrap_servers, "group"
+        set_group_config(servers, group, share_auto_offset_reset="earliest", share_record_lock_duration_ms=15_000)
+        topic = kafka.topic("topic", partitions=1)
+        kafka.produce(topic, b"one", b"two")
+        cluster.clock.freeze()
+        silent = client.member(servers, group, topic, **EXPLICIT)
+        assert len(take(silent, 2)) == 2
+        other = client.member(servers, group, topic, **EXPLICIT)
+        cluster.clock.advance(seconds=14)
+        assert other.poll(1_000) == []
+        cluster.clock.advance(seconds=2)
+        again = take(other, 2)
+        assert [(record.value, record.deliveries) for record in again] == [("one", 2), ("two", 2)]
+        other.acknowledge("ACCEPT", "two")
+        assert other.commit() == {}
+        silent.acknowledge("RELEASE", "one", "two")
+        assert silent.commit(), "an acknowledgement after the lock expired must fail"
+        other.acknowledge("ACCEPT", "one")
+        assert other.commit() == {}
+        silent.close()
+        other.close()
 
 
 def test_records_are_released_immediately_when_a_member_leaves(kafka: Kafka, client: Client, group: str) -> None:
