@@ -4,20 +4,22 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from contextlib import closing
 from typing import Any
 
 import pytest
 
 from blumfeld.coordinator.group.group_coordinator import OFFSETS_TOPIC
+from blumfeld.coordinator.group.group_metadata_manager import CLASSIC_HEARTBEAT_MS, HEARTBEAT_SLACK_MS
 from blumfeld.coordinator.runtime.replica_log import ReplicaLog
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.heartbeat import HeartbeatRequest
 from blumfeld.protocol.messages.list_groups import ListGroupsRequest
 from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
 from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
+from blumfeld.testing.simulation import Universe
 from tests.cluster.fake_cluster import TOPIC
 from tests.coordinator.brokers import Brokers
-from tests.waiting import until
 
 Make = Callable[..., Brokers]
 
@@ -185,14 +187,23 @@ async def test_dynamic_member_expires_early_after_its_connection_closes(make_bro
     groups.connection_closed(99)
 
 
-async def test_advancing_the_clock_expires_sessions(make_brokers: Make) -> None:
-    brokers = make_brokers()
-    member = await brokers.joined("g")
-    brokers.world.clock.advance(ms=10_000)
-    brokers.groups[1].clock_moved()
-    beat = HeartbeatRequest(group_id="g", generation_id=1, member_id=member.member_id)
-    await until(lambda: brokers.groups[1].describe_group("g", 6).group_state == "Empty", timeout_s=5)
-    assert brokers.start(1, beat, 4).error_code == ErrorCode.UNKNOWN_MEMBER_ID
+def test_advancing_the_clock_expires_sessions_after_a_grace_period() -> None:
+    async def main() -> None:
+        brokers = Brokers()
+        member = await brokers.joined("g")
+        brokers.world.clock.advance(ms=10_000)
+        brokers.groups[1].clock_moved()
+        grace_period_s = (CLASSIC_HEARTBEAT_MS + HEARTBEAT_SLACK_MS) / 1000
+        await asyncio.sleep(grace_period_s - 0.1)
+        assert brokers.groups[1].describe_group("g", 6).group_state != "Empty"
+        await asyncio.sleep(0.2)
+        assert brokers.groups[1].describe_group("g", 6).group_state == "Empty"
+        beat = HeartbeatRequest(group_id="g", generation_id=1, member_id=member.member_id)
+        assert brokers.start(1, beat, 4).error_code == ErrorCode.UNKNOWN_MEMBER_ID
+        await brokers.stop()
+
+    with closing(Universe(0)) as universe:  # The grace period runs on the event loop's clock.
+        universe.run(main())
 
 
 # --- the internal topic ----------------------------------------------------------------------------------------------
