@@ -16,7 +16,7 @@ from blumfeld.protocol.messages.offset_delete import OffsetDeleteRequest
 from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
 from blumfeld.protocol.messages.sync_group import SyncGroupRequest
 from blumfeld.protocol.partitioning import partition_for
-from tests.interop.differential.script import Script
+from tests.interop.differential.script import LOAD_TIMEOUT_S, Script
 from tests.interop.differential.topics import UNKNOWN_ID, create_topics
 from tests.waiting import wait_until
 
@@ -35,7 +35,7 @@ def find_coordinator(script: Script) -> None:
             fields["key_type"] = kind
         script.record(f"find coordinator/{step}", FindCoordinatorRequest(**fields), version)
 
-    wait_until(lambda: is_loaded(script))
+    wait_until(lambda: is_loaded(script), timeout_s=LOAD_TIMEOUT_S)
     ask("of nothing", [])
     ask("of two", ["first", "second"])
     ask("of one twice", ["first", "first"])

@@ -19,6 +19,8 @@ from tests.raw import Closed, Raw
 CLOSED = "connection closed"
 NO_RESPONSE = "no answer"
 RESPONSE_TIMEOUT_S = 20.0
+LOAD_TIMEOUT_S = 90.0
+"""Long enough for Apache Kafka to create and load an internal topic with 50 partitions on a busy machine."""
 IGNORED_FIELDS = ("throttle_time_ms",)
 """Fields that are left out of the comparison."""
 PLACEHOLDERS = {

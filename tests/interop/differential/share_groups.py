@@ -26,7 +26,7 @@ from blumfeld.protocol.messages.write_share_group_state import WriteShareGroupSt
 from tests.interop.differential.barrier import wait_for_metadata
 from tests.interop.differential.groups import is_loaded, join_request
 from tests.interop.differential.records import batch, topic_data
-from tests.interop.differential.script import Script
+from tests.interop.differential.script import LOAD_TIMEOUT_S, Script
 from tests.interop.differential.topics import create_topics
 from tests.waiting import wait_until
 
@@ -108,7 +108,7 @@ class Fetcher:
 def share_members(script: Script) -> None:
     create_topics(script, TOPIC, partitions=2)
     wait_for_metadata(script)
-    wait_until(lambda: is_loaded(script))
+    wait_until(lambda: is_loaded(script), timeout_s=LOAD_TIMEOUT_S)
 
     def beat(step: str, request: ShareGroupHeartbeatRequest) -> Any:
         return script.record(f"share group/{step}", request, 1)
@@ -213,7 +213,9 @@ def share_states(script: Script) -> None:
     """Run the steps for the inter-broker share state APIs."""
     (topic_id,) = create_topics(script, "with-states", partitions=2)
     wait_for_metadata(script)
-    wait_until(lambda: all(_is_state_loaded(script, topic_id, partition) for partition in (0, 9)))
+    wait_until(
+        lambda: all(_is_state_loaded(script, topic_id, partition) for partition in (0, 9)), timeout_s=LOAD_TIMEOUT_S
+    )
 
     def ask(step: str, kind: Any, partition: int = 0, group_id: str = STATES_GROUP, **fields: Any) -> None:
         topics = [kind.Topic(topic_id=topic_id, partitions=[kind.Topic.Partition(partition=partition, **fields)])]

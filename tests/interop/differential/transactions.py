@@ -21,7 +21,7 @@ from blumfeld.protocol.messages.txn_offset_commit import TxnOffsetCommitRequest
 from blumfeld.protocol.messages.write_txn_markers import WriteTxnMarkersRequest
 from blumfeld.protocol.partitioning import partition_for
 from tests.interop.differential.records import batch, topic_data
-from tests.interop.differential.script import Script
+from tests.interop.differential.script import LOAD_TIMEOUT_S, Script
 from tests.interop.differential.topics import create_topics
 from tests.waiting import wait_until
 
@@ -110,9 +110,12 @@ def producers(script: Script) -> None:
     for key in ("t", ""):
         request = FindCoordinatorRequest(key_type=1, coordinator_keys=[key])
         script.send_unrecorded(request, 4)
-        wait_until(lambda asked=request: script.send_unrecorded(asked, 4).coordinators[0].error_code != 15)
+        wait_until(
+            lambda asked=request: script.send_unrecorded(asked, 4).coordinators[0].error_code != 15,
+            timeout_s=LOAD_TIMEOUT_S,
+        )
         script.record(f"transactions/find coordinator of {key!r}", request, 4)
-    wait_until(lambda: is_loaded(script))
+    wait_until(lambda: is_loaded(script), timeout_s=LOAD_TIMEOUT_S)
     init_producer(script, "versions")
     for version in range(6):
         ask(f"version {version}", "versions", version)
@@ -227,7 +230,7 @@ def record_partition_state(script: Script, topic: str, when: str = "ended") -> N
 def offsets(script: Script) -> None:
     create_topics(script, "positions")
     request = FindCoordinatorRequest(key_type=0, coordinator_keys=["positions-group"])
-    wait_until(lambda: script.send_unrecorded(request, 4).coordinators[0].error_code == 0)
+    wait_until(lambda: script.send_unrecorded(request, 4).coordinators[0].error_code == 0, timeout_s=LOAD_TIMEOUT_S)
 
     def commit(producer: Producer, group: str = "positions-group", **fields: Any) -> Any:
         at = TxnOffsetCommitRequest.Topic.Partition(partition_index=0, committed_offset=5, committed_metadata="m")

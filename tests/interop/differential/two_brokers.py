@@ -13,7 +13,7 @@ from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.protocol.schema import Request
 from tests.interop.differential import transactions
 from tests.interop.differential.barrier import wait_for_metadata
-from tests.interop.differential.script import RESPONSE_TIMEOUT_S, Script
+from tests.interop.differential.script import LOAD_TIMEOUT_S, RESPONSE_TIMEOUT_S, Script
 from tests.interop.reassignment import reassign_topic
 from tests.waiting import wait_until
 
@@ -75,7 +75,10 @@ def run_script(addresses: str, *, misrouted: bool) -> dict[str, Any]:
     script = TwoBrokers(leader, coordinator, misrouted=misrouted)
     for topic, kind in INTERNAL:
         request = FindCoordinatorRequest(key_type=kind, coordinator_keys=["anybody"])
-        wait_until(lambda request=request: script.send_unrecorded(request, 4).coordinators[0].error_code == 0)
+        wait_until(
+            lambda request=request: script.send_unrecorded(request, 4).coordinators[0].error_code == 0,
+            timeout_s=LOAD_TIMEOUT_S,
+        )
         for address in (leader, coordinator):  # both brokers must see the new leader
             reassign_topic(address, topic, [COORDINATOR, LEADER])
     try:
