@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 from typing import Any
 
@@ -15,6 +14,7 @@ from blumfeld.testing import Cluster
 from blumfeld.testing.control_client import ControlRefused
 from blumfeld.testing.kafka import Kafka
 from tests.testing import by_http
+from tests.waiting import wait_until
 
 ORDERS = [b"two coffees", b"a tea"]
 LINGER_MS = 60_000
@@ -177,11 +177,13 @@ def test_fetch_error_on_one_partition_does_not_block_others(kafka_broker: Cluste
     seen: list[bytes | None] = []
 
     def consume(count: int) -> None:
-        until = time.monotonic() + 20
-        while len(seen) < count and time.monotonic() < until:
+        def has_enough() -> bool:
             record = consumer.poll(0.1)
             if record is not None and not record.error():
                 seen.append(record.value())
+            return len(seen) >= count
+
+        wait_until(has_enough, f"{count} records are consumed", details=lambda: seen)
 
     kafka.produce(orders, "first", partition=1)
     consume(1)
