@@ -1,0 +1,94 @@
+"""Fails a test that leaves a third-party Kafka client open.
+
+A leaked client reconnects for the rest of the run. librdkafka prints each failure between the tests, and the client may
+reach the broker of a later test on the same port. Clients of module and session fixtures are not checked.
+
+librdkafka and kafka-python clients are recognized by their threads, which is cheap enough for every test. aiokafka
+clients have no thread and are recorded when they are created.
+"""
+
+import gc
+import os
+import re
+import threading
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+from aiokafka import AIOKafkaClient
+
+from tests.waiting import WaitFailed, wait_until
+
+NATIVE_THREADS = Path("/proc/self/task")
+CLIENT_THREAD = re.compile(r"rdk:main|kafka-io-.*|.*-network-thread")
+THREAD_EXIT_S = 5
+"""How long the thread of a closed client may take to exit."""
+HAS_FAILED = pytest.StashKey[bool]()
+
+
+def pytest_runtest_makereport(item, call):
+    if call.excinfo is not None:
+        item.stash[HAS_FAILED] = True
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call():
+    """Free the clients that only a reference cycle keeps alive, while pytest still captures their output.
+
+    librdkafka clients close when they are freed, but `pytest.raises(...) as error` keeps a test's variables in a cycle.
+    """
+    before = _thread_ids()
+    result = yield
+    if _client_threads(before):
+        gc.collect()
+    return result
+
+
+@pytest.fixture(scope="session")
+def _aiokafka_clients():
+    created, initialize = [], AIOKafkaClient.__init__
+
+    def initialize_and_record(self, *arguments, **keywords):
+        initialize(self, *arguments, **keywords)
+        created.append(self)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(AIOKafkaClient, "__init__", initialize_and_record)
+        yield created
+
+
+@pytest.fixture(autouse=True)
+def _no_leaked_clients(request, _aiokafka_clients):
+    _aiokafka_clients.clear()
+    before = _thread_ids()
+    yield
+    if HAS_FAILED in request.node.stash:  # The traceback keeps the test's clients alive.
+        return
+    leaked = [f"aiokafka client {client._client_id}" for client in _aiokafka_clients if client._sync_task]
+    if _client_threads(before):
+        request.node.funcargs.clear()  # pytest would release the fixture values only after this check.
+        gc.collect()
+        with suppress(WaitFailed):
+            wait_until(lambda: not _client_threads(before), timeout_s=THREAD_EXIT_S)
+        leaked += _client_threads(before)
+    if leaked:
+        pytest.fail(f"The test left clients open: {leaked}. Close each one, for example with `with`.", pytrace=False)
+
+
+def _thread_ids():
+    try:
+        return set(map(int, os.listdir(NATIVE_THREADS)))
+    except FileNotFoundError:  # Only Linux lists the threads of C libraries.
+        return {thread.native_id for thread in threading.enumerate()}
+
+
+def _client_threads(known_ids):
+    """Return the names of the client threads whose IDs are not in `known_ids`."""
+    names = {thread.native_id: thread.name for thread in threading.enumerate()}
+    found = []
+    for thread_id in _thread_ids() - known_ids:
+        with suppress(OSError):  # The thread has exited.
+            name = names.get(thread_id) or (NATIVE_THREADS / str(thread_id) / "comm").read_text().strip()
+            if CLIENT_THREAD.fullmatch(name):
+                found.append(f"thread {name}")
+    return found
