@@ -166,6 +166,7 @@ def test_client_with_dropped_requests_times_out_while_others_are_served(kafka_br
             ).send(orders, b"never")
         produce_by_librdkafka(kafka.bootstrap_servers, orders)
     assert orders in lost.list_topics(timeout=20).topics  # the network has healed
+    lost.close()
 
 
 def test_fetch_error_on_one_partition_does_not_block_others(kafka_broker: Cluster, kafka: Kafka) -> None:

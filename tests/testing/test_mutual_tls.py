@@ -24,9 +24,9 @@ async def test_client_settings_include_a_certificate(brokers: int) -> None:
         producer = KafkaProducer(**cluster.clients.kafka_python)
         producer.send("orders", b"kafka-python").get(60)
         producer.close()
-        confluent = Producer(cluster.clients.confluent)
-        confluent.produce("orders", b"librdkafka")
-        assert confluent.flush(60) == 0
+        with Producer(cluster.clients.confluent) as confluent:
+            confluent.produce("orders", b"librdkafka")
+            assert confluent.flush(60) == 0
         cluster.kafka.assert_produced("orders", times=4)
         anonymous = {name: value for name, value in cluster.clients.java.items() if "keystore" not in name}
         with Kafka(cluster.bootstrap_servers, security=anonymous, timeout_s=1) as client, pytest.raises(ClientError):
