@@ -14,10 +14,12 @@ Invariants:
 - The offset map stays within its memory limit. Keys that do not fit are left for the next round.
 - If the log is truncated or deleted, or a segment is removed during the round, the round stops with `CompactionAborted`
   and discards the segment that it was writing.
+- A copy never fills the disk. The round discards it and stops with `NotEnoughSpace`, and the directory stays online.
 """
 
 from __future__ import annotations
 
+import errno
 import logging
 from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
@@ -29,6 +31,7 @@ from blumfeld.storage.cleaner.batch_filter import BatchFilter, add_to_offset_map
 from blumfeld.storage.cleaner.cleaned_transactions import CheckedTransactions, CleanedTransactions
 from blumfeld.storage.cleaner.offset_map import OffsetMap
 from blumfeld.storage.cleaner.segment_reader import SegmentReader
+from blumfeld.storage.directories.log_directory import DISK_FULL
 from blumfeld.storage.errors import CorruptLog
 from blumfeld.storage.log import max_timestamps, removal
 from blumfeld.storage.log.log_config import FOREVER
@@ -44,10 +47,28 @@ if TYPE_CHECKING:
 _logger = logging.getLogger("blumfeld.storage.compaction")
 
 _PROGRESS_BYTES = 16 << 10
+_MAX_RESERVED_BYTES = 256 << 20
 
 
 class CompactionAborted(Exception):
     """Raised to stop a compaction round because the log has changed or the cleaner is shutting down."""
+
+
+class NotEnoughSpace(OSError):
+    """Raised to stop a compaction round because the copy of some segments does not fit on the disk.
+
+    `free_bytes` was the free space before the copy. With `needed_bytes`, it fits even if no record is removed.
+    """
+
+    def __init__(self, free_bytes: int, needed_bytes: int) -> None:
+        super().__init__(errno.ENOSPC, "No space for the compacted copy")
+        self.free_bytes = free_bytes
+        self.needed_bytes = needed_bytes
+
+
+def _reserved_bytes(free_bytes: int) -> int:
+    """Return the part of the free space that a copy leaves for appends, which would fail on a full disk."""
+    return min(free_bytes // 4, _MAX_RESERVED_BYTES)
 
 
 class LogToClean(NamedTuple):
@@ -167,6 +188,7 @@ class CompactionRound:
         self._groups: list[list[Segment]] = []
         self._bytes_read = 0
         self._bytes_written = 0
+        self._reserved_bytes = 0
 
     def steps(self) -> Generator[Step, None, CompactionResult]:
         """Yield the blocking operations of this compaction round as functions.
@@ -179,7 +201,7 @@ class CompactionRound:
         for group in self._groups:
             written: list[Segment] = []
             try:
-                yield partial(self._rewrite, group, written)
+                yield partial(self._rewrite_if_it_fits, group, written)
                 self._check_not_aborted()
                 for segment in group:
                     self._check_segment_exists(segment)
@@ -313,6 +335,27 @@ class CompactionRound:
         self._limits.yield_cpu()
         self._limits.throttle(size)
 
+    def _rewrite_if_it_fits(self, group: list[Segment], written: list[Segment]) -> None:
+        """Run `_rewrite`, and raise `NotEnoughSpace` if the disk becomes too full.
+
+        The copy is started even if the whole group would not fit, because compaction often removes most records.
+        """
+        free = self._free_bytes()
+        self._reserved_bytes = _reserved_bytes(free)
+        try:
+            self._rewrite(group, written)
+        except OSError as error:
+            if error.errno not in DISK_FULL:
+                raise
+            self._discard(written)
+            size = sum(segment.size for segment in group)
+            needed = size + min(size // 3 + 1, _MAX_RESERVED_BYTES)
+            # Appends or a quota can cause the failure although `free` was enough.
+            raise NotEnoughSpace(free, needed if needed > free else free + needed) from None
+
+    def _free_bytes(self) -> int:
+        return self.log.log_dir.disk.free_bytes(self.log.log_dir.path)
+
     def _rewrite(self, group: list[Segment], written: list[Segment]) -> None:
         """Compact a group of segments into one new `.cleaned` segment, and add the new segment to `written`.
 
@@ -383,6 +426,8 @@ class CompactionRound:
             data = b"".join(parts)
             self._limits.throttle(len(data))
             self._check_not_aborted()  # The directory may belong to a new log by now.
+            if self._free_bytes() - len(data) < self._reserved_bytes:
+                raise OSError(errno.ENOSPC, "the remaining space is reserved for appends")
             cleaned.append_batches(data, batch_infos)
             parts.clear()
             batch_infos.clear()
@@ -410,7 +455,8 @@ class CompactionRound:
     def _group_segments(self) -> None:
         """Group consecutive segments so that each group can be compacted into a single segment."""
         end = self._offsets.latest_offset + 1
-        config = self.log.config
+        config, free = self.log.config, self._free_bytes()
+        max_bytes = min(config.segment_bytes, free - _reserved_bytes(free))
         size = index_bytes = time_index_bytes = 0
         for segment, segment_end in zip(self._segments, self._ends, strict=True):
             if segment.base_offset >= end:
@@ -421,7 +467,7 @@ class CompactionRound:
             time_index_bytes += own_time_index
             fits = (
                 self._groups
-                and size <= config.segment_bytes
+                and size <= max_bytes
                 and index_bytes <= config.segment_index_bytes
                 and time_index_bytes <= config.segment_index_bytes
                 and (not segment.size or segment_end - 1 - self._groups[-1][0].base_offset <= MAX_RELATIVE_OFFSET)

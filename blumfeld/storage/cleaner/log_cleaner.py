@@ -15,6 +15,7 @@ import logging
 import threading
 from collections.abc import Callable, Generator, Iterable
 from concurrent.futures import Future
+from contextlib import suppress
 from sys import float_info
 from typing import TYPE_CHECKING
 
@@ -24,6 +25,7 @@ from blumfeld.storage.cleaner.compaction import (
     CompactionResult,
     CompactionRound,
     LogToClean,
+    NotEnoughSpace,
     Step,
     find_cleanable_range,
     needs_compaction,
@@ -38,6 +40,8 @@ if TYPE_CHECKING:
 _logger = logging.getLogger("blumfeld.storage.cleaner")
 
 YIELD_S = 0.0001
+SPACE_RETRY_S = 600
+"""The time after which a copy that did not fit is tried again, even if no space has been freed."""
 
 
 class CleanerThrottle:
@@ -87,6 +91,8 @@ class LogCleaner:
         """Whether `checkpoints` has changed since it was last written. The writer resets this flag."""
         self.uncleanable: dict[tuple[str, int], str] = {}
         """The logs that failed to compact, with their error messages."""
+        self._awaiting_space: dict[tuple[str, int], tuple[int, float]] = {}
+        """The logs whose copy did not fit, with the free bytes and the monotonic time that each end the wait."""
         self.last_result: CompactionResult | None = None
         self._clock = clock
         self._submit = submit
@@ -148,10 +154,31 @@ class LogCleaner:
             name = (log.topic, log.partition)
             if not log.config.compact or log.log_dir.error is not None or log.deleted or name in self.uncleanable:
                 continue
+            if name in self._awaiting_space and self._must_wait_for_space(log):
+                continue
             to_clean = find_cleanable_range(log, self.checkpoints.get(name, log.log_start_offset), now_ms)
             if to_clean is not None and needs_compaction(to_clean) and (best is None or to_clean.ratio > best.ratio):
                 best = to_clean
         return best
+
+    def _must_wait_for_space(self, log: Log) -> bool:
+        needed_bytes, retry_s = self._awaiting_space[log.topic, log.partition]
+        with suppress(OSError):  # The next round reports the error.
+            return self._clock.monotonic() < retry_s and log.log_dir.disk.free_bytes(log.log_dir.path) < needed_bytes
+        return False
+
+    def _wait_for_space(self, log: Log, shortage: NotEnoughSpace) -> None:
+        if log.deleted:
+            return
+        self._awaiting_space[log.topic, log.partition] = shortage.needed_bytes, self._clock.monotonic() + SPACE_RETRY_S
+        _logger.warning(
+            "Compaction of %s is waiting for disk space: its temporary copy needs up to %d bytes, but %s has %d bytes "
+            "free. The partition stays online. Free space on that file system or enlarge it, and compaction continues",
+            log.topic_partition,
+            shortage.needed_bytes,
+            log.log_dir.path,
+            shortage.free_bytes,
+        )
 
     def _start_round(self, to_clean: LogToClean, now_ms: int) -> None:
         _logger.debug(
@@ -162,6 +189,7 @@ class LogCleaner:
             self._map_bytes, self._buffer_bytes, self._throttle.yield_cpu, self._throttle.throttle
         )
         self._log = to_clean.log
+        self._awaiting_space.pop((self._log.topic, self._log.partition), None)
         self._steps = CompactionRound(to_clean, now_ms, limits).steps()
 
     def _advance(self, on_step: Callable[[], None] | None) -> None:
@@ -176,6 +204,9 @@ class LogCleaner:
             self._finish_round(log, stop.value)
         except CompactionAborted as reason:
             _logger.info("Compaction of %s was aborted: %s", log.topic_partition, reason)
+            self._end_round()
+        except NotEnoughSpace as shortage:
+            self._wait_for_space(log, shortage)
             self._end_round()
         except OSError as error:
             if not log.deleted:
@@ -221,6 +252,7 @@ class LogCleaner:
     def remove(self, topic: str, partition: int) -> None:
         """Remove a deleted log from the cleaner's checkpoints and from its list of uncleanable logs."""
         self.uncleanable.pop((topic, partition), None)
+        self._awaiting_space.pop((topic, partition), None)
         if self.checkpoints.pop((topic, partition), None) is not None:
             self.changed = True
 
