@@ -224,8 +224,9 @@ def _notes(node: Node, config: Config) -> list[str]:
 def _set_up_logging() -> None:
     level = os.environ.get("BLUMFELD_LOG", "WARNING").upper()
     logging.basicConfig(level=level, format=LOG_FORMAT, datefmt="%Y-%m-%d %H:%M:%S", stream=sys.stderr)
-    if "BLUMFELD_LOG" not in os.environ:  # elections and ISR changes are routine, but operators need to see them
-        logging.getLogger("blumfeld.cluster.controller.events").setLevel(logging.INFO)
+    if "BLUMFELD_LOG" not in os.environ:  # Elections and retention are routine, but operators need to see them.
+        for name in ("blumfeld.cluster.controller.events", "blumfeld.storage.retention"):
+            logging.getLogger(name).setLevel(logging.INFO)
     for handler in logging.getLogger().handlers:
         handler.addFilter(LogRateLimiter())
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING, Protocol, TypeAlias
 
 from blumfeld.concurrency import budgets
 from blumfeld.storage.cleaner.log_cleaner import LogCleaner
@@ -17,6 +17,7 @@ from blumfeld.storage.directories import checkpoint
 from blumfeld.storage.directories.checkpoint import TopicPartition
 from blumfeld.storage.log import retention
 from blumfeld.storage.log.flush import GroupCommit, mark_flushed
+from blumfeld.storage.retention_summary import RetentionSummary
 from blumfeld.storage.schedule import Schedule
 from blumfeld.storage.segment.timestamp_check import TimestampChecker
 
@@ -33,6 +34,18 @@ Checkpoints: TypeAlias = Iterable[tuple[str, dict[TopicPartition, int]]]
 """The offsets to write to each checkpoint file, as pairs of a file name and the offsets by partition."""
 
 
+class Replicas(Protocol):
+    """The replicas that the logs belong to. The methods are called on the event loop."""
+
+    def is_leader_log(self, log: Log) -> bool:
+        """Return whether `log` is the log of a partition's leader."""
+        ...
+
+    def on_records_expired(self, log: Log) -> None:
+        """Handle retention advancing a leader's log start offset."""
+        ...
+
+
 class Maintenance:
     """The background work on the logs of one log manager."""
 
@@ -41,7 +54,10 @@ class Maintenance:
         self._clock = clock
         self._executor = executor
         self._commit = GroupCommit(executor)
+        self.replicas: Replicas | None = None
+        """The owner of the logs. Without one, every log is treated as a leader's."""
         self._retention_queue: list[Log] = []
+        self._summary = RetentionSummary(clock)
         self._timestamp_checker = TimestampChecker(executor, self._continue_retention)
         self.cleaner = LogCleaner(config, clock, executor.submit)
         self.wake: Callable[[Callable[[], None]], object] | None = None
@@ -183,6 +199,7 @@ class Maintenance:
         has_more = self._apply_retention(now_ms, deadline) or self._remove_segments(deadline)
         if not self._retention_queue:
             self._timestamp_checker.start()
+            self._summary.log_if_due()
         if has_more:
             self._continue_retention()
 
@@ -203,7 +220,7 @@ class Maintenance:
             log = self._retention_queue.pop()
             if not log.deleted and log.log_dir.error is None:
                 try:
-                    retention.apply(log, now_ms, self._timestamp_checker.add)
+                    self._apply_retention_to(log, now_ms)
                 except OSError as error:
                     log.log_dir.fail(error, f"applying retention to {log.topic_partition}")
                 if retention.has_pending_deletions(log) and log not in self._removals:
@@ -211,6 +228,15 @@ class Maintenance:
         if not self._retention_queue and self._removals:
             self._checkpoint_recovery(now_ms)
         return bool(self._retention_queue)
+
+    def _apply_retention_to(self, log: Log, now_ms: int) -> None:
+        replicas, start = self.replicas, log.log_start_offset
+        if replicas is not None and not replicas.is_leader_log(log):
+            retention.apply_as_follower(log)
+            return
+        retention.apply(log, now_ms, self._timestamp_checker.add, self._summary.add)
+        if replicas is not None and log.log_start_offset != start:
+            replicas.on_records_expired(log)
 
     def _remove_segments(self, deadline: float) -> bool:
         """Delete the segments below each log's checkpointed log start offset, stopping when `deadline` has passed.
@@ -243,6 +269,7 @@ class Maintenance:
         self.wake = None
         self._timestamp_checker.close()
         self.cleaner.close()
+        self._summary.log()
 
 
 def _flush(log: Log, up_to: int) -> None:

@@ -44,6 +44,7 @@ if TYPE_CHECKING:
     from blumfeld.cluster.replica.replication_throttle import ReplicationThrottle
     from blumfeld.config.kafka_config import Config
     from blumfeld.env.clock import Clock
+    from blumfeld.storage.log.unified_log import Log
     from blumfeld.storage.log_manager import LogManager
 
 __all__ = ["FetcherControl", "LeadershipListener", "PartitionWatcher", "ReplicaManager"]
@@ -143,6 +144,7 @@ class ReplicaManager:
         self._log_dir_mover: LogDirMover | None = None
         self.throttle: ReplicationThrottle | None = None
         """The leader replication throttle, or None if there is none."""
+        logs.maintenance.replicas = self
 
     # Lookups
 
@@ -244,6 +246,17 @@ class ReplicaManager:
     def wrap_fetchers(self, wrap: Callable[[FetcherControl], FetcherControl]) -> None:
         """Wrap the replica fetcher manager, so that the wrapper can intercept calls to it."""
         self._fetchers = wrap(self._fetchers)
+
+    # Log maintenance
+
+    def is_leader_log(self, log: Log) -> bool:
+        """Return whether `log` is the log of a partition that this broker leads."""
+        partition = self.find_by_name(log.topic, log.partition)
+        return partition is not None and partition.log is log and partition.is_leader
+
+    def on_records_expired(self, log: Log) -> None:
+        """Announce the new log start offset of a leader's log, which the followers of an idle partition would miss."""
+        self.notify_waiters(self._by_name[log.topic][log.partition])
 
     # Log directories
 

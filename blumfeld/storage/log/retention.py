@@ -3,6 +3,9 @@
 Retention first advances the log start offset, and deletes segment files only after that offset has been checkpointed. A
 crash can undo some file deletions and not others, and without the checkpoint the gaps would look like data loss.
 
+Only a partition's leader applies the limits. A follower copies the leader's log start offset, so a follower whose clock
+or configuration is wrong cannot remove records that the leader still serves.
+
 Invariants:
 - Segments are deleted oldest first, and only below the high watermark.
 - A log without the `delete` policy loses only the segments below its log start offset.
@@ -12,7 +15,8 @@ Invariants:
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from itertools import pairwise
+from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.concurrency import budgets
 from blumfeld.storage.segment.timestamp_check import TimestampCheck
@@ -22,8 +26,23 @@ if TYPE_CHECKING:
     from blumfeld.storage.segment.log_segment import Segment
 
 
-def apply(log: Log, now_ms: int, defer: Callable[[TimestampCheck], None] | None = None) -> int:
-    """Apply retention.ms and retention.bytes to a log, and return the number of deleted segments.
+class Expiry(NamedTuple):
+    """The offsets and bytes that a retention limit has removed from one log of a topic."""
+
+    topic: str
+    config_name: str
+    limit: int
+    offsets: int
+    size_bytes: int
+
+
+def apply(
+    log: Log,
+    now_ms: int,
+    defer: Callable[[TimestampCheck], None] | None = None,
+    on_expiry: Callable[[Expiry], None] | None = None,
+) -> int:
+    """Apply retention.ms and retention.bytes to a leader's log, and return the number of deleted segments.
 
     This advances the log start offset and then calls `remove`, which deletes only the segments below the checkpointed
     start offset. If `has_pending_deletions` is true afterwards, call `remove` again once the new offset is
@@ -32,12 +51,30 @@ def apply(log: Log, now_ms: int, defer: Callable[[TimestampCheck], None] | None 
     If only the time index file shows that a segment has expired, the segment needs a `TimestampCheck`. The check is
     passed to `defer`, and the segment is retained for now. Without `defer`, the check runs here and blocks.
     """
-    if log.config.delete:
-        start = max(_start_offset_by_size(log), _start_offset_by_time(log, now_ms, defer))
-        if start > log.log_start_offset:
+    config = log.config
+    if config.delete:
+        start, name, limit = max(
+            (_start_offset_by_size(log), "retention.bytes", config.retention_bytes),
+            (_start_offset_by_time(log, now_ms, defer), "retention.ms", config.retention_ms),
+        )
+        if start > (before := log.log_start_offset):
             if start == log.log_end_offset:
                 log.roll()  # New records must not go into a segment that will be deleted.
             log.advance_log_start_offset(start)
+            if on_expiry is not None:
+                size = sum(old.size for old, new in pairwise(log.segments) if before < new.base_offset <= start)
+                on_expiry(Expiry(log.topic, name, limit, start - before, size))
+    return remove(log)
+
+
+def apply_as_follower(log: Log) -> int:
+    """Delete a follower's segments below the log start offset like `remove`, and return their number.
+
+    The active segment is rolled if the log start offset has moved into it. It could otherwise keep expired records on
+    disk until it is full.
+    """
+    if log.active.size and log.active.base_offset < log.log_start_offset:
+        log.roll()
     return remove(log)
 
 
