@@ -40,6 +40,13 @@ class File(Protocol):
         """The file's length in bytes, including preallocated zeros."""
         ...
 
+    def size_at(self, path: str) -> int | None:
+        """Return the file's length including changes by other programs, or None if `path` is now another file.
+
+        Raise FileNotFoundError if there is no file at `path`.
+        """
+        ...
+
     def append(self, parts: Buffer | Sequence[Buffer]) -> int:
         """Append `parts` in order and return the position of the first byte written."""
         ...
@@ -256,6 +263,10 @@ class RealFile:
         # time `_period_s` and position `_period_from`, and to the period before it.
         self._recent_from = self._period_from = self._written_to = -1
         self._period_s = 0.0
+
+    def size_at(self, path: str) -> int | None:
+        own = os.fstat(self._fd)
+        return own.st_size if own.st_ino == os.stat(_native(path)).st_ino else None
 
     def append(self, parts: Buffer | Sequence[Buffer]) -> int:
         position = self.size

@@ -254,6 +254,9 @@ class FaultyFile:
     def size(self) -> int:
         return self._node.size
 
+    def size_at(self, path: str) -> int | None:
+        return self._node.size if self._disk.is_at(self._node, path) else None
+
     def append(self, parts: Buffer | Sequence[Buffer]) -> int:
         position = self._node.size
         if self._check("append"):

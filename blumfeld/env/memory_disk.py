@@ -136,6 +136,9 @@ class MemoryFile:
     def size(self) -> int:
         return self._node.size
 
+    def size_at(self, path: str) -> int | None:
+        return self._node.size if self._disk.is_at(self._node, path) else None
+
     def append(self, parts: Buffer | Sequence[Buffer]) -> int:
         node = self._node
         position = node.size

@@ -103,6 +103,10 @@ class TreeDisk(Generic[N]):
             raise os_error(errno.ENOTDIR, path)
         return node
 
+    def is_at(self, node: N, path: str) -> bool:
+        """Return whether `node` is the file at `path`. Raise FileNotFoundError if there is no such file."""
+        return self._file(path) is node
+
     def _file(self, path: str) -> N:
         node = self._find(path)
         if node is None:

@@ -6,6 +6,12 @@ is used only inside the package.
 
 from __future__ import annotations
 
+import errno
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from blumfeld.storage.log.unified_log import Log
+
 
 class StorageError(Exception):
     """A log or log directory cannot be used. The message states the cause and the fix."""
@@ -25,6 +31,15 @@ class CorruptLog(StorageError):
 
 class IncompleteLog(CorruptLog):
     """A log's directory or its last segments are missing, but the remaining files show no damage."""
+
+
+class SegmentAltered(OSError):
+    """Another program has changed the segment at `base_offset` of an open log. The disk itself has not failed."""
+
+    def __init__(self, message: str, log: Log, base_offset: int) -> None:
+        super().__init__(errno.EIO, message)
+        self.log = log
+        self.base_offset = base_offset
 
 
 class WouldBlock(Exception):

@@ -173,6 +173,7 @@ class LogManager:
         )
         directory.memory = self._memory
         directory.on_failure = self._on_directory_failure
+        directory.on_altered = self.maintenance.on_altered
         directory.on_roll = self.maintenance.flush_in_background  # Recovery then need not scan the rolled segment.
         return directory
 

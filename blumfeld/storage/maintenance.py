@@ -1,4 +1,4 @@
-"""Runs the background work on a broker's logs: flushes, checkpoints, retention, compaction and file deletion.
+"""Runs the background work on a broker's logs: flushes, checkpoints, retention, compaction, checks and deletions.
 
 The work is scheduled on the event loop, in time slices. Whatever blocks runs in an executor.
 
@@ -7,6 +7,7 @@ Invariant: retention and compaction skip a log found at startup until it has bee
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from typing import TYPE_CHECKING, Protocol, TypeAlias
@@ -15,7 +16,7 @@ from blumfeld.concurrency import budgets
 from blumfeld.storage.cleaner.log_cleaner import LogCleaner
 from blumfeld.storage.directories import checkpoint
 from blumfeld.storage.directories.checkpoint import TopicPartition
-from blumfeld.storage.log import retention
+from blumfeld.storage.log import retention, segment_check
 from blumfeld.storage.log.flush import GroupCommit, mark_flushed
 from blumfeld.storage.retention_summary import RetentionSummary
 from blumfeld.storage.schedule import Schedule
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
     from blumfeld.config.kafka_config import Config
     from blumfeld.env.clock import Clock
     from blumfeld.storage.directories.managed_log_directory import ManagedLogDirectory
+    from blumfeld.storage.errors import SegmentAltered
     from blumfeld.storage.log.unified_log import Log
     from blumfeld.storage.log_manager import LogManager
 
@@ -45,6 +47,10 @@ class Replicas(Protocol):
         """Handle retention advancing a leader's log start offset."""
         ...
 
+    def on_records_lost(self, log: Log) -> None:
+        """Handle a log that was closed and marked as damaged while the broker was running."""
+        ...
+
 
 class Maintenance:
     """The background work on the logs of one log manager."""
@@ -57,6 +63,8 @@ class Maintenance:
         self.replicas: Replicas | None = None
         """The owner of the logs. Without one, every log is treated as a leader's."""
         self._retention_queue: list[Log] = []
+        self._segment_check: Future[None] | None = None
+        self._altered: deque[SegmentAltered] = deque()
         self._summary = RetentionSummary(clock)
         self._timestamp_checker = TimestampChecker(executor, self._continue_retention)
         self.cleaner = LogCleaner(config, clock, executor.submit)
@@ -74,12 +82,14 @@ class Maintenance:
                 (config.int("replica.high.watermark.checkpoint.interval.ms"), self._checkpoint_high_watermarks),
                 (config.int("log.flush.offset.checkpoint.interval.ms"), self._checkpoint_recovery),
                 (config.int("log.retention.check.interval.ms"), self._begin_retention),
+                (config.int("log.retention.check.interval.ms"), self._check_active_segments),
                 (config.int("producer.id.expiration.check.interval.ms"), self._expire_producers),
             ],
         )
 
     def poll(self, now_ms: int) -> None:
         """Start the flushes, checkpoints, retention, compaction and deletions that are due, without blocking."""
+        self._close_altered_logs()
         self._schedule.run(now_ms)
         self._run_retention()
         self._clean(now_ms)
@@ -109,6 +119,29 @@ class Maintenance:
                 elif now_ms - since_ms >= log.config.flush_ms:
                     directory.dirty[log] = now_ms
                     self._commit.request(log, log.log_end_offset)
+
+    # Changes by other programs
+    def _check_active_segments(self, now_ms: int) -> None:
+        del now_ms
+        if self._segment_check is None or self._segment_check.done():
+            logs = [log for log in self._configured_logs() if log.is_on_disk and not log.log_dir.disk_is_memory]
+            if logs:
+                self._segment_check = self._executor.submit(
+                    segment_check.check_all, [(log, log.active) for log in logs]
+                )
+
+    def on_altered(self, error: SegmentAltered) -> None:
+        """Schedule the closing of a log whose segment file another program has changed. This is thread-safe."""
+        self._altered.append(error)
+        wake = self.wake
+        if wake is not None:
+            wake(lambda: None if self.wake is None else self._close_altered_logs())
+
+    def _close_altered_logs(self) -> None:
+        while self._altered:
+            error = self._altered.popleft()
+            if self._manager.damaged.close_altered(error) and self.replicas is not None:
+                self.replicas.on_records_lost(error.log)
 
     # Checkpoints
     def _checkpoint_high_watermarks(self, now_ms: int) -> None:

@@ -36,10 +36,11 @@ def test_one_line_names_each_topic_and_its_limit(harness, caplog):
     write(harness, "clicks", {"retention.bytes": "0"})
     write(harness, "kept", {})
     harness.advance(1000)
-    assert lines(caplog) == [
+    [line] = lines(caplog)
+    assert line == (
         "Retention removed 3 offsets (3000 bytes) from clicks because of retention.bytes=0; "
         "6 offsets (6000 bytes) from orders because of retention.ms=7"
-    ]
+    )
 
 
 def test_lowest_limit_is_named_among_many_topics(harness, caplog):

@@ -258,6 +258,19 @@ class ReplicaManager:
         """Announce the new log start offset of a leader's log, which the followers of an idle partition would miss."""
         self.notify_waiters(self._by_name[log.topic][log.partition])
 
+    def on_records_lost(self, log: Log) -> None:
+        """Take a replica whose log has lost records out of service, and open it again as a startup would."""
+        partition = self.find(log.topic_id or b"", log.partition)
+        if partition is None:
+            return
+        self._retire(partition, partition.leader_epoch)
+        self._unusable.setdefault(partition.topic_id, {})[partition.index] = ""  # A deletion must still find the log.
+        topic = self.image.topics.get_by_id(partition.topic_id)
+        if topic is not None:
+            now = self._clock.monotonic()
+            self._apply_partition(topic.name, topic.id, partition.index, topic.partitions[partition.index], now)
+        self._fetchers.drop_idle()
+
     # Log directories
 
     @property

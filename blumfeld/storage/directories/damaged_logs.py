@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from blumfeld.storage.directories import strays
+from blumfeld.storage.directories import checkpoint, strays
 from blumfeld.storage.directories.log_loader import open_intact_part
 from blumfeld.storage.directories.managed_log_directory import ManagedLogDirectory
 from blumfeld.storage.directories.stored_logs import StoredLog
@@ -21,6 +21,7 @@ from blumfeld.storage.log import new_logs, verification
 if TYPE_CHECKING:
     from blumfeld.env.disk import Disk
     from blumfeld.storage.directories.checkpoint import TopicPartition
+    from blumfeld.storage.errors import SegmentAltered
     from blumfeld.storage.log.unified_log import Log
     from blumfeld.storage.log_manager import LogManager
 
@@ -88,6 +89,42 @@ class DamagedLogs:
         """
         self._manager.log_dir_of(stored).damaged[stored.topic, stored.partition] = IncompleteLog(message)
 
+    def close_altered(self, error: SegmentAltered) -> bool:
+        """Close a log whose segment file another program has changed, and mark the partition as damaged.
+
+        Return False if the log is not the partition's current log, or no longer is.
+        """
+        log, log_dir = error.log, error.log.log_dir
+        assert isinstance(log_dir, ManagedLogDirectory)
+        key = (log.topic, log.partition)
+        if self._manager.get(*key) is not log:
+            return False
+        _logger.error(
+            "%s. %s has lost records from offset %d on. Exclude %s from tools such as logrotate: its .log files hold "
+            "the records of topics",
+            error.strerror,
+            log.topic_partition,
+            error.base_offset,
+            log_dir.path,
+        )
+        self._manager.detach(log)
+        with log.files_lock:
+            log.deleted = True  # Worker threads must stop writing to the directory, which a new log may open.
+            log.abandon()
+        log_dir.damaged[key] = IncompleteLog(
+            f"{log.directory} was changed by another program", intact_offset=min(error.base_offset, log.sealed_to)
+        )
+        self._set_aside_future(log, error.base_offset)
+        try:  # Without the end offset, a restart would take the loss of unflushed records for an ordinary crash.
+            for name, offset in (
+                (checkpoint.RECOVERY_POINTS, log.log_end_offset),
+                (checkpoint.LOG_START_OFFSETS, log.log_start_offset),
+            ):
+                log_dir.write_checkpoint(name, {**log_dir.written[name], key: offset})
+        except OSError as failure:
+            log_dir.fail(failure, f"recording that {log.topic_partition} has lost records")
+        return True
+
     def accept_loss(self, topic: str, partition: int) -> None:
         """Accept the loss of records in a log that is damaged or offline, so that the log can be created again.
 
@@ -113,7 +150,8 @@ class DamagedLogs:
     def _open_intact_part(self, log_dir: ManagedLogDirectory, key: TopicPartition) -> None:
         try:
             log = open_intact_part(log_dir, key, log_dir.damaged[key], self._manager.log_configs.default)
-            self._set_aside_longer_future(log)  # Do this first: the lowered checkpoints no longer show the loss.
+            # Do this first: the lowered checkpoints no longer show the loss.
+            self._set_aside_future(log, log.log_end_offset)
             self._manager.before_truncation(log, log.log_end_offset)
         except CorruptLog as error:
             _logger.warning("Cannot recover any part of the damaged log of %s-%d: %s", *key, error)
@@ -124,10 +162,10 @@ class DamagedLogs:
             del log_dir.damaged[key]
             self._manager.attach(log)
 
-    def _set_aside_longer_future(self, log: Log) -> None:
-        """Keep a future log that ends beyond `log` as a stray log, because resuming the move would truncate it."""
+    def _set_aside_future(self, log: Log, lost_from: int) -> None:
+        """Keep a future log that ends beyond `lost_from` as a stray log, because the move would remove its records."""
         future = self._manager.futures.get(log.topic, log.partition) if self._manager.has_futures else None
-        if future is None or not future.size or future.log_end_offset <= log.log_end_offset:
+        if future is None or not future.size or future.log_end_offset <= lost_from:
             return
         self._manager.set_aside(StoredLog.of(future), f"it has records that {log.directory} has lost")
         try:

@@ -16,6 +16,7 @@ import threading
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from blumfeld.storage.errors import SegmentAltered
 from blumfeld.storage.segment.files import OpenFiles
 from blumfeld.storage.segment.index import LoadedIndexes
 
@@ -79,6 +80,8 @@ class LogDirectory:
         Only logs that have flush.ms set are listed.
         """
         self.on_failure: Callable[[LogDirectory], None] | None = None
+        self.on_altered: Callable[[SegmentAltered], None] | None = None
+        """A callback that handles the loss of one log's records, so that the directory can stay online."""
         self.on_roll: Callable[[Log, int], None] | None = None
         """A callback that runs when a log rolls a new segment, so that the earlier segments can be flushed.
 
@@ -102,8 +105,12 @@ class LogDirectory:
     def fail(self, error: OSError, action: str) -> None:
         """Take the log directory offline after a disk error, log the error and call `on_failure`.
 
-        Only the first call has an effect. This can be called from any thread.
+        Only the first call has an effect. This can be called from any thread. A `SegmentAltered` goes to
+        `on_altered` instead, if that is set.
         """
+        if isinstance(error, SegmentAltered) and self.on_altered is not None:
+            self.on_altered(error)
+            return
         with self.lock:
             if self.error is not None:
                 return

@@ -18,10 +18,12 @@ from __future__ import annotations
 
 import threading
 from concurrent.futures import Executor, Future
+from itertools import zip_longest
 from typing import TYPE_CHECKING
 
 from blumfeld.storage.directories.checkpoint import PARTITION_METADATA, encode_partition_metadata
 from blumfeld.storage.log import leader_epoch_cache as epoch_file
+from blumfeld.storage.log import segment_check
 from blumfeld.storage.log.log_config import FOREVER
 
 if TYPE_CHECKING:
@@ -74,10 +76,11 @@ def sync_before_roll(log: Log) -> None:
         log.log_dir.disk.sync_directory(log.directory)
 
 
-def flush(log: Log, up_to: int | None = None) -> int:
+def flush(log: Log, up_to: int | None = None, *, check: bool = True) -> int:
     """Sync a log to disk up to the offset `up_to`, and return the new recovery point.
 
-    By default, the whole log is synced. A disk error takes the log directory offline and raises OSError.
+    By default, the whole log is synced. A disk error takes the log directory offline and raises OSError. With `check`,
+    the flush first makes sure that no other program has changed the segment files (`segment_check.py`).
     """
     with log.flush_lock:
         if not log.is_on_disk:
@@ -91,7 +94,7 @@ def flush(log: Log, up_to: int | None = None) -> int:
         if log.log_dir.error is not None:
             raise log.log_dir.error
         try:
-            sealed_to = _sync(log, end)
+            sealed_to = _sync(log, end, check)
         except OSError as error:
             if log.deleted:
                 return log.recovery_point
@@ -114,7 +117,7 @@ def _has_unsynced_indexes(log: Log, end: int) -> bool:
     return log.segments[-1].base_offset > log.sealed_to < end
 
 
-def _sync(log: Log, end: int) -> int:
+def _sync(log: Log, end: int, check: bool) -> int:
     """Sync all of a log's data below the offset `end` to disk.
 
     Return the base offset below which all segments are now durable, including their indexes.
@@ -122,15 +125,20 @@ def _sync(log: Log, end: int) -> int:
     disk = log.log_dir.disk
     segments = list(log.segments)
     sealed_to = log.sealed_to
+    unsynced = [
+        (segment, None if following is None else following.base_offset)
+        for segment, following in zip_longest(segments, segments[1:])
+        if segment.base_offset < end and (following is None or following.base_offset > sealed_to)
+    ]
+    for segment, _ in unsynced if check else ():
+        segment_check.check(log, segment)
     _write_metadata_files(log)
     names_changed, log.names_changed = log.names_changed, False
     parent_changed, log.parent_changed = log.parent_changed, False
     try:
-        for index, segment in enumerate(segments):
-            following = segments[index + 1].base_offset if index + 1 < len(segments) else None
-            if segment.base_offset < end and (following is None or following > log.sealed_to):
-                _sync_segment(log, segment, following)
-                sealed_to = following if following is not None else sealed_to
+        for segment, following in unsynced:
+            _sync_segment(log, segment, following)
+            sealed_to = following if following is not None else sealed_to
         if names_changed:
             disk.sync_directory(log.directory)
         if parent_changed:
@@ -221,7 +229,7 @@ def close(log: Log) -> None:
             if log.log_end_offset > 0 and log.snapshots.write(log.producers, sync=True):
                 log.names_changed = True
         if log.log_end_offset > 0:  # A log that never had a record needs no flush.
-            flush(log)
+            flush(log, check=False)  # The next startup compares the files with the checkpointed end offset.
         mark_flushed(log)
     except OSError as error:
         log.log_dir.fail(error, f"closing {log.topic_partition}")

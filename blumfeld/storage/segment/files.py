@@ -32,7 +32,7 @@ class DataFile:
     when it looks for a file to close.
     """
 
-    __slots__ = ("_open_files", "closing", "create_directory", "file", "path", "pins", "recent")
+    __slots__ = ("_open_files", "checked_size", "closing", "create_directory", "file", "path", "pins", "recent")
 
     def __init__(self, open_files: OpenFiles, path: str) -> None:
         self._open_files = open_files
@@ -41,6 +41,8 @@ class DataFile:
         self.pins = 0
         self.recent = False
         self.closing = False
+        self.checked_size = 0
+        """The size of the segment when `segment_check.py` last read the file. An idle file is not read again."""
         self.create_directory: Callable[[], None] | None = None
         """A callback that creates the log's directory.
 

@@ -1,0 +1,58 @@
+"""Detects that another program, such as logrotate, has truncated, deleted or replaced a segment file of an open log.
+
+Writes to such a file still succeed, so only a check can reveal the loss. The check blocks and runs in worker threads.
+
+Invariant: the broker's own truncations, renames and deletions are never reported, because they hold `Log.files_lock`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
+
+from blumfeld.protocol.batch import HEADER_SIZE
+from blumfeld.storage.errors import SegmentAltered
+from blumfeld.storage.segment.files import TOO_MANY_OPEN_FILES
+
+if TYPE_CHECKING:
+    from blumfeld.storage.log.unified_log import Log
+    from blumfeld.storage.segment.log_segment import Segment
+
+
+def check(log: Log, segment: Segment) -> None:
+    """Raise `SegmentAltered` if a segment's file is not the one that the log wrote, and OSError if the disk fails."""
+    if log.log_dir.disk_is_memory or _find_change(segment) is None:
+        return
+    with log.files_lock:
+        change = None if log.deleted or segment not in log.segments else _find_change(segment)
+    if change is not None:
+        raise SegmentAltered(f"Another program has changed {segment.data.path}: {change}", log, segment.base_offset)
+
+
+def check_all(segments: Iterable[tuple[Log, Segment]]) -> None:
+    """Check each segment, and report any error to its log directory."""
+    for log, segment in segments:
+        try:
+            if log.log_dir.error is None:
+                check(log, segment)
+        except OSError as error:
+            if error.errno not in TOO_MANY_OPEN_FILES:  # Otherwise the next retention run repeats the check.
+                log.log_dir.fail(error, f"checking {segment.data.path}")
+
+
+def _find_change(segment: Segment) -> str | None:
+    data, written = segment.data, segment.size  # Read the size first: an append writes before it raises the size.
+    try:
+        with data.pinned() as file:
+            size = file.size_at(data.path)
+            if size is None:
+                return "the file was replaced"
+            if size < written:
+                return f"the file has {size} bytes instead of {written}"
+            # An append restores the size of an emptied file, and leaves zeros in place of the lost batches.
+            if written and written != data.checked_size and not any(file.read_at(0, HEADER_SIZE)):
+                return "the file was emptied, and now starts with zeros"
+    except FileNotFoundError:
+        return "the file was deleted"
+    data.checked_size = written
+    return None

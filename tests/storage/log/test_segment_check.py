@@ -1,0 +1,103 @@
+"""Retention checks, flushes and rolls notice when another program has changed a segment file."""
+
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+
+from blumfeld.env.disk import RealDisk
+from blumfeld.storage.errors import CorruptLog, IncompleteLog
+from tests.storage.manager_harness import ID_A, ID_B, MINUTE_MS, LogManagerHarness, ManualExecutor, all_offsets, fill
+
+
+@pytest.fixture
+def harness(clock, tmp_path):
+    harness = LogManagerHarness(RealDisk(), clock, f"{tmp_path}/a", f"{tmp_path}/b")
+    yield harness
+    harness.release()
+
+
+def filled(harness, topic="t", topic_id=ID_A, overrides=None):
+    log = harness.manager.create(topic, 0, topic_id, overrides)
+    fill(log, clock=harness.clock)
+    return log
+
+
+def replace_with_a_copy(path):
+    shutil.copy(path, f"{path}.copy")
+    os.replace(f"{path}.copy", path)
+
+
+CHANGES = {
+    "emptied": lambda path: os.truncate(path, 0),
+    "deleted": os.remove,
+    "replaced": replace_with_a_copy,
+}
+
+
+@pytest.mark.parametrize("change", CHANGES)
+@pytest.mark.parametrize("is_written_afterwards", [False, True])
+@pytest.mark.parametrize("trigger", ["retention", "flush", "roll"])
+def test_changed_log_is_closed_and_other_logs_continue(harness, caplog, change, is_written_afterwards, trigger):
+    log, *others = [filled(harness), filled(harness, "u", ID_B), filled(harness, "v", ID_B)]
+    path = log.active.data.path
+    CHANGES[change](path)
+    if is_written_afterwards:  # This restores the size of an emptied file.
+        fill(log, clock=harness.clock)
+    if trigger == "flush":
+        with pytest.raises(OSError, match="Another program has changed"):
+            log.flush()
+        assert log.recovery_point == 0
+    elif trigger == "roll":
+        log.roll()
+    harness.advance(5 * MINUTE_MS if trigger == "retention" else 0)
+    harness.advance()
+    assert list(harness.manager.logs()) == others
+    assert len([message for message in caplog.messages if path in message]) == 1
+    with pytest.raises(IncompleteLog):
+        harness.manager.create("t", 0, ID_A)
+
+
+@pytest.mark.parametrize("change", ["emptied", "deleted"])
+def test_loss_of_unflushed_records_is_remembered_after_a_kill(harness, change):
+    CHANGES[change](filled(harness).active.data.path)
+    harness.advance(5 * MINUTE_MS)
+    harness.advance()
+    with pytest.raises(CorruptLog):
+        harness.kill().create("t", 0, ID_A)
+
+
+def test_accepting_the_loss_keeps_the_records_before_the_truncation(harness):
+    os.truncate(filled(harness).active.data.path, 2500)
+    harness.advance(5 * MINUTE_MS)
+    harness.advance()
+    harness.manager.damaged.accept_loss("t", 0)
+    assert all_offsets(harness.manager.create("t", 0, ID_A)) == [0, 1]
+
+
+def test_future_log_is_kept_as_a_stray_log(harness):
+    log = filled(harness)
+    future = harness.manager.create_future(log, harness.manager.directories[1])
+    future.append_as_follower(log.read(0, 1 << 20).records)
+    os.remove(log.active.data.path)
+    harness.advance(5 * MINUTE_MS)
+    harness.advance()
+    assert [file.stat().st_size for file in Path(harness.roots[1]).glob("*-stray/*.log")] == [3000]
+
+
+@pytest.mark.parametrize("preallocate", ["false", "true"])
+def test_changes_by_the_broker_are_not_reported(harness, caplog, preallocate):
+    harness.executor = executor = ManualExecutor()
+    truncated, rolled, deleted, closed = (filled(harness, name, ID_A, {"preallocate": preallocate}) for name in "abcd")
+    harness.manager.create("empty", 0, ID_B)
+    harness.advance(5 * MINUTE_MS)  # The check is queued with the current active segments.
+    truncated.truncate_to(1)
+    rolled.roll()
+    rolled.truncate_to(0)
+    harness.manager.delete(deleted.topic, 0)
+    closed.active.close_handles()
+    executor.run()
+    harness.advance()
+    assert [log.topic for log in harness.manager.logs()] == ["a", "b", "d", "empty"]
+    assert "Another program" not in caplog.text
