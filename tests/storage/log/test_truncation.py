@@ -167,6 +167,8 @@ def test_flush_interrupted_by_a_truncation_keeps_the_recovery_point(bench: LogHa
     class Overtaken:
         """A file whose `sync` truncates the log."""
 
+        size_at, read_at = file.size_at, file.read_at
+
         def sync(self) -> None:
             file.sync()
             data.file = file
@@ -175,7 +177,7 @@ def test_flush_interrupted_by_a_truncation_keeps_the_recovery_point(bench: LogHa
         def close(self) -> None:
             file.close()
 
-    data.file = Overtaken()  # type: ignore[assignment]  # only `sync` is called
+    data.file = Overtaken()
     log.flush()
     assert (log.log_end_offset, log.recovery_point) == (3, 0)
     log.flush(2)
