@@ -10,7 +10,6 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from functools import cached_property
 from pathlib import Path
 from threading import Event
 from typing import Any
@@ -45,15 +44,15 @@ class Broker(SecuredBroker):
     def address(self) -> str:
         return self.addresses["SASL_PLAINTEXT"]
 
-    @cached_property
     def administrator(self) -> AdminClient:
         return AdminClient({"bootstrap.servers": self.cluster.bootstrap_servers})
 
     def set_password(self, user: str, password: str, mechanism: ScramMechanism) -> None:
         info = ScramCredentialInfo(mechanism, 4096)
         change = UserScramCredentialUpsertion(user, info, password.encode())
-        for done in self.administrator.alter_user_scram_credentials([change]).values():
-            done.result(TIMEOUT_S)
+        with self.administrator() as administrator:
+            for done in administrator.alter_user_scram_credentials([change]).values():
+                done.result(TIMEOUT_S)
 
 
 @pytest.fixture(scope="module")
@@ -92,7 +91,7 @@ def test_password_change_affects_only_new_connections(guarded: Broker) -> None:
     assert "invalid credentials with SASL mechanism SCRAM-SHA-256" in authentication_error(settings)
     client = AdminClient({**settings, "sasl.password": "new"})
     assert topic in client.list_topics(timeout=TIMEOUT_S).topics
-    administrator = guarded.administrator
+    administrator = guarded.administrator()
     described = administrator.describe_user_scram_credentials(["bob"])["bob"].result(TIMEOUT_S)
     assert [(info.mechanism, info.iterations) for info in described.scram_credential_infos] == [(kind, 4096)]
     for done in administrator.alter_user_scram_credentials([UserScramCredentialDeletion("bob", kind)]).values():
