@@ -1,7 +1,7 @@
 """Runs the image in a container engine, with its own Compose file and with files written for other images.
 
 Build the image with `docker build -t blumfeld .`, set BLUMFELD_COMPOSE to `docker compose` or `podman-compose`, and run
-`make test ARGS="-n 0 tests/launch/test_image.py"`.
+`.venv/bin/pytest tests/launch/test_image.py`.
 
 The tests are skipped without that variable, because they bind fixed host ports: 9092, 9101 and 19092 to 39094.
 """
@@ -28,6 +28,7 @@ TIMEOUT_S = 120.0
 
 pytestmark = [
     pytest.mark.skipif(not COMPOSE, reason="BLUMFELD_COMPOSE is not set"),
+    pytest.mark.slow,
     pytest.mark.timeout(3600),
 ]
 
