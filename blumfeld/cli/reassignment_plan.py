@@ -14,7 +14,7 @@ import click
 from blumfeld.cli.progress import BYTES, ProgressBar
 from blumfeld.cli.session import EMPTY_CELL, show
 from blumfeld.client.admin.elections import elect_leaders
-from blumfeld.client.admin.reassignments import Move, alter_reassignments, remove_throttle, set_throttle
+from blumfeld.client.admin.reassignments import Move, alter_reassignments
 from blumfeld.client.admin.rebalancing import (
     Layout,
     ReassignmentIncomplete,
@@ -22,6 +22,8 @@ from blumfeld.client.admin.rebalancing import (
     wait_for_metadata,
     wait_for_reassignments,
 )
+from blumfeld.client.admin.throttles import Removed, remove_throttle, set_throttle
+from blumfeld.client.errors import ClientError, LinkError
 
 if TYPE_CHECKING:
     from blumfeld.client.admin.topology import TopicPartition
@@ -30,6 +32,7 @@ if TYPE_CHECKING:
 F = TypeVar("F", bound=Callable[..., Any])
 
 MAX_ERRORS_SHOWN: Final = 10
+_MAX_VALUE_SHOWN: Final = 200
 _UNITS: Final = {"": 1, "K": 1 << 10, "M": 1 << 20, "G": 1 << 30}
 _STILL_RUNNING: Final = (
     "The reassignment continues in the cluster. `blumfeld reassign --wait` follows it until it completes, and"
@@ -190,10 +193,31 @@ class ReassignmentPlan:
     async def set_throttle(self, bytes_per_s: int) -> None:
         await set_throttle(self._cluster, {**self._layout.in_progress, **self.moves}, bytes_per_s)
 
-    async def remove_throttle(self) -> None:
-        if self.moves:
-            topics = sorted({key.topic for key in (*self._layout.in_progress, *self.moves)})
-            await remove_throttle(self._cluster, topics)
+    async def remove_throttle(self, *, is_required: bool = True) -> None:
+        """Remove the throttles that this or an earlier reassignment of the selected topics set, and print them.
+
+        Moving replicas needs no access to configs. A failure is therefore only a warning, unless `is_required` is true
+        or a part of a throttle has been removed.
+        """
+        topics = sorted({key.topic for key in (*self._layout.in_progress, *self._layout.partitions)})
+        has_removed = False
+
+        def report(removed: Removed) -> None:
+            nonlocal has_removed
+            has_removed = True
+            _print_removed(removed)
+
+        try:
+            if await remove_throttle(self._cluster, topics, report):
+                click.echo(
+                    "The brokers keep their throttle rates while another reassignment is in progress. Run `blumfeld"
+                    " reassign --wait` to wait for it and then remove them.",
+                    err=True,
+                )
+        except (ClientError, LinkError) as error:
+            if is_required or has_removed:
+                raise
+            click.echo(f"Warning: could not remove the throttles of earlier reassignments: {error}", err=True)
 
     def _bytes_to_copy(self, partition: TopicPartition) -> int | None:
         copies = len(self.moves[partition].adding)
@@ -206,6 +230,13 @@ class ReassignmentPlan:
         copies = [(key, broker) for key in pending for broker in self.moves[key].adding]
         copied = await replica_sizes(self._cluster, copies)
         return sum(max(self._sizes.get(copy[0], 0) - copied.get(copy, 0), 0) for copy in copies)
+
+
+def _print_removed(removed: Removed) -> None:
+    value = removed.value if len(removed.value) <= _MAX_VALUE_SHOWN else f"{removed.value[:_MAX_VALUE_SHOWN]}…"
+    resource = f"{removed.resource_type.name.lower()} {removed.resource}"
+    standing = "" if removed.standing is None else f"; its standing value is {removed.standing}"
+    click.echo(f"Removed {removed.config}={value} from {resource}{standing}.", err=True)
 
 
 def _format_errors(heading: str, errors: Iterable[Exception]) -> str:

@@ -60,6 +60,12 @@ class Shell:
         return done.stderr
 
 
+def overrides(shell: Shell, broker: int) -> dict[str, str | None]:
+    """Return the dynamic configs of one broker that concern replication throttles."""
+    found = shell.json("brokers", "describe", str(broker))
+    return {each["name"]: each["value"] for each in found if re.search("throttled|reassignment", each["name"])}
+
+
 def commit(cluster: str, group: str, topic: str, offset: int) -> None:
     """Commit an offset of partition 0 without joining the group."""
     partition = OffsetCommitRequest.Topic.Partition(partition_index=0, committed_offset=offset, committed_metadata="")

@@ -9,7 +9,7 @@ from typing import Any, cast
 import pytest
 
 from tests.cli.operations import VALUES, consumed, create, partitions, replicas, run_suggestion, wait_for_problems
-from tests.cli.shell import Shell
+from tests.cli.shell import Shell, overrides
 from tests.interop.java import require_java
 from tests.interop.kafka import SHORT_SESSION, ApacheKafka, free_ports
 from tests.waiting import wait_until
@@ -37,7 +37,10 @@ def test_admin_commands_reassign_reconfigure_and_repair_apache_kafka(tmp_path: P
             create(shell, "single", "2")
             shell("consume", "orders", "--group", "kitchen", "--from-start", "-n", "1")
             run_suggestion(wait_for_problems(shell, "internal-topics")["internal-topics"])
+            standing = {"leader.replication.throttled.rate": "5000000"}
+            shell("brokers", "alter", "2", "-c", "leader.replication.throttled.rate=5000000")
             shell("reassign", "-t", "orders", "-r", "2", "--throttle", "10M", "--execute")
+            wait_until(lambda: (overrides(shell, 1), overrides(shell, 2)) == ({}, standing))
             assert sorted(replicas(shell, "orders")) == [[1, 2], [2, 1]]
             wait_until(lambda: shell.json("describe", "orders")["configs"] == {})
             shell("reassign", "-t", "orders", "--replicas", "2,1", "--execute", "--no-wait")

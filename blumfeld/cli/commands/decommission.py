@@ -116,8 +116,7 @@ async def command(
         await plan.start(throttle)
         await _elect_unclean(cluster, {key: plan.moves[key].target for key in offline})
         await plan.wait(timeout_s)
-        if throttle is not None:
-            await plan.remove_throttle()
+        await plan.remove_throttle(is_required=throttle is not None)
         if (await _plan(cluster, await read_layout(cluster), broker, factor)).moves:
             raise click.ClickException(
                 f"Broker {broker} received new replicas during the reassignment. Run the command again."

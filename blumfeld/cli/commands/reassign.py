@@ -14,9 +14,7 @@ from blumfeld.cli.commands.completion import complete_topics as complete_topics
 from blumfeld.cli.reassignment_plan import ReassignmentPlan, execution_options, format_ids
 from blumfeld.cli.session import client_command, json_option
 from blumfeld.client.admin.placement import Assignment, NotEnoughBrokers, rebalance
-from blumfeld.client.admin.reassignments import remove_throttle, throttled_topics
 from blumfeld.client.admin.rebalancing import Layout, read_layout
-from blumfeld.client.admin.topology import by_topic
 from blumfeld.client.cluster import ClusterClient
 
 _EXCLUSIVE: Final = {
@@ -70,8 +68,8 @@ def broker_list(text: str) -> tuple[int, ...]:
     ),
 )
 @click.option("--list", "show_list", is_flag=True, help="List the reassignments in progress.")
-@click.option("--wait", is_flag=True, help="Wait for the reassignments in progress, then remove the throttle.")
-@click.option("--cancel", is_flag=True, help="Cancel the reassignments in progress and remove the throttle.")
+@click.option("--wait", is_flag=True, help="Wait for the reassignments in progress, then remove their throttle.")
+@click.option("--cancel", is_flag=True, help="Cancel the reassignments in progress and remove their throttle.")
 @json_option
 @client_command
 async def command(
@@ -137,13 +135,11 @@ async def command(
             report("Reassignment started. Run `blumfeld reassign --wait` to wait for it and then remove the throttle.")
         else:
             await plan.wait(timeout_s)
-            if throttle is not None:
-                await plan.remove_throttle()
             report("Reassignment complete.")
     elif not show_list:
         report("Nothing was changed. Add --execute to apply this plan.")
-    if (cancel or wait) and (throttled := await throttled_topics(cluster, by_topic(layout.partitions))):
-        await remove_throttle(cluster, throttled)
+    if cancel or wait or (execute and not (no_wait and plan.moves)):
+        await plan.remove_throttle(is_required=throttle is not None)
     if skipped:
         text = (
             f"Skipped {len(skipped)} offline partition(s), such as {skipped[0]}: they have no leader to copy from."
