@@ -9,6 +9,7 @@ cluster.
 from __future__ import annotations
 
 import os
+import shlex
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
@@ -42,6 +43,8 @@ _QUORUM = ("controller.quorum.voters", "controller.quorum.bootstrap.servers")
 _METRICS = "blumfeld.metrics.port"
 _ADDRESSES = (*_LISTENERS, *_QUORUM, _METRICS)
 _MAX_PORT = 65_535
+_RETENTION_CHECKS = ("log.retention.check.interval.ms", "offsets.retention.check.interval.ms")
+_NEVER_MS = 2**63 - 1
 
 
 def plan_copy(
@@ -85,7 +88,8 @@ def plan_copy(
         ]
         repair.changes.append(f"Use the port(s) {', '.join(str(node.port) for node in plan.nodes)}")
         repair.steps.append(partial(_save, plan, home, environment))
-        repair.next_steps.append(f"Start the copy with `blumfeld up --data {home}`.")
+        repair.next_steps.append(f"Start the copy with `blumfeld up --data {shlex.quote(home)}`.")
+    _warn_of_retention(repair, found.nodes, home)
     if not found.is_intact:
         compensate_for_lost_metadata(repair, draft, found.nodes)
     for resource, configs in draft.configs.items():
@@ -94,6 +98,25 @@ def plan_copy(
     lost = draft.base.cluster.brokers
     add_rewrite(repair, draft, found.nodes, voters=VoterSet(voters), position=found.position, lost=lost)
     return repair
+
+
+def _warn_of_retention(repair: Repair, nodes: Sequence[StoppedNode], home: str | None) -> None:
+    """Warn that retention empties an old backup, and show how to start the copy without retention.
+
+    Postponing the checks covers topics that set their own `retention.ms`, which `log.retention.ms=-1` would not.
+    """
+    if all(node.config.int(name) == _NEVER_MS for node in nodes for name in _RETENTION_CHECKS):
+        return
+    settings = [f"{name}={_NEVER_MS}" for name in _RETENTION_CHECKS]
+    if home is None:
+        how = f"set {' and '.join(settings)} on every node before its first start"
+    else:
+        how = f"start it with `blumfeld up --data {shlex.quote(home)} --set {' --set '.join(settings)}`"
+    repair.findings.append(
+        "Warning: once the copy runs, retention deletes the records and committed offsets that are older than their "
+        "retention time. A backup that is older than that time will be emptied."
+    )
+    repair.next_steps.append(f"To keep the records of an old backup, turn retention off: {how}.")
 
 
 def require_inside(home: str, nodes: Sequence[StoppedNode]) -> None:
