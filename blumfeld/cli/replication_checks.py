@@ -9,6 +9,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from blumfeld.client.admin.essential_topics import ESSENTIAL_TOPICS
 from blumfeld.client.admin.topology import Broker, PartitionState, TopicPartition, by_topic
 
 if TYPE_CHECKING:
@@ -117,14 +118,16 @@ class ReplicationChecks:
 
     def _unreplicated_internal(self) -> Iterator[Problem]:
         topics = by_topic(
-            partition for partition, state in self._partitions.items() if state.is_internal and len(state.replicas) == 1
+            partition
+            for partition, state in self._partitions.items()
+            if (state.is_internal or partition.topic in ESSENTIAL_TOPICS) and len(state.replicas) == 1
         )
         if topics and len(self._running) > 1:
             factor = min(INTERNAL_REPLICATION_FACTOR, len(self._running))
             yield Problem(
                 "internal-topics",
-                f"consumer groups or transactions can stop if one of the {len(self._running)} brokers fails, because "
-                f"these internal topics have only one replica: {', '.join(topics)}",
+                f"consumer groups, transactions or the schema registry can stop or lose their state if one of the "
+                f"{len(self._running)} brokers fails, because these topics have only one replica: {', '.join(topics)}",
                 "replicate them: "
                 + self._command(f"reassign {_topic_options(topics)} --replication-factor {factor} --execute"),
             )

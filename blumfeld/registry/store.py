@@ -30,6 +30,7 @@ from blumfeld.client.cluster import MAX_RETRY_S, RETRY_S
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consumer
 from blumfeld.client.errors import LinkError, NoBroker, RequestFailed, check
 from blumfeld.concurrency.backoff import Backoff
+from blumfeld.config.replication_targets import TARGET_FACTOR, TARGET_MIN_ISR
 from blumfeld.protocol import records as batches
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.produce import ProduceRequest
@@ -282,14 +283,29 @@ class Store:
         except RequestFailed as error:
             if error.code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
                 raise
-        brokers = len((await self._cluster.metadata([])).brokers)
-        replication_factor = max(1, min(self._replication_factor, brokers))
         try:
-            await self._cluster.create_topic(self.topic, 1, replication_factor, topic_configs(replication_factor))
+            await self._create_topic()
         except RequestFailed as rejection:
             if rejection.code != ErrorCode.TOPIC_ALREADY_EXISTS:
                 raise
         return await self._cluster.topic_now(self.topic)
+
+    async def _create_topic(self) -> None:
+        """Create the schemas topic. If there are too few brokers, ask the controller to add replicas later."""
+        brokers = len((await self._cluster.metadata([])).brokers)
+        factor = max(1, min(self._replication_factor, brokers))
+        configs, target = topic_configs(factor), min(self._replication_factor, REPLICATION_FACTOR)
+        if factor < target:
+            targets = {TARGET_FACTOR: str(target)}
+            if target == REPLICATION_FACTOR:
+                targets[TARGET_MIN_ISR] = topic_configs(target)["min.insync.replicas"]
+            try:
+                return await self._cluster.create_topic(self.topic, 1, factor, configs | targets)
+            except RequestFailed as error:
+                # Apache Kafka rejects the targets, so the topic is then created without them.
+                if error.code not in (ErrorCode.INVALID_CONFIG, ErrorCode.POLICY_VIOLATION):
+                    raise
+        return await self._cluster.create_topic(self.topic, 1, factor, configs)
 
     async def _check_topic(self, topic: MetadataResponse.Topic) -> None:
         """Raise RegistryError unless the schemas topic has one partition and `cleanup.policy=compact`."""

@@ -234,3 +234,13 @@ async def test_concurrent_page_loads_share_broker_requests(surfer: Surfer, kafka
     assert {page.status for page in pages} == {200}
     asked = kafka_broker.requests(client_id=surfer.of_pages, api="list_offsets")
     assert [request.topics for request in asked] == [{name: [0]}] * 2
+
+
+async def test_deleting_or_emptying_an_essential_topic_shows_what_depends_on_it(
+    surfer: Surfer, kafka: Kafka, kafka_group: str
+) -> None:
+    name = kafka.topic()
+    commit(kafka.bootstrap_servers, kafka_group, name, 0)
+    for action in "delete", "purge":
+        assert "offsets of all consumer groups" in (await surfer.get(f"/topics/__consumer_offsets/{action}")).main
+        assert " holds " not in (await surfer.get(f"/topics/{name}/{action}")).main

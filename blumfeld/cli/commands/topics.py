@@ -25,6 +25,7 @@ from blumfeld.cli.session import (
     parse_pair,
     show,
 )
+from blumfeld.cli.topic_deletion import confirm_deletion
 from blumfeld.client.admin.configs import ConfigResourceType, Configs
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import RequestFailed
@@ -189,15 +190,20 @@ async def alter(
 
 @command.command("delete")
 @click.argument("name", nargs=-1, required=True, metavar="NAME…", shell_complete=topics_like)
+@click.option("-y", "--yes", is_flag=True, help="Do not ask before deleting an internal topic or _schemas.")
 @json_option
 @client_command
-async def delete(cluster: ClusterClient, name: tuple[str, ...], as_json: bool) -> None:
+async def delete(cluster: ClusterClient, name: tuple[str, ...], yes: bool, as_json: bool) -> None:
     """Delete topics and their records. If one deletion fails, the other topics are still deleted.
+
+    Deleting an internal topic or _schemas prints a warning, and asks for confirmation on a terminal.
 
     \b
     Example:
       blumfeld topics delete orders
     """
+    if not confirm_deletion(name, may_ask=not yes):
+        raise click.ClickException("No topic was deleted.")
     deleted = []
     failed = False
     for topic in dict.fromkeys(name):

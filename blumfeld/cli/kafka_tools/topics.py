@@ -94,8 +94,13 @@ async def _alter_topics(cluster: ClusterClient, options: Namespace) -> None:
 
 
 async def _delete_topics(cluster: ClusterClient, options: Namespace) -> None:
-    for topic in await _matching_topics(cluster, options):
-        await cluster.delete_topic(topic.name or "")
+    from blumfeld.cli.topic_deletion import confirm_deletion
+
+    names = [topic.name or "" for topic in await _matching_topics(cluster, options)]
+    if not confirm_deletion(names):
+        raise ValueError("no topic was deleted, because the deletion was not confirmed.")
+    for name in names:
+        await cluster.delete_topic(name)
 
 
 async def _describe_topics(cluster: ClusterClient, options: Namespace) -> None:

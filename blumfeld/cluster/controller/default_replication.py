@@ -4,8 +4,8 @@ The final number of brokers is often unknown when a topic is created. A topic th
 carries one or two hidden topic configs. Each config is removed once its target is reached:
 
 - `TARGET_FACTOR`: the controller adds replicas as brokers join, until every partition has that many.
-- `TARGET_MIN_ISR`, for internal topics only: the topic's `min.insync.replicas` once it has three replicas. Until then,
-  `min.insync.replicas` is 1. Otherwise a second replica that is down or still catching up would block writes that
+- `TARGET_MIN_ISR`, for internal topics and `_schemas`: the topic's `min.insync.replicas` once it has three replicas.
+  Until then, it is 1. Otherwise a second replica that is down or still catching up would block writes that
   succeeded while the topic had one replica.
 
 Invariants:
@@ -19,6 +19,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld.cluster.controller.replica_placer import usable_brokers
 from blumfeld.config.kafka_config import is_implicit_origin
+from blumfeld.config.replication_targets import TARGET_FACTOR as TARGET_FACTOR
+from blumfeld.config.replication_targets import TARGET_MIN_ISR as TARGET_MIN_ISR
 
 if TYPE_CHECKING:
     from blumfeld.cluster.metadata.cluster import ClusterImage
@@ -26,8 +28,6 @@ if TYPE_CHECKING:
 
 FULL_FACTOR: Final = 3
 FULL_MIN_ISR: Final = 2
-TARGET_FACTOR: Final = "blumfeld.target.replication.factor"
-TARGET_MIN_ISR: Final = "blumfeld.target.min.insync.replicas"
 TARGETS: Final = frozenset({TARGET_FACTOR, TARGET_MIN_ISR})
 CLUSTER_DEFAULT: Final = "default"
 """The placeholder in a topic's target minimum ISR size that stands for the cluster's `min.insync.replicas`."""

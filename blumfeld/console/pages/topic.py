@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from starlette.responses import Response
 
 from blumfeld.client.admin.bulk_queries import list_offsets
+from blumfeld.client.admin.essential_topics import deletion_warning
 from blumfeld.client.admin.purge import purge_topic
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST
@@ -151,7 +152,7 @@ async def confirm_purge(visit: Visit) -> Response:
     name = visit.path["topic"]
     records = sum(partition.records or 0 for partition in await partitions_of(visit.cluster, name))
     groups = sorted(key for key, group in (visit.overview.groups or {}).items() if group.lags.get(name))
-    return visit.render("purge_topic.html", topic=name, records=records, groups=groups)
+    return visit.render("purge_topic.html", topic=name, records=records, groups=groups, warning=deletion_warning(name))
 
 
 @page.post("/topics/{topic}/purge", on=confirm_purge)
@@ -171,7 +172,7 @@ async def confirm_delete(visit: Visit) -> Response:
     found = await visit.cached(("partitions", name), lambda: partitions_of(visit.cluster, name))
     records = sum(partition.records or 0 for partition in found)
     groups = sorted(key for key, group in (visit.overview.groups or {}).items() if name in group.lags)
-    return visit.render("delete_topic.html", topic=name, records=records, groups=groups)
+    return visit.render("delete_topic.html", topic=name, records=records, groups=groups, warning=deletion_warning(name))
 
 
 @page.post("/topics/{topic}/delete", on=confirm_delete)

@@ -1,0 +1,34 @@
+"""The confirmation that the command line asks for before it deletes an internal topic or `_schemas`."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterable
+
+import click
+
+from blumfeld.client.admin.essential_topics import deletion_warning
+
+
+def confirm_deletion(topics: Iterable[str], *, may_ask: bool = True) -> bool:
+    """Warn about the essential topics among `topics`, and return whether to delete `topics`.
+
+    The question is asked only on a terminal, so that scripts never wait for an answer.
+    """
+    warnings = {topic: text for topic in topics if (text := deletion_warning(topic))}
+    for text in warnings.values():
+        click.echo(f"Warning: {text}", err=True)
+    if not (warnings and may_ask and sys.stdin is not None and sys.stdin.isatty() and sys.stderr.isatty()):
+        return True
+    import signal
+
+    # asyncio's handler would only cancel the command's task, which cannot happen while the prompt blocks.
+    handler = signal.signal(signal.SIGINT, signal.default_int_handler)
+    try:
+        click.echo(f"Delete {', '.join(warnings)}? [y/N]: ", nl=False, err=True)
+        return sys.stdin.readline().strip().lower() in ("y", "yes")
+    except KeyboardInterrupt:
+        click.echo(err=True)
+        return False
+    finally:
+        signal.signal(signal.SIGINT, handler)
