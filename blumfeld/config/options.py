@@ -72,9 +72,11 @@ def is_standard_plugin(name: str, text: str) -> bool:
 def is_known(name: str) -> bool:
     """Return whether the broker recognizes a property name.
 
-    It recognizes broker options, their per-listener overrides, authorizer settings and `config.providers.*` settings.
+    It recognizes broker options, their per-listener overrides, authorizer settings, `config.providers.*` settings and
+    the notes that `blumfeld reassign` keeps about its throttle.
     """
-    return name in AUTHORIZER_PROPERTIES or name.startswith("config.providers.") or find_option(name) is not None
+    prefixes = ("config.providers.", "blumfeld.reassignment.")
+    return name in AUTHORIZER_PROPERTIES or name.startswith(prefixes) or find_option(name) is not None
 
 
 def redact_value(name: str, text: str) -> str:

@@ -83,7 +83,7 @@ def test_standing_throttles_survive_every_command(shell, lists):
         "decommission 3 --execute",
     ],
 )
-def test_the_throttle_of_a_finished_reassignment_is_removed_and_printed(shell, command):
+def test_the_throttle_of_a_finished_reassignment_is_removed_and_printed(cluster, shell, command):
     move_unattended(shell, "orders")
     assert report(shell, "reassign", "-t", "orders", "--replicas", "2") == []  # a plan changes nothing
     assert report(shell, *command.split()) == [
@@ -92,6 +92,7 @@ def test_the_throttle_of_a_finished_reassignment_is_removed_and_printed(shell, c
         *(f"Removed {rate}=10485760 from broker {n}." for n in (1, 2) for rate in (LEADER_RATE, FOLLOWER_RATE)),
     ]
     assert throttles(shell) == {}
+    assert "not a known property" not in cluster.brokers[1].logs
 
 
 def test_a_standing_rate_survives_two_reassignments_that_are_cleaned_up_separately(shell):
