@@ -69,7 +69,6 @@ async def test_client_pages_explain_that_they_need_control_ports(surfer: Surfer,
         assert page.command[:3] == ["blumfeld", "up", "--console"]
 
 
-@pytest.mark.slow
 async def test_topic_page_shows_producers_and_their_errors(
     kafka_broker: Cluster, kafka: Kafka, refusing_address: str
 ) -> None:

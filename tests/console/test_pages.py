@@ -16,7 +16,6 @@ from tests.cli.shell import commit
 from tests.console.surfer import ORIGIN, Surfer
 
 
-@pytest.mark.slow
 async def test_topic_is_created_expanded_and_deleted(surfer: Surfer, kafka: Kafka) -> None:
     name = unique_name("console")
     form = await surfer.get("/new-topic")

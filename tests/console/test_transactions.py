@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
-
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.producer.transactional import TransactionalProducer
 from blumfeld.client.producing import Message
@@ -14,7 +12,6 @@ from tests.console.readers import reading
 from tests.console.surfer import Surfer
 
 
-@pytest.mark.slow
 async def test_open_transaction_and_blocked_groups_are_shown_until_it_is_aborted(
     surfer: Surfer, kafka: Kafka, kafka_group: str
 ) -> None:

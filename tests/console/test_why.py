@@ -16,7 +16,6 @@ def why(page: Page) -> str:
     return " ".join(page.soup.select_one("#why").get_text().split())
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
 async def test_group_page_explains_rebalances_and_unconsumed_partitions(
     kafka_broker: Cluster, kafka: Kafka, kafka_group: str, protocol: str
