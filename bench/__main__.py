@@ -1,8 +1,8 @@
 """Runs one or several benchmarks: `python -m bench [NAME] [options]`.
 
 NAME is broker, workloads, background, tls, topics, neighbours, cluster, scale, transactions, rebalance, protocol,
-storage, kernel, overhead, client, fixture, snapshots, metrics, console, registry, or all. Without a name, the
-single-broker benchmarks run (broker, topics, protocol).
+storage, kernel, overhead, client, fixture, snapshots, topic_churn, metrics, console, registry, or all. Without a name,
+the single-broker benchmarks run (broker, topics, protocol).
 
 `python -m bench NAME --help` lists the options of one benchmark. Without a name, or with `all`, only the common options
 are accepted: `--alone`, `--range` and `--patience SECONDS`.
@@ -36,6 +36,7 @@ STANDALONE = (
     "client",
     "fixture",
     "snapshots",
+    "topic_churn",
     "metrics",
     "console",
     "registry",

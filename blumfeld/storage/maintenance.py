@@ -133,9 +133,7 @@ class Maintenance:
     def on_altered(self, error: SegmentAltered) -> None:
         """Schedule the closing of a log whose segment file another program has changed. This is thread-safe."""
         self._altered.append(error)
-        wake = self.wake
-        if wake is not None:
-            wake(lambda: None if self.wake is None else self._close_altered_logs())
+        self._call_soon(self._close_altered_logs)
 
     def _close_altered_logs(self) -> None:
         while self._altered:
@@ -167,17 +165,29 @@ class Maintenance:
         logs, as_of = self._manager.logs_in(directory), directory.next_version()
         collected: dict[str, dict[TopicPartition, int]] = {}
 
-        def collect_batch() -> None:
-            batch_size = len(logs) if self.wake is None else budgets.CHECKPOINT_LOGS
-            for name, offsets in collect(logs[-batch_size:]):
-                collected.setdefault(name, {}).update(offsets)
-            del logs[-batch_size:]
-            if logs and self.wake is not None:
-                self.wake(lambda: None if self.wake is None else collect_batch())
-            else:
-                self._write(directory, collected.items(), as_of)
+        def steps() -> Iterator[bool]:
+            while True:
+                batch_size = len(logs) if self.wake is None else budgets.CHECKPOINT_LOGS
+                for name, offsets in collect(logs[-batch_size:]):
+                    collected.setdefault(name, {}).update(offsets)
+                del logs[-batch_size:]
+                if not logs:
+                    break
+                yield True
+            self._write(directory, collected.items(), as_of)
 
-        collect_batch()
+        self._run_steps(steps())
+
+    def _run_steps(self, steps: Iterator[bool]) -> None:
+        """Run the next step now, and schedule the others. A closure that scheduled itself would be cyclic garbage."""
+        if next(steps, False):
+            self._call_soon(lambda: self._run_steps(steps))
+
+    def _call_soon(self, callback: Callable[[], None]) -> None:
+        """Schedule a call on the event loop from any thread. The call is skipped if the manager is closing by then."""
+        wake = self.wake
+        if wake is not None:
+            wake(lambda: None if self.wake is None else callback())
 
     def _write(self, directory: ManagedLogDirectory, checkpoints: Checkpoints, as_of: int) -> None:
         for name, offsets in checkpoints:
@@ -208,13 +218,7 @@ class Maintenance:
 
     def _step_done(self) -> None:
         """Schedule the compaction to continue on the event loop. This is called in the cleaner thread."""
-        wake = self.wake
-        if wake is not None:
-            wake(self._continue_cleaning)
-
-    def _continue_cleaning(self) -> None:
-        if self.wake is not None:  # Otherwise the manager is closing, possibly in another thread.
-            self._clean(self._clock.time_ms())
+        self._call_soon(lambda: self._clean(self._clock.time_ms()))
 
     # Retention
     def _begin_retention(self, now_ms: int) -> None:
@@ -238,9 +242,7 @@ class Maintenance:
 
     def _continue_retention(self) -> None:
         """Schedule another time slice of retention on the event loop. This is thread-safe."""
-        wake = self.wake
-        if wake is not None:
-            wake(lambda: None if self.wake is None else self._run_retention())
+        self._call_soon(self._run_retention)
 
     def _apply_retention(self, now_ms: int, deadline: float) -> bool:
         """Apply retention to the logs in the retention queue, stopping when `deadline` has passed.

@@ -23,6 +23,7 @@ from bench import (
     protocol,
     rebalance,
     scale,
+    topic_churn,
     topics,
     transactions,
     workloads,
@@ -52,6 +53,15 @@ def test_topics_benchmark_fills_every_row(capsys: pytest.CaptureFixture[str], mo
     assert topics.main(["--alone", "--topics", "10", "--rounds", "1", "--watch", "0.05"]) == 0
     found = rows(capsys.readouterr().out)
     assert len(found) == 8
+    assert all(found.values())
+
+
+@pytest.mark.slow
+def test_topic_churn_benchmark_fills_every_row(capsys, monkeypatch):
+    monkeypatch.setattr(topic_churn, "SETTLE_S", 0.05)
+    assert topic_churn.main(["--partitions", "200"]) == 0
+    found = rows(capsys.readouterr().out)
+    assert len(found) == 4
     assert all(found.values())
 
 

@@ -43,6 +43,7 @@ _PURE = {
     "types",
     "typing",
     "unicodedata",
+    "weakref",
     "zlib",
 }
 """Standard modules without I/O. `_SHARED` lists the partly allowed ones."""

@@ -17,6 +17,7 @@ Invariants:
 from __future__ import annotations
 
 import logging
+import weakref
 from enum import IntEnum
 from typing import TYPE_CHECKING, Final
 
@@ -78,6 +79,7 @@ class Partition:
     """
 
     __slots__ = (
+        "__weakref__",
         "confirmed_epoch",
         "index",
         "leader_epoch",
@@ -227,6 +229,8 @@ class Partition:
         self.role = Role.OFFLINE
         self.leader_id = NO_LEADER
         self.leader_state.resign(())
+        # A reference cycle would keep the partition and its log in memory until a full garbage collection.
+        self.leader_state.partition = weakref.proxy(self)
 
     def set_min_in_sync(self, min_in_sync: int, now: float) -> None:
         """Update min.insync.replicas. A lower value may allow the high watermark to advance."""
