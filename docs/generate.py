@@ -1,4 +1,4 @@
-"""Write docs/reference/commands.md and docs/reference/testing-api.md from the code. `make docs` runs this script.
+"""Write the pages and tables in docs/reference/ that are derived from the code. `make docs` runs this script.
 
 The pages are built from click's parameter objects and from syntax trees, never from formatted help or live
 signatures. The result is therefore the same for every terminal width and Python version.
@@ -18,6 +18,7 @@ import click
 
 from blumfeld import testing
 from blumfeld.cli.main import COMMAND_GROUPS, cli
+from blumfeld.storage.causes import EXPIRING, DeletionCause, StrayCause
 from blumfeld.testing import plugin, simulation
 
 REFERENCE = Path(__file__).parent / "reference"
@@ -348,10 +349,21 @@ def testing_api_page() -> Iterator[str]:
     yield from package_blocks(simulation, also=("Network",))
 
 
+def data_removal_page() -> str:
+    """Return the hand-written page with its two tables of causes replaced."""
+    deleted = [(cause.name.replace("_", " ").capitalize(), cause.value) for cause in DeletionCause]
+    kept = [(c.value[0].upper() + c.value[1:], "Seven days" if c in EXPIRING else "Permanently") for c in StrayCause]
+    tables = {"DeletionCause": table(("Cause", "Deleted"), deleted), "StrayCause": table(("Cause", "Kept"), kept)}
+    page = (REFERENCE / "data-removal.md").read_text(encoding="utf-8")
+    page, count = re.subn(r"(from (\w+)\. -->\n\n)(\|.*\n)+", lambda found: f"{found[1]}{tables[found[2]]}\n", page)
+    assert count == len(tables), "data-removal.md lacks the comment before a generated table"
+    return page
+
+
 def pages() -> dict[str, str]:
     """Return the text of each generated page by its file name."""
     blocks = {"commands.md": commands_page(), "testing-api.md": testing_api_page()}
-    return {name: "\n\n".join(page) + "\n" for name, page in blocks.items()}
+    return {name: "\n\n".join(page) + "\n" for name, page in blocks.items()} | {"data-removal.md": data_removal_page()}
 
 
 if __name__ == "__main__":

@@ -13,14 +13,16 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from blumfeld.env.threads import RealThreads
 from blumfeld.protocol.primitives import uuid_to_text
-from blumfeld.storage.directories import checkpoint, strays
+from blumfeld.storage.causes import DeletionCause, StrayCause
+from blumfeld.storage.directories import checkpoint
 from blumfeld.storage.directories.checkpoint import TopicPartition
 from blumfeld.storage.directories.damaged_logs import DamagedLogs
-from blumfeld.storage.directories.log_directory import DISK_FULL, full_disk_advice
+from blumfeld.storage.directories.log_directory import full_disk_advice
 from blumfeld.storage.directories.log_loader import (
     METADATA_TOPIC,
     deleted_name,
@@ -30,8 +32,11 @@ from blumfeld.storage.directories.log_loader import (
 from blumfeld.storage.directories.managed_log_directory import ManagedLogDirectory
 from blumfeld.storage.directories.memory_bound import MemoryBound
 from blumfeld.storage.directories.placement import Placement
+from blumfeld.storage.directories.quarantine import Quarantine
 from blumfeld.storage.directories.stored_logs import StoredLog
+from blumfeld.storage.directories.strays import DISK_FULL
 from blumfeld.storage.errors import StorageError
+from blumfeld.storage.log import retention
 from blumfeld.storage.log.flush import mark_names_changed
 from blumfeld.storage.log.unified_log import FUTURE, Log
 from blumfeld.storage.log_config_cache import LogConfigCache
@@ -77,10 +82,10 @@ class LogManager:
         self._executor = executor if executor is not None else self._threads.pool(_THREADS, "storage")
         self._memory = _memory_bound(config, disk)
         self._logs: dict[TopicPartition, Log] = {}
-        self._unconfigured: set[Log] = set()
-        """Logs found at startup that still have the broker's default configuration instead of their topic's."""
         self._futures: FutureLogs | None = None
         self.log_configs = LogConfigCache(config)
+        self.found_config = replace(self.log_configs.default, cleanup_policy=())
+        """The configuration of a log found at startup, until `create` applies its topic's. It removes no records."""
         self.directories: list[ManagedLogDirectory] = []
         self._is_open = False
         """Whether all logs have been opened. If not, the state is incomplete and must not be checkpointed."""
@@ -125,13 +130,12 @@ class LogManager:
         self.clean_shutdown_broker_epoch = -1 if epoch is None else epoch
         for directory in self.online_directories():
             count = self._config.int("num.recovery.threads.per.data.dir")
-            for log in load_directory(directory, self.log_configs.default, self._threads, count):
+            for log in load_directory(directory, self.found_config, self._threads, count):
                 self._adopt(log)
             self.maintenance.cleaner.checkpoints.update(directory.written[checkpoint.CLEANER_OFFSETS])
         self._check_online()
         found = [*self._logs.values(), *self._extra_logs()]
         mark_missing_logs(self.online_directories(), found)
-        self._unconfigured.update(found)
         self.damaged.found_bytes = sum(log.size for log in found)
         self._is_open = True
 
@@ -172,6 +176,7 @@ class LogManager:
             jitter=self._entropy.randrange,
         )
         directory.memory = self._memory
+        directory.strays.max_bytes = self._config.int("blumfeld.stray.retention.bytes")
         directory.on_failure = self._on_directory_failure
         directory.on_altered = self.maintenance.on_altered
         directory.on_roll = self.maintenance.flush_in_background  # Recovery then need not scan the rolled segment.
@@ -212,7 +217,7 @@ class LogManager:
 
     def is_unconfigured(self, log: Log) -> bool:
         """Return whether a log was found at startup, and `create` has not given it its topic's configuration yet."""
-        return log in self._unconfigured
+        return log.config is self.found_config
 
     def logs(self) -> Iterator[Log]:
         """Return an iterator over all current logs in online directories."""
@@ -263,9 +268,8 @@ class LogManager:
             log.topic_id = topic_id
             mark_names_changed(log)
         log.update_config(config)
-        self._unconfigured.discard(log)
         for stored in self.damaged.stored(key):
-            self.set_aside(stored, f"the log is damaged and the partition uses {log.directory} instead")
+            self.remove(stored, StrayCause.DAMAGED_LOG)
         return log
 
     def _create_log(self, key: TopicPartition, topic_id: bytes, config: LogConfig, log_dir: ManagedLogDirectory) -> Log:
@@ -317,40 +321,28 @@ class LogManager:
     def delete(self, topic: str, partition: int) -> None:
         """Stop serving a partition's logs now, and delete their files after file.delete.delay.ms."""
         for stored in self.stored_logs((topic, partition)):
-            self.discard(stored)
+            self.remove(stored, DeletionCause.REMOVED_REPLICA)
 
-    def discard(self, stored: StoredLog) -> None:
-        """Close a log and delete its files after file.delete.delay.ms."""
-        self._remove_stored(stored, None)
-
-    def set_aside(self, stored: StoredLog, reason: str) -> None:
-        """Close a log and rename it to a stray log, which is kept on disk but not served.
-
-        A broker that keeps its logs in memory deletes the log instead.
-        """
-        self._remove_stored(stored, reason)
-
-    def _remove_stored(self, stored: StoredLog, reason_to_keep: str | None) -> None:
+    def remove(self, stored: StoredLog, cause: DeletionCause | StrayCause) -> None:
+        """Close a log, and either delete it after file.delete.delay.ms or rename it to a stray log."""
         if stored.log is not None:
             self.detach(stored.log)
-            self._dispose_log(stored.log, reason_to_keep)
+            self._dispose_log(stored.log, cause)
             return
         key, log_dir = (stored.topic, stored.partition), self.log_dir_of(stored)
         del log_dir.damaged[key]
         path = f"{log_dir.path}/{stored.topic}-{stored.partition}"
         if not log_dir.offline and self._disk.exists(path):
-            self._dispose_directory(log_dir, key, path, self.log_configs.default.file_delete_delay_ms, reason_to_keep)
+            self._dispose_directory(log_dir, key, path, self.log_configs.default.file_delete_delay_ms, cause)
 
     def attach(self, log: Log) -> None:
-        """Make a log that was opened with the default configuration the current log of its partition."""
+        """Make a log that was opened with `found_config` the current log of its partition."""
         self._logs[log.topic, log.partition] = log
         self.placement.recount()
-        self._unconfigured.add(log)  # Retention must wait for the topic's configuration.
 
     def detach(self, log: Log) -> None:
         """Unregister a log, without closing or deleting it."""
         key = (log.topic, log.partition)
-        self._unconfigured.discard(log)
         if self._logs.get(key) is log:
             del self._logs[key]
             self.placement.on_removed(log)
@@ -358,41 +350,41 @@ class LogManager:
         if self._futures is not None:
             self._futures.detach(log)
 
-    def _dispose_log(self, log: Log, reason_to_keep: str | None) -> None:
+    def _dispose_log(self, log: Log, cause: DeletionCause | StrayCause) -> None:
         """Close a log that is no longer registered, and either delete it or keep its files as a stray log."""
-        self._unconfigured.discard(log)
         with log.files_lock:
             log.deleted = True
             log.abandon()
             if log.is_on_disk:
                 key = (log.topic, log.partition)
-                self._dispose_directory(
-                    log.log_dir, key, log.directory, log.config.file_delete_delay_ms, reason_to_keep
-                )
+                self._dispose_directory(log.log_dir, key, log.directory, log.config.file_delete_delay_ms, cause)
 
     def _dispose_directory(
-        self, log_dir: LogDirectory, key: TopicPartition, path: str, delay_ms: int, reason_to_keep: str | None
+        self, log_dir: LogDirectory, key: TopicPartition, path: str, delay_ms: int, cause: DeletionCause | StrayCause
     ) -> None:
         if log_dir.error is not None:
             return
         log_dir.high_watermarks_moved = True
         topic, partition = key
         try:
-            if reason_to_keep is not None and log_dir.keeps_strays:
-                strays.rename_to_stray(log_dir, path, topic, partition, reason_to_keep)
-                return
+            if isinstance(cause, StrayCause):
+                if log_dir.keeps_strays:
+                    with Quarantine(log_dir, key, cause) as quarantine:
+                        quarantine.take_log(path)
+                    return
+                cause = DeletionCause.IN_MEMORY
             target = f"{log_dir.path}/{deleted_name(topic, partition, self._entropy.uuid().hex())}"
             self._disk.rename(path, target)
         except OSError as error:
             log_dir.fail(error, f"deleting {topic}-{partition}")
         else:
-            log_dir.schedule_deletion(target, self._clock.time_ms() + delay_ms)
+            log_dir.schedule_deletion(target, self._clock.time_ms() + delay_ms, cause)
 
     def update_topic_config(self, topic: str, overrides: Mapping[str, str]) -> None:
         """Apply a topic's complete set of config overrides to all its logs."""
         config = self.log_configs.of(overrides)
         for log in self._logs.values():
-            if log.topic == topic:
+            if log.topic == topic and not self.is_unconfigured(log):
                 log.update_config(config)
 
     def update_config(self, config: Config, overrides: Callable[[str], Mapping[str, str]]) -> None:
@@ -402,7 +394,8 @@ class LogManager:
         self.placement.update_config(config)
         self.maintenance.cleaner.update_config(config)
         for log in self._logs.values():
-            log.update_config(self.log_configs.of(overrides(log.topic)))
+            if not self.is_unconfigured(log):
+                log.update_config(self.log_configs.of(overrides(log.topic)))
 
     # Moving logs between directories
     @property
@@ -446,7 +439,6 @@ class LogManager:
         The future log must have caught up.
         """
         log = self.futures.swap(topic, partition)
-        self._unconfigured.discard(log)
         log.log_dir.high_watermarks_moved = True
         self.maintenance.cleaner.changed = True  # The cleaner checkpoint moves to the new directory.
         return log
@@ -506,6 +498,9 @@ class LogManager:
                     *directory.checkpoint_high_watermarks(logs),
                 ):
                     directory.write_checkpoint(name, offsets)
+                for log in logs:  # The next start would keep segments below the log start offset as a stray log.
+                    while retention.remove(log):
+                        pass
                 directory.mark_clean(broker_epoch)
             except OSError as error:
                 directory.fail(error, "closing its logs")
@@ -527,7 +522,6 @@ class LogManager:
         for directory in self.directories:
             directory.unlock()
         self._logs.clear()
-        self._unconfigured.clear()
         self._futures = None
 
 

@@ -79,6 +79,7 @@ class Maintenance:
             clock,
             [
                 (1_000, self._flush_due),
+                (1_000, self._expire_strays),
                 (config.int("replica.high.watermark.checkpoint.interval.ms"), self._checkpoint_high_watermarks),
                 (config.int("log.flush.offset.checkpoint.interval.ms"), self._checkpoint_recovery),
                 (config.int("log.retention.check.interval.ms"), self._begin_retention),
@@ -293,6 +294,11 @@ class Maintenance:
 
     def _may_remove(self, log: Log) -> bool:
         return not log.deleted and log.log_dir.error is None and retention.has_pending_deletions(log)
+
+    def _expire_strays(self, now_ms: int) -> None:
+        for directory in self._manager.online_directories():
+            if directory.strays:
+                self._executor.submit(directory.strays.delete_due, now_ms)
 
     def _expire_producers(self, now_ms: int) -> None:
         for log in self._manager.logs():

@@ -92,6 +92,7 @@ class FakeLogManager:
     """A fake log manager on one disk."""
 
     has_futures = False
+    directories = ()
 
     def __init__(self, disk: Disk, clock: ManualClock) -> None:
         self.disk = disk
@@ -146,17 +147,14 @@ class FakeLogManager:
         logs += [StoredLog(*damaged, None, -1, DIRECTORY, None) for damaged in self.damaged]
         return [stored for stored in logs if key in (None, (stored.topic, stored.partition))]
 
-    def discard(self, stored: StoredLog) -> None:
+    def remove(self, stored: StoredLog, cause: object) -> None:
+        """Delete the log for any cause, as the log manager does on a memory disk."""
         key = (stored.topic, stored.partition)
         if stored.log is None:
             self.damaged.remove(key)
             return
         self.by_name.pop(key).abandon()
         self.disk.remove_tree(f"/data/{stored.topic}-{stored.partition}")
-
-    def set_aside(self, stored: StoredLog, reason: str) -> None:
-        """Delete the log, as the log manager does on a memory disk."""
-        self.discard(stored)
 
     def update_config(self, config: Config, overrides: Any) -> None:
         self.config = config

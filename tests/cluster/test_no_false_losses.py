@@ -12,6 +12,7 @@ from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.metadata_log import ConfigRecord, PartitionChangeRecord, RemoveTopicRecord
 from blumfeld.storage.cleaner.compaction import CompactionAborted
+from blumfeld.storage.directories.strays import expiry_ms
 from tests.cluster.replica.logs_harness import Broker
 from tests.storage.builders import batch
 
@@ -105,4 +106,4 @@ def test_ordinary_operation_loses_no_replica(seed: int) -> None:
         history.restart(history.random.choice(["stop", "kill", "power cut"]))
         assert broker.offsets is not None
         assert broker.reported == []
-        assert broker.strays == []
+        assert [stray for stray in broker.strays if expiry_ms(stray.path) is None] == []

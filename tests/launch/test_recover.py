@@ -121,6 +121,30 @@ def test_strays_are_restored_without_replacing_a_live_log(data: Path, tmp_path: 
         assert values(broker.kafka, "old-orders") == [VALUES[0], b"more"]
 
 
+def test_a_permanent_stray_is_preferred_and_each_cause_is_shown(data: Path, tmp_path: Path) -> None:
+    expiring = shutil.copytree(data / "1" / "orders-0", data / "1" / f"orders-1.0-expires-{4 * 10**12}-stray")
+    (expiring / "stray-cause").write_text("the leader lacks these uncommitted records\n")
+    assert (expiring / SEGMENT).stat().st_size > (data / "1" / "orders-1" / SEGMENT).stat().st_size
+    shutil.rmtree(data / "1" / METADATA)
+    with running(tmp_path, "--data", str(data)):
+        pass
+    output = recover("strays", "--data", data, "--execute")
+    assert "expires at 20961002T070640Z). Cause: the leader lacks these uncommitted records" in output
+    assert output.count("permanent). Cause: the metadata does not assign the partition") == len(VALUES)
+    assert list(data.glob("1/*/stray-cause")) == [expiring / "stray-cause"]
+    with running(tmp_path, "--data", str(data)) as broker:
+        assert values(broker.kafka) == VALUES
+
+
+def test_the_schemas_topic_is_restored_as_a_compacted_topic(data: Path, tmp_path: Path) -> None:
+    stray = shutil.copytree(data / "1" / "orders-0", data / "1" / f"_schemas-0.{'0' * 32}-stray")
+    (stray / "partition.metadata").unlink()
+    assert "Cause: not recorded" in recover("strays", "--data", data, "--execute")
+    with started(data) as servers:
+        result = CliRunner().invoke(cli, ["describe", "_schemas", "--bootstrap", servers, "--json"])
+    assert json.loads(result.output)["configs"]["cleanup.policy"] == "compact"
+
+
 def test_directory_without_data_is_rejected(tmp_path: Path) -> None:
     assert "no node's data was found" in recover("quorum", "--data", tmp_path, "--execute", exit_code=1)
     assert list(tmp_path.iterdir()) == []

@@ -9,6 +9,7 @@ import pytest
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.storage.causes import DeletionCause
 from tests.storage.builders import NOW, LogHarness, batch, marker, sized_batch
 from tests.storage.history import DIRECTORY, History
 
@@ -121,7 +122,7 @@ def test_cold_read_of_a_deleted_file_returns_no_records(loss: str) -> None:
     assert last is not None
     log.segments[0].data.close()
     if loss == "retention":
-        log.delete_old_segments(lambda segment, _: segment.base_offset < 4, "test")
+        log.delete_old_segments(lambda segment, _: segment.base_offset < 4, DeletionCause.LOG_START_OFFSET)
     elif loss == "truncation":
         log.truncate_and_start_at(100)
     else:
@@ -164,7 +165,7 @@ def work(bench: LogHarness) -> None:
     if bench.try_append(sized_batch(700)).error is not ErrorCode.NONE:
         return
     bench.commit()
-    bench.log.delete_old_segments(lambda segment, following: segment.base_offset == 0, "test")
+    bench.log.delete_old_segments(lambda segment, following: segment.base_offset == 0, DeletionCause.LOG_START_OFFSET)
     bench.log.log_dir.delete_due_files(NOW + 10**9)
     bench.log.close()
 
@@ -210,7 +211,7 @@ def left_by_a_kill(number: int) -> tuple[LogHarness, FaultyDisk, list[int]]:
     bench.append(marker(commit=False, producer_id=1), origin="coordinator")
     bench.commit()
     bench.log.flush(6)
-    bench.log.delete_old_segments(lambda segment, _: segment.base_offset == 0, "test")
+    bench.log.delete_old_segments(lambda segment, _: segment.base_offset == 0, DeletionCause.LOG_START_OFFSET)
     offsets = bench.read_all()
     bench.kill()
     newest = max(name for name in bench.names() if name.endswith(".log"))

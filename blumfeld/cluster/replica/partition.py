@@ -544,22 +544,12 @@ class Partition:
     def truncate_to(self, offset: int) -> bool:
         """Truncate the follower's log to `offset`. Return False if the disk failed, which takes the log offline."""
         assert self.role is _FOLLOWER
-        log, high_watermark = self.log, self.log.high_watermark
+        log = self.log
+        if offset < log.high_watermark and log.log_dir.keeps_strays:
+            message = "Leader %d of %s lacks the committed offsets %d to %d. This replica moves them to a stray log"
+            _log.error(message, self.leader_id, log.topic_partition, offset, log.high_watermark - 1)
         try:
-            if offset >= high_watermark or not log.log_dir.keeps_strays:
-                log.truncate_to(offset)
-            else:
-                # A follower cannot tell an unclean election from a leader that lost records unnoticed.
-                path = log.truncate_and_save(offset)
-                _log.error(
-                    "Leader %d of %s lacks the committed offsets %d to %d, because of an unclean election or lost "
-                    "files. This replica has truncated its log to match the leader and saved the removed records in %s",
-                    self.leader_id,
-                    log.topic_partition,
-                    offset,
-                    high_watermark - 1,
-                    path,
-                )
+            log.truncate_to(offset)
         except OSError:
             return False
         return True

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Final
 from blumfeld.cluster.metadata.directories import LOST_DIRECTORY, RESERVED_DIRECTORIES, UNASSIGNED_DIRECTORY
 from blumfeld.cluster.metadata.topics import RECOVERING
 from blumfeld.cluster.replica.removals import RecordedRemovals
+from blumfeld.storage.causes import DeletionCause, StrayCause
 from blumfeld.storage.errors import IncompleteLog, StorageError
 
 if TYPE_CHECKING:
@@ -60,6 +61,8 @@ class ReplicaLogs:
 
         Call this for every delta, before the delta is applied to the replicas.
         """
+        for directory in self._logs.directories if delta.removed_ids else ():
+            directory.strays.expire_topics(set(delta.removed_ids))
         if not self._is_starting:
             self._removals.clear()
             self._removals.record(delta, has_replica)
@@ -125,7 +128,7 @@ class ReplicaLogs:
             _log.warning("Copying %s-%d from broker %d again: %s", topic, index, registration.leader, damage)
             for stored in logs.stored_logs((topic, index)):
                 if stored.log is None:
-                    logs.set_aside(stored, "the log has lost records")
+                    logs.remove(stored, StrayCause.DAMAGED_LOG)
         elif not is_replicated and isinstance(damage, IncompleteLog):
             _log.error(
                 "%s-%d has lost records and has no other replica to restore them from; continuing without them: %s",
@@ -157,7 +160,7 @@ class ReplicaLogs:
         logs, directory = self._logs, registration.directory(self._node_id)
         for stored in logs.stored_logs((topic, index)):
             if stored.topic_id not in (None, topic_id):
-                self._remove(stored, "the log's topic ID differs from the one in the cluster metadata")
+                self._remove(stored, StrayCause.WRONG_TOPIC_ID)
                 # The id itself may be corrupt. An empty log must not lead in place of the records that were set aside.
                 is_in_doubt = not self._removals.allows_deletion(stored) and stored.directory_id == directory
                 if is_in_doubt and len(registration.replicas) > 1 and self._may_lead(registration):
@@ -165,10 +168,7 @@ class ReplicaLogs:
                         stored, f"the log of {topic}-{index} had the wrong topic ID and is now a stray log"
                     )
             elif stored.directory_id != directory and self._removals.was_abandoned(stored):
-                logs.set_aside(
-                    stored,
-                    "an unclean election recreated the partition with an empty log while the old log was missing",
-                )
+                logs.remove(stored, StrayCause.SUPERSEDED)
         if logs.has_futures:
             logs.futures.choose(topic, index, topic_id, directory)
         # A power failure can lose partition.metadata but keep the records. A possible leader keeps serving them.
@@ -176,7 +176,7 @@ class ReplicaLogs:
         if current is not None and current.topic_id is None and not self._may_lead(registration):
             for stored in logs.stored_logs((topic, index)):
                 if stored.log is current:
-                    logs.set_aside(stored, "the log has no topic ID")
+                    logs.remove(stored, StrayCause.WRONG_TOPIC_ID)
 
     def remove(self, topic: str, index: int) -> None:
         """Remove the logs of a replica that the metadata no longer assigns to this broker.
@@ -184,7 +184,7 @@ class ReplicaLogs:
         A log is deleted if the metadata log recorded its removal, and kept as a stray log otherwise.
         """
         for stored in self._logs.stored_logs((topic, index)):
-            self._remove(stored, "the replica is not in the cluster metadata, but its removal was not recorded")
+            self._remove(stored, StrayCause.UNASSIGNED)
 
     def remove_unassigned(self, topics: TopicsImage) -> int:
         """Remove the unassigned logs that were found at startup, and return their number.
@@ -195,19 +195,15 @@ class ReplicaLogs:
         count = 0
         for stored in self._logs.stored_logs():
             registration = topics.partition_by_name(stored.topic, stored.partition)
-            if registration is None:
-                self._remove(stored, "the cluster metadata has no such partition and no record of its deletion")
-            elif self._node_id not in registration.replicas:
-                self._remove(stored, "the cluster metadata assigns the partition to other brokers")
-            else:
-                continue
-            count += 1
+            if registration is None or self._node_id not in registration.replicas:
+                self._remove(stored, StrayCause.UNASSIGNED)
+                count += 1
         self._is_starting, self._found_topic_ids = False, None
         return count
 
-    def _remove(self, stored: StoredLog, reason_to_keep: str) -> None:
+    def _remove(self, stored: StoredLog, cause_to_keep: StrayCause) -> None:
         if not self._removals.allows_deletion(stored):
-            self._logs.set_aside(stored, reason_to_keep)
+            self._logs.remove(stored, cause_to_keep)
             return
         if self._is_starting:
             _log.info(
@@ -215,4 +211,4 @@ class ReplicaLogs:
                 stored.topic,
                 stored.partition,
             )
-        self._logs.discard(stored)
+        self._logs.remove(stored, DeletionCause.REMOVED_REPLICA)

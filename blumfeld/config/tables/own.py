@@ -17,6 +17,14 @@ OPTIONS = (
         Between(1, also=-1),
     ),
     Option(
+        "blumfeld.stray.retention.bytes",
+        Type.LONG,
+        1 << 30,
+        "The size limit of the stray logs that expire, per log directory. The oldest one is deleted when the newer "
+        "ones reach this size. With 0, they are deleted at once. Permanent stray logs are not affected.",
+        Between(0),
+    ),
+    Option(
         "blumfeld.max.open.files",
         Type.INT,
         16_384,

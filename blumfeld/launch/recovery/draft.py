@@ -8,6 +8,7 @@ from blumfeld.cluster.metadata.configs import ConfigResource, ConfigsImage
 from blumfeld.cluster.metadata.directories import UNASSIGNED_DIRECTORY
 from blumfeld.cluster.metadata.topics import NO_LEADER, PartitionRegistration, TopicImage, TopicsImage
 from blumfeld.launch.recovery import partition_logs
+from blumfeld.registry import SCHEMAS_TOPIC
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -24,7 +25,7 @@ INTERNAL_TOPICS = {
     "__share_group_state": "share.coordinator.state.topic.num.partitions",
 }
 """The property that sets each internal topic's partition count."""
-_COMPACTED = ("__consumer_offsets", "__transaction_state")
+_COMPACTED = ("__consumer_offsets", "__transaction_state", SCHEMAS_TOPIC)
 
 
 class Move(NamedTuple):
@@ -64,7 +65,7 @@ class Draft:
         """Add a topic without partitions to the draft, with settings that keep all of its records.
 
         The topic's former configs are unknown, so retention and compaction are disabled, whatever the broker's
-        defaults are. The internal topics for consumer offsets and transaction state get `cleanup.policy=compact`
+        defaults are. The topics for consumer offsets, transaction state and schemas get `cleanup.policy=compact`
         instead.
         """
         self.topic_ids[name], self.partitions[name] = topic_id, {}
@@ -130,10 +131,14 @@ class Draft:
                 log.roll()
 
 
-def largest(logs: Sequence[PartitionLog]) -> Mapping[int, PartitionLog]:
-    """Return the largest of the given logs for each partition index.
+def preference(stray: PartitionLog) -> tuple[bool, bool, int, str]:
+    """Return the key by which the stray logs of one partition are compared. The greatest one is restored.
 
-    If a partition has several stray logs, the smaller ones usually hold only segments that were truncated from the end
-    of the partition's log.
+    Stray logs that expire, and the smaller permanent ones, usually hold only a part of the partition's log.
     """
-    return {log.partition: log for log in sorted(logs, key=lambda log: (log.size_bytes, log.path))}
+    return stray.size_bytes > 0, stray.is_permanent, stray.size_bytes, stray.path
+
+
+def preferred(strays: Sequence[PartitionLog]) -> Mapping[int, PartitionLog]:
+    """Return the preferred stray log for each partition index."""
+    return {stray.partition: stray for stray in sorted(strays, key=preference)}

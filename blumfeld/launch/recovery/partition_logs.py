@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.cluster.raft.io.files import segment_files
 from blumfeld.protocol.batch import BASE_OFFSET, LAST_OFFSET_DELTA, LEADER_EPOCH
+from blumfeld.storage.causes import StrayCause
 from blumfeld.storage.directories import checkpoint, strays
 from blumfeld.storage.directories.log_loader import METADATA_TOPIC
 from blumfeld.storage.log import leader_epoch_cache
@@ -49,6 +50,10 @@ class PartitionLog(NamedTuple):
     @property
     def log_dir(self) -> str:
         return self.path.rpartition("/")[0]
+
+    @property
+    def is_permanent(self) -> bool:
+        return strays.expiry_ms(self.path) is None
 
     @property
     def is_empty(self) -> bool:
@@ -115,6 +120,8 @@ def free_log_name(env: Env, log: PartitionLog) -> None:
     else:
         name = strays.stray_name(log.topic, log.partition, f"{env.clock.time_ms() << 64:032x}")
         env.disk.rename(log.path, f"{log.log_dir}/{name}")
+        cause = f"{StrayCause.WRONG_TOPIC_ID.value}\n".encode()
+        env.disk.write_file_atomically(f"{log.log_dir}/{name}/{strays.CAUSE_FILE}", cause)
     env.disk.sync_directory(log.log_dir)
 
 
@@ -128,6 +135,8 @@ def move_back(disk: Disk, source: str, restored: PartitionLog) -> None:
         disk.write_file_atomically(f"{source}/{checkpoint.PARTITION_METADATA}", contents)
     disk.rename(source, restored.path)
     disk.sync_directory(restored.log_dir)
+    with suppress(FileNotFoundError):
+        disk.remove(f"{restored.path}/{strays.CAUSE_FILE}")
 
 
 def reset_leader_epochs(disk: Disk, path: str) -> None:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from blumfeld.cluster.raft.core.voters import VoterSet
 from blumfeld.cluster.raft.io import backups
 from blumfeld.cluster.raft.io.salvage import salvage
-from blumfeld.launch.recovery.draft import Draft, largest
+from blumfeld.launch.recovery.draft import Draft, preferred
 from blumfeld.launch.recovery.repair import Repair
 from blumfeld.launch.recovery.rewrite import add_backups, add_rewrite
 from blumfeld.launch.recovery.stored_metadata import StoredMetadata, next_position, read_metadata, replay
@@ -124,7 +124,8 @@ def _restore_known_strays(repair: Repair, draft: Draft, nodes: Sequence[StoppedN
     """
     for node in nodes:
         for name, topic_id in draft.topic_ids.items():
-            for index, stray in largest([log for log in node.strays if log.topic_id == topic_id]).items():
+            permanent = [log for log in node.strays if log.topic_id == topic_id and log.is_permanent]
+            for index, stray in preferred(permanent).items():
                 partition, live = draft.partitions[name].get(index), node.logs.get((name, index))
                 if partition and node.id in partition.replicas and (live is None or live.topic_id != topic_id):
                     draft.restore(node, stray, name)

@@ -14,12 +14,14 @@ from typing import TYPE_CHECKING
 
 from blumfeld.cluster.controller.topic_names import invalid_topic_name
 from blumfeld.cluster.raft.core.voters import VoterSet
-from blumfeld.launch.recovery.draft import Draft, largest
+from blumfeld.env.times import compact_utc
+from blumfeld.launch.recovery.draft import Draft, preference, preferred
 from blumfeld.launch.recovery.partition_logs import reset_leader_epochs
 from blumfeld.launch.recovery.rebuild import survey
 from blumfeld.launch.recovery.repair import Repair
 from blumfeld.launch.recovery.rewrite import add_backups, add_rewrite
 from blumfeld.node.errors import StartError
+from blumfeld.storage.directories.strays import CAUSE_FILE, expiry_ms
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
@@ -41,6 +43,8 @@ def plan_restore(all_nodes: Sequence[StoppedNode], topics: Collection[str] = (),
     if not groups:
         repair.findings.append("No stray logs were found.")
         return repair
+    for node in (node for node in all_nodes if node.log_dirs):
+        repair.findings += [_describe(node, log) for log in node.strays if not topics or log.topic in topics]
     found = survey(Repair(), all_nodes)
     if not found.is_intact:
         raise StartError("the metadata is damaged or missing. Run `blumfeld recover quorum` first")
@@ -81,6 +85,13 @@ def plan_restore(all_nodes: Sequence[StoppedNode], topics: Collection[str] = (),
     return repair
 
 
+def _describe(node: StoppedNode, stray: PartitionLog) -> str:
+    expires_ms, path = expiry_ms(stray.path), f"{stray.path}/{CAUSE_FILE}"
+    expiry = "permanent" if expires_ms is None else f"expires at {compact_utc(expires_ms)}"
+    cause = node.env.disk.read_file(path).decode(errors="replace").strip() if node.env.disk.exists(path) else ""
+    return f"Found {stray.path} ({stray.size_bytes} bytes, {expiry}). Cause: {cause or 'not recorded'}"
+
+
 def _by_topic(nodes: Sequence[StoppedNode], topics: Collection[str]) -> dict[tuple[str, bytes | None], _Holders]:
     """Group the stray logs by topic name and topic ID, with the largest topic first."""
     strays: dict[tuple[str, bytes | None], dict[int, list[tuple[StoppedNode, PartitionLog]]]] = {}
@@ -91,9 +102,14 @@ def _by_topic(nodes: Sequence[StoppedNode], topics: Collection[str]) -> dict[tup
             if not topics or log.topic in topics:
                 logs.setdefault((log.topic, log.topic_id), []).append(log)
         for key, found in logs.items():
-            for index, log in largest(found).items():
+            for index, log in preferred(found).items():
                 strays.setdefault(key, {}).setdefault(index, []).append((node, log))
                 sizes[key] = sizes.get(key, 0) + log.size_bytes
+    for partitions in strays.values():
+        for index, holders in partitions.items():  # The holders become the ISR, so a partial log must not join others.
+            best = max(holders, key=lambda holder: preference(holder[1]))
+            permanent = [holder for holder in holders if holder[1].is_permanent]
+            partitions[index] = permanent if best in permanent else [best]
     missing = set(topics) - {topic for topic, _ in strays}
     if missing:
         raise StartError(

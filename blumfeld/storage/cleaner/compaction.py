@@ -31,7 +31,7 @@ from blumfeld.storage.cleaner.batch_filter import BatchFilter, add_to_offset_map
 from blumfeld.storage.cleaner.cleaned_transactions import CheckedTransactions, CleanedTransactions
 from blumfeld.storage.cleaner.offset_map import OffsetMap
 from blumfeld.storage.cleaner.segment_reader import SegmentReader
-from blumfeld.storage.directories.log_directory import DISK_FULL
+from blumfeld.storage.directories.strays import DISK_FULL
 from blumfeld.storage.errors import CorruptLog
 from blumfeld.storage.log import max_timestamps, removal
 from blumfeld.storage.log.log_config import FOREVER

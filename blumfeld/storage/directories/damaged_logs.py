@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from blumfeld.storage.causes import StrayCause
 from blumfeld.storage.directories import checkpoint, strays
 from blumfeld.storage.directories.log_loader import open_intact_part
 from blumfeld.storage.directories.managed_log_directory import ManagedLogDirectory
@@ -145,11 +146,11 @@ class DamagedLogs:
             ):
                 self._open_intact_part(log_dir, key)
             if key in log_dir.damaged:
-                self._manager.set_aside(stored, "the log is damaged and the partition continues without its records")
+                self._manager.remove(stored, StrayCause.DAMAGED_LOG)
 
     def _open_intact_part(self, log_dir: ManagedLogDirectory, key: TopicPartition) -> None:
         try:
-            log = open_intact_part(log_dir, key, log_dir.damaged[key], self._manager.log_configs.default)
+            log = open_intact_part(log_dir, key, log_dir.damaged[key], self._manager.found_config)
             # Do this first: the lowered checkpoints no longer show the loss.
             self._set_aside_future(log, log.log_end_offset)
             self._manager.before_truncation(log, log.log_end_offset)
@@ -167,7 +168,7 @@ class DamagedLogs:
         future = self._manager.futures.get(log.topic, log.partition) if self._manager.has_futures else None
         if future is None or not future.size or future.log_end_offset <= lost_from:
             return
-        self._manager.set_aside(StoredLog.of(future), f"it has records that {log.directory} has lost")
+        self._manager.remove(StoredLog.of(future), StrayCause.SUPERSEDED)
         try:
             self._disk.sync_directory(future.log_dir.path)
         except OSError as error:

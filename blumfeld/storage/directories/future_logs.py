@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING
 
 from blumfeld.protocol.batch import RecordBatch
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.storage.causes import DeletionCause, StrayCause
 from blumfeld.storage.errors import CorruptLog, StorageError
 from blumfeld.storage.log.flush import mark_names_changed
 from blumfeld.storage.log.leader_epoch_cache import LeaderEpochs
@@ -47,22 +48,15 @@ def resume(future: Log, current: Log) -> None:
     The current log may have lost records in a crash, so the records that it lacks are saved as a stray log. If the
     future log has lost a segment, it is emptied, because copying only appends and would never fill the gap.
     """
-    while future.log_dir.keeps_strays:  # Each round removes one diverging leader epoch.
+    while True:  # Each round removes one diverging leader epoch.
         shared_end = _shared_end(future, current) if future.latest_epoch >= 0 else current.log_end_offset
         offset = max(shared_end, current.log_start_offset, future.segments[0].base_offset)
         if offset >= future.log_end_offset:
             break
-        path = future.truncate_and_save(offset)
-        _logger.warning(
-            "%s had records from offset %d on that %s lacks. They were saved in %s",
-            future.directory,
-            offset,
-            current.directory,
-            path,
-        )
+        future.truncate_to(offset, StrayCause.SUPERSEDED)  # Its high watermark may be too low to judge the records.
     if future.size and not _has_all_segments(future):
         _logger.warning("Copying %s again, because a segment of %s may be missing", current.directory, future.directory)
-        future.truncate_and_start_at(current.segments[0].base_offset)
+        future.truncate_and_start_at(current.segments[0].base_offset, StrayCause.DUPLICATE)
 
 
 def _shared_end(future: Log, current: Log) -> int:
@@ -84,9 +78,9 @@ def truncate_to_match(future: Log, current: Log) -> None:
             return
         if truncation_offset <= future.segments[0].base_offset:
             break
-        future.truncate_to(truncation_offset)
+        future.truncate_to(truncation_offset, StrayCause.DUPLICATE)
     if future.log_end_offset != current.segments[0].base_offset:
-        future.truncate_and_start_at(current.segments[0].base_offset)
+        future.truncate_and_start_at(current.segments[0].base_offset, StrayCause.DUPLICATE)
 
 
 def append_from(future: Log, current: Log, records: Records) -> None:
@@ -101,7 +95,7 @@ def append_from(future: Log, current: Log, records: Records) -> None:
     """
     start = current.log_start_offset
     if future.log_end_offset < start:
-        future.truncate_and_start_at(RecordBatch(records).base_offset if len(records) else start)
+        future.truncate_and_start_at(RecordBatch(records).base_offset if len(records) else start, StrayCause.DUPLICATE)
     if len(records):
         result = future.append_as_follower(records)
         if result.error is not ErrorCode.NONE:
@@ -214,10 +208,12 @@ class FutureLogs:
 
     Args:
         current: The log manager's table of current logs, which this class updates.
-        dispose: Deletes a log or, if a reason is given, keeps it as a stray log.
+        dispose: Deletes a log or keeps it as a stray log, depending on the cause.
     """
 
-    def __init__(self, current: dict[TopicPartition, Log], dispose: Callable[[Log, str | None], None]) -> None:
+    def __init__(
+        self, current: dict[TopicPartition, Log], dispose: Callable[[Log, DeletionCause | StrayCause], None]
+    ) -> None:
         self._current = current
         self._dispose = dispose
         self._futures: dict[TopicPartition, Log] = {}
@@ -275,7 +271,7 @@ class FutureLogs:
         if not log.directory.endswith(FUTURE):
             self._duplicates.setdefault(key, []).append(log)
         elif key in self._futures:
-            self._dispose(log, f"the partition already has a future log, {self._futures[key].directory}")
+            self._dispose(log, StrayCause.SUPERSEDED)
         else:
             self._futures[key] = log
 
@@ -286,14 +282,15 @@ class FutureLogs:
         end offset, then by whether they have all segments. The chosen copy is flushed before any other is removed,
         because until then the only durable version of its records may be in another copy.
 
-        If a copy may have records that the chosen copy lacks, it is kept on disk as a stray log. Of the remaining
-        copies, the one in the log directory `directory_id` becomes the future log, and the others are deleted.
+        If a copy may have records that the chosen copy lacks, it becomes a permanent stray log. Of the remaining
+        copies, the one in the log directory `directory_id` becomes the future log, and the others become stray logs
+        that expire.
         """
         key = (topic, partition)
         future = self._futures.get(key)
         if future is not None:
             if future.topic_id not in (None, topic_id):
-                self.drop(topic, partition)
+                self._dispose(self._futures.pop(key), StrayCause.WRONG_TOPIC_ID)
             _set_topic_id(future, topic_id)
         duplicates = self._duplicates.pop(key, None)
         if duplicates is None:
@@ -309,14 +306,14 @@ class FutureLogs:
             best.flush()
         for log in copies:
             if best is None or log not in candidates or not _contains(best, log):
-                self._dispose(log, "its topic ID is outdated or another log directory has a newer log of the partition")
+                self._dispose(log, StrayCause.SUPERSEDED)
             elif log.log_dir.id == directory_id and key not in self._futures:
                 self._futures[key] = log
                 _set_topic_id(log, topic_id)
                 if not _has_all_segments(log):  # The copy is named `topic-N`, so a later startup could choose it.
-                    log.truncate_and_start_at(best.segments[0].base_offset)
+                    log.truncate_and_start_at(best.segments[0].base_offset, StrayCause.DUPLICATE)
             else:
-                self._dispose(log, None)
+                self._dispose(log, StrayCause.DUPLICATE)
 
     # Normal operation
     def add(self, log: Log) -> None:
@@ -327,7 +324,7 @@ class FutureLogs:
         """Delete the future log of a partition, if there is one."""
         log = self._futures.pop((topic, partition), None)
         if log is not None:
-            self._dispose(log, None)
+            self._dispose(log, DeletionCause.MOVE)
 
     def swap(self, topic: str, partition: int) -> Log:
         """Make the future log the partition's current log, in memory only, and return it."""
@@ -344,13 +341,13 @@ class FutureLogs:
             log = others.get((topic, partition))
             if log is not None and log.log_dir.error is None and log.log_end_offset > offset:
                 with suppress(OSError):  # The error has taken that log directory offline.
-                    log.truncate_to(offset)
+                    log.truncate_to(offset, StrayCause.DUPLICATE)
 
     def drop_former(self, topic: str, partition: int) -> None:
         """Delete the log that a partition used before `swap` replaced it with the future log."""
         log = self._former.pop((topic, partition), None)
         if log is not None:
-            self._dispose(log, None)
+            self._dispose(log, DeletionCause.MOVE)
 
     def promote(self, topic: str, partition: int) -> Log | None:
         """Promote a partition's future log to its current log. The partition must not have a current log.

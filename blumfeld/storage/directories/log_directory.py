@@ -16,6 +16,7 @@ import threading
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from blumfeld.storage.directories.strays import DISK_FULL, ExpiringStrays
 from blumfeld.storage.errors import SegmentAltered
 from blumfeld.storage.segment.files import OpenFiles
 from blumfeld.storage.segment.index import LoadedIndexes
@@ -23,12 +24,12 @@ from blumfeld.storage.segment.index import LoadedIndexes
 if TYPE_CHECKING:
     from blumfeld.env.clock import Clock
     from blumfeld.env.disk import Disk
+    from blumfeld.storage.causes import DeletionCause
     from blumfeld.storage.directories.memory_bound import MemoryBound
     from blumfeld.storage.log.unified_log import Log
 
 _logger = logging.getLogger("blumfeld.storage.log_directory")
 
-DISK_FULL = (errno.ENOSPC, errno.EDQUOT)
 _IN_USE = (errno.EACCES, errno.ENOTEMPTY)
 """The errors with which Windows rejects a deletion while another program has a file open."""
 _DELETION_BACKOFF_MS = 60_000
@@ -59,8 +60,8 @@ class LogDirectory:
         self.path = path
         self.disk = disk
         self.disk_is_memory: bool = getattr(disk, "volatile", False)
-        self.keeps_strays = False
-        """Whether records that may have been acknowledged are saved as stray logs instead of being deleted."""
+        self.keeps_strays = not self.disk_is_memory
+        self.strays = ExpiringStrays(disk, path)
         self.clock = clock
         self.id = b""
         self.lock = threading.Lock()
@@ -94,7 +95,7 @@ class LogDirectory:
         """
         self.before_create: Callable[[Log], None] | None = None
         """A callback that runs before a new log's directory is created. It removes stale checkpoint entries."""
-        self._deletions: list[tuple[int, int, str]] = []
+        self._deletions: list[tuple[int, int, str, DeletionCause]] = []
         self._deletion_count = 0
 
     @property
@@ -134,7 +135,7 @@ class LogDirectory:
         """
         return log.log_start_offset
 
-    def schedule_deletion(self, path: str, due_ms: int) -> None:
+    def schedule_deletion(self, path: str, due_ms: int, cause: DeletionCause) -> None:
         """Schedule a file or directory for deletion at `due_ms`.
 
         On an in-memory disk, the deletion is due immediately. This frees the memory sooner, and a reader that already
@@ -144,14 +145,14 @@ class LogDirectory:
             due_ms = 0
         with self.lock:
             self._deletion_count += 1
-            heapq.heappush(self._deletions, (due_ms, self._deletion_count, path))
+            heapq.heappush(self._deletions, (due_ms, self._deletion_count, path, cause))
 
     def on_renamed(self, old: str, new: str) -> None:
         """Update the scheduled deletions after a log's directory was renamed. The caller must hold `lock`."""
         inside = f"{old}/"
         self._deletions = [
-            (due_ms, number, new + path.removeprefix(old) if path.startswith(inside) else path)
-            for due_ms, number, path in self._deletions
+            (due_ms, number, new + path.removeprefix(old) if path.startswith(inside) else path, cause)
+            for due_ms, number, path, cause in self._deletions
         ]  # The heap order is unchanged, because unique numbers precede the paths.
 
     def next_due_ms(self) -> int | None:
@@ -165,7 +166,8 @@ class LogDirectory:
             with self.lock:
                 if not self._deletions or self._deletions[0][0] > now_ms or self.error is not None:
                     return count
-                path = heapq.heappop(self._deletions)[2]
+                _, _, path, cause = heapq.heappop(self._deletions)
+            _logger.debug("Deleting %s (%s)", path, cause.name)
             try:
                 if self.disk.is_directory(path):
                     self.disk.remove_tree(path)
@@ -176,7 +178,7 @@ class LogDirectory:
             except OSError as error:
                 if error.errno in _IN_USE:
                     _logger.warning("Cannot delete %s, retrying in %d s: %s", path, _DELETION_BACKOFF_MS // 1000, error)
-                    self.schedule_deletion(path, now_ms + _DELETION_BACKOFF_MS)
+                    self.schedule_deletion(path, now_ms + _DELETION_BACKOFF_MS, cause)
                 else:
                     self.fail(error, f"deleting {path}")
                 return count

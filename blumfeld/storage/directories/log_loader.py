@@ -5,7 +5,7 @@ takes over once recovery turns out to be slow or to wait for the disk.
 
 Invariants:
 - A directory that is not named like a partition is never opened. It is deleted only if its name has the form
-  `topic-N.<unique>-delete`.
+  `topic-N.<unique>-delete`, or if it is a stray log that expires.
 - A damaged future log becomes a stray log, and the partition is copied to a new future log.
 """
 
@@ -14,9 +14,12 @@ from __future__ import annotations
 import logging
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from blumfeld.storage.causes import DeletionCause, StrayCause
 from blumfeld.storage.directories import checkpoint, strays
+from blumfeld.storage.directories.quarantine import Quarantine
 from blumfeld.storage.errors import CorruptLog, IncompleteLog
 from blumfeld.storage.log.max_timestamps import upgrade_time_indexes
 from blumfeld.storage.log.recovery import REPORT_SECONDS
@@ -68,6 +71,7 @@ def load_directory(directory: ManagedLogDirectory, config: LogConfig, threads: T
     """
     try:
         names = _partitions(directory)
+        directory.strays.delete_due(directory.clock.time_ms())  # Recovery may need the space.
         if directory.clean_epoch is not None:
             logs = _load_sequentially(directory, names, config)
         else:
@@ -96,26 +100,22 @@ def _partitions(directory: ManagedLogDirectory) -> list[str]:
 def _handle_other_entry(directory: ManagedLogDirectory, name: str, now_ms: int) -> None:
     """Handle an entry of a log directory that is not named like a partition.
 
-    The directory of a deleted log is scheduled for removal. Any other directory causes a warning, and a file is
-    ignored.
+    The directory of a deleted log is scheduled for removal. Any other directory causes a warning, unless it is a stray
+    log that expires. A file is ignored.
     """
     path = f"{directory.path}/{name}"
     if not directory.disk.is_directory(path):
         return
     if deleted := _DELETED_NAME.fullmatch(name):
-        directory.schedule_deletion(path, now_ms)
+        directory.schedule_deletion(path, now_ms, DeletionCause.MARKED)
         directory.deleted_at_start.add((deleted["topic"], int(deleted["partition"])))
-    elif (stray := _stray(directory, name)) is not None:
-        _logger.warning("Ignoring stray log %s (%d bytes). %s", path, stray.size_bytes, strays.ADVICE)
-    else:
-        _logger.warning("Ignoring %s because it is not a partition directory", path)
-
-
-def _stray(directory: ManagedLogDirectory, name: str) -> strays.StrayLog | None:
-    try:
-        return strays.describe(directory.disk, directory.path, name)
-    except OSError:  # an unreadable stray must not take the log directory offline
-        return None
+        return
+    with suppress(OSError):  # an unreadable stray must not take the log directory offline
+        if (stray := strays.describe(directory.disk, directory.path, name)) is not None:
+            if not directory.strays.track(path):
+                _logger.warning("Ignoring stray log %s (%d bytes). %s", path, stray.size_bytes, strays.ADVICE)
+            return
+    _logger.warning("Ignoring %s because it is not a partition directory", path)
 
 
 def mark_missing_logs(directories: list[ManagedLogDirectory], logs: list[Log]) -> None:
@@ -146,7 +146,7 @@ def open_intact_part(
         directory.clock,
         recovery_point=damage.intact_offset,
         log_start_offset=_start_offset(directory, key),
-        high_watermark=directory.checkpointed_end(key),
+        high_watermark=max(directory.checkpointed_end(key), directory.written[checkpoint.HIGH_WATERMARKS].get(key, 0)),
         log_dir=directory,
     )
 
@@ -187,9 +187,8 @@ def _open(directory: ManagedLogDirectory, name: str, config: LogConfig) -> Log:
         if not name.endswith(FUTURE):
             raise
         _logger.warning("A future log is damaged, so its partition will be copied again: %s", error)
-        strays.rename_to_stray(
-            directory, path, *key, "the log is a damaged copy from an unfinished move between log directories"
-        )
+        with Quarantine(directory, key, StrayCause.DAMAGED_LOG) as quarantine:
+            quarantine.take_log(path)
         return Log.open(path, config, directory.disk, directory.clock, log_dir=directory)
 
 

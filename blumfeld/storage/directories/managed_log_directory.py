@@ -63,7 +63,6 @@ class ManagedLogDirectory(LogDirectory):
 
         Their entries in the checkpoint files may be outdated.
         """
-        self.keeps_strays = not self.disk_is_memory
         self._write_lock = threading.Lock()
         self._version = 0
         self._written_versions = dict.fromkeys(_CHECKPOINTS, 0)

@@ -1,38 +1,40 @@
-"""Stray logs: partition directories that are kept on disk but not served.
+"""Stray logs: directories named `topic-N.<unique>-stray`, as in Apache Kafka, that are kept on disk but not served.
 
-A log becomes a stray when the broker cannot use it but cannot be sure that its records are safe to delete. Its
-directory is renamed to `topic-N.<unique>-stray`, as in Apache Kafka. Records that are cut off the end of a log, but may
-have been acknowledged, are also saved in a `-stray` directory.
+`Quarantine` creates them, and states the cause in the file `stray-cause`.
 
-Invariant: the broker never changes or deletes a stray log, except to remove the `.deleted` files that were already
-scheduled for deletion before the rename.
+Invariant: the broker deletes a stray log only if its unique part ends in `-expires-<time in ms>`. The time is in the
+name, so that no damaged or unsynced file can change it. Earlier releases and Apache Kafka never use such names.
 """
 
 from __future__ import annotations
 
+import errno
 import logging
+import re
+import threading
+from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from blumfeld.storage.directories.checkpoint import (
-    PARTITION_METADATA,
-    decode_partition_metadata,
-    encode_partition_metadata,
-)
+from blumfeld.storage.directories.checkpoint import PARTITION_METADATA, decode_partition_metadata
 from blumfeld.storage.log.leader_epoch_cache import MalformedCheckpoint
 from blumfeld.storage.segment.log_segment import LOG_SUFFIX
-from blumfeld.storage.segment.scan import CHUNK_BYTES
 
 if TYPE_CHECKING:
     from blumfeld.env.disk import Disk
-    from blumfeld.storage.directories.log_directory import LogDirectory
-    from blumfeld.storage.log.unified_log import Log
-    from blumfeld.storage.segment.log_segment import Segment
 
 _logger = logging.getLogger("blumfeld.storage.strays")
 
 STRAY: Final = "-stray"
+CAUSE_FILE: Final = "stray-cause"
 ADVICE: Final = "Restore the stray log with `blumfeld recover strays`, or delete it if its records are not needed"
+RECORD_SUFFIXES: Final = (LOG_SUFFIX, ".checkpoint")
+DISK_FULL: Final = (errno.ENOSPC, errno.EDQUOT)
+_EXPIRY_MS: Final = 7 * 86_400_000
+_EXPIRY: Final = re.compile(rf"-expires-([0-9]{{1,14}})({STRAY})?$")
 _MAX_NAME_LENGTH: Final = 255
+_MIN_COUNTED_BYTES: Final = 64 << 10
+"""The least that a stray log counts toward the size limit. This bounds their number, since Apache Kafka loads each."""
+_RESERVE_BYTES: Final = 1 << 30
 
 
 class StrayLog(NamedTuple):
@@ -81,59 +83,96 @@ def describe(disk: Disk, log_dir: str, name: str) -> StrayLog | None:
     return StrayLog(path, topic, int(partition), read_topic_id(disk, path), size_bytes, first_offset)
 
 
-def rename_to_stray(log_dir: LogDirectory, path: str, topic: str, partition: int, reason: str) -> None:
-    """Rename the closed log at `path` to a stray log and log a warning. Raises OSError."""
-    name = _unused_name(log_dir, topic, partition)
-    target = f"{log_dir.path}/{name}"
-    with log_dir.lock:
-        log_dir.disk.rename(path, target)
-        log_dir.on_renamed(path, target)
-    stray = describe(log_dir.disk, log_dir.path, name)
-    assert stray is not None
-    _logger.warning("Renamed %s to %s (%d bytes) because %s. %s", path, target, stray.size_bytes, reason, ADVICE)
+def record_bytes(disk: Disk, path: str) -> int:
+    """Return the total size of the files with records in a directory, including damaged ones."""
+    names = (name for name in disk.list(path) if any(suffix in name for suffix in RECORD_SUFFIXES))
+    return sum(disk.size(f"{path}/{name}") for name in names)
 
 
-def _unused_name(log_dir: LogDirectory, topic: str, partition: int) -> str:
-    """Return an unused stray log name. The name is based on the time, so that stray logs sort by age."""
-    number = log_dir.clock.time_ms() << 64
-    while log_dir.disk.exists(f"{log_dir.path}/{stray_name(topic, partition, f'{number:032x}')}"):
-        number += 1
-    return stray_name(topic, partition, f"{number:032x}")
+def expiry_suffix(now_ms: int) -> str:
+    """Return the part of a name that makes a new stray log or metadata backup expire."""
+    return f"-expires-{now_ms + _EXPIRY_MS}"
 
 
-class SavedTail:
-    """A new stray log that receives the records truncated from the end of `log`. All methods may raise OSError."""
+def expiry_ms(path: str) -> int | None:
+    """Return the time at which a stray log or metadata backup expires, or None if it is permanent."""
+    return int(match[1]) if (match := _EXPIRY.search(path)) else None
 
-    def __init__(self, log: Log) -> None:
-        log_dir = log.log_dir
-        self._disk = disk = log_dir.disk
-        self.path = f"{log_dir.path}/{_unused_name(log_dir, log.topic, log.partition)}"
-        disk.make_directories(self.path)
-        if log.topic_id is not None:
-            disk.write_file_atomically(f"{self.path}/{PARTITION_METADATA}", encode_partition_metadata(log.topic_id))
-        disk.sync_directory(log_dir.path)
 
-    def segment_path(self, base_offset: int) -> str:
-        """Return the path that a segment with this base offset has in the stray log."""
-        return f"{self.path}/{base_offset:020}{LOG_SUFFIX}"
+class _Expiring(NamedTuple):
+    expires_ms: int
+    path: str
+    size_bytes: int
+    topic_id: bytes | None
 
-    def copy(self, segment: Segment, start: int, end: int, base_offset: int, suffix: str = "") -> None:
-        """Durably copy a byte range of a segment into the stray log.
 
-        The range reaches from `start` to `end`. The new segment file is named after `base_offset`.
+class ExpiringStrays:
+    """Tracks the stray logs in the directory `root` that expire, and deletes them oldest first. This is thread-safe."""
+
+    def __init__(self, disk: Disk, root: str) -> None:
+        self._disk = disk
+        self.root = root
+        self.max_bytes = 1 << 30
+        """The size limit. As with retention.bytes, the oldest stray log is deleted if the others reach the limit."""
+        self._strays: dict[str, _Expiring] = {}
+        self._deleting = threading.Lock()
+
+    def __len__(self) -> int:
+        return len(self._strays)
+
+    def track(self, path: str) -> bool:
+        """Start tracking a stray log if it expires, and return whether it does. Raises OSError."""
+        expires_ms = expiry_ms(path)
+        if expires_ms is not None:
+            size_bytes = max(record_bytes(self._disk, path), _MIN_COUNTED_BYTES)
+            self._strays[path] = _Expiring(expires_ms, path, size_bytes, read_topic_id(self._disk, path))
+        return expires_ms is not None
+
+    def expire_topics(self, topic_ids: Collection[bytes]) -> None:
+        """Make the next `delete_due` delete the tracked stray logs of these topics."""
+        for stray in list(self._strays.values()):
+            if stray.topic_id in topic_ids:
+                self._strays[stray.path] = stray._replace(expires_ms=0)
+
+    def delete_due(self, now_ms: int) -> None:
+        """Delete the stray logs that have expired, exceed the size limit, or occupy a nearly full disk. This blocks."""
+        oldest_first = [] if self._deleting.locked() else sorted(self._strays.values())
+        newer_bytes = sum(stray.size_bytes for stray in oldest_first)
+        for stray in oldest_first:
+            newer_bytes -= stray.size_bytes
+            if stray.expires_ms <= now_ms:
+                self._delete(stray.path, logging.INFO, "it has expired or its topic was deleted")
+            elif newer_bytes >= self.max_bytes:
+                self._delete(stray.path, logging.INFO, f"newer stray logs have reached {self.max_bytes} bytes")
+            elif self._disk.free_bytes(self.root) < min(_RESERVE_BYTES, self._disk.total_bytes(self.root) // 10):
+                self._delete(stray.path, logging.WARNING, "the disk is nearly full")
+            else:
+                break
+
+    def retry_if_full(self, write: Callable[[], object], error: OSError | None = None) -> None:
+        """Call `write`, and repeat it with one stray log fewer as long as it fails because the disk is full.
+
+        Pass `error` if the first attempt has already failed. Raises OSError.
         """
-        if start >= end:
-            return
-        target = self._disk.open(self.segment_path(base_offset) + suffix, create=True)
-        try:
-            for position in range(start, end, CHUNK_BYTES):
-                target.append(segment.data.use().read_at(position, min(CHUNK_BYTES, end - position)))
-            target.sync()
-        finally:
-            target.close()
-        self._disk.sync_directory(self.path)
+        while True:
+            if error is not None:
+                oldest = min(self._strays.copy().values(), default=None)
+                if oldest is None or error.errno not in DISK_FULL:
+                    raise error
+                self._delete(oldest.path, logging.WARNING, "the disk is full")
+            try:
+                write()
+            except OSError as failure:
+                error = failure
+            else:
+                return
 
-    def move(self, path: str, base_offset: int) -> None:
-        """Move a whole segment file into the stray log."""
-        self._disk.rename(path, self.segment_path(base_offset))
-        self._disk.sync_directory(self.path)
+    def _delete(self, path: str, level: int, reason: str) -> None:
+        with self._deleting:
+            try:
+                if self._disk.exists(path):  # An operator may have renamed it to keep it.
+                    self._disk.remove_tree(path)
+                    _logger.log(level, "Deleted %s because %s", path, reason)
+            except OSError as error:
+                _logger.warning("Cannot delete %s until the next start: %s", path, error)
+            self._strays.pop(path, None)

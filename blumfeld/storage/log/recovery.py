@@ -5,7 +5,7 @@ Opening has three steps:
    place. A damaged `.swap` file raises `CorruptLog` before any file is deleted.
 2. Load the segments. After an unclean shutdown, scan the batches, starting with the segment that contains the recovery
    point. This single pass checks CRCs and offsets, and rebuilds the indexes, leader epochs and producer state. Truncate
-   the log at the first bad batch. Delete the segments below the log start offset.
+   the log at the first bad batch. Remove the segments below the log start offset.
 3. Load the leader epochs, and replay the producer state from the newest snapshot.
 
 A gap between two scanned segments also counts as damage: a power failure has lost the tail of the earlier segment.
@@ -13,11 +13,12 @@ Blumfeld itself leaves offset gaps only inside segments.
 
 A bad batch below the recovery point is damage to flushed data, not a torn write. Apache Kafka would truncate there and
 lose the rest. This module instead raises `CorruptLog`, so that the replica stays offline until another replica or an
-operator restores it. Above the recovery point the log is truncated, but intact batches after the bad one are saved as a
-stray log, because they may have been acknowledged. A bad batch below the high watermark is saved even if no intact
-batch follows it, unless it consists only of zeros.
+operator restores it.
 
-Invariant: opening a log twice gives the same result.
+Invariants:
+- Opening a log twice gives the same result.
+- Opening a log unlinks no records except `.deleted` files and unfinished compaction output. Whatever else leaves the
+  log goes to a stray log, because the offsets that decide about it have no checksum.
 """
 
 from __future__ import annotations
@@ -28,12 +29,14 @@ from typing import TYPE_CHECKING
 from blumfeld.kernel import kernel
 from blumfeld.protocol.batch import BASE_OFFSET, LAST_OFFSET_DELTA, LEADER_EPOCH, PRODUCER_ID, RecordBatch
 from blumfeld.protocol.checksum import crc32c
+from blumfeld.storage.causes import StrayCause
 from blumfeld.storage.directories.checkpoint import (
     PARTITION_METADATA,
     decode_partition_metadata,
     encode_partition_metadata,
 )
-from blumfeld.storage.directories.strays import SavedTail
+from blumfeld.storage.directories.quarantine import Quarantine
+from blumfeld.storage.directories.strays import read_topic_id
 from blumfeld.storage.errors import CorruptLog, IncompleteLog
 from blumfeld.storage.log import flush, max_timestamps
 from blumfeld.storage.log import leader_epoch_cache as epoch_file
@@ -44,6 +47,7 @@ from blumfeld.storage.producer_state import snapshots
 from blumfeld.storage.producer_state.state_manager import BATCHES_KEPT, replay, replay_plain
 from blumfeld.storage.segment.index import MAX_RELATIVE_OFFSET
 from blumfeld.storage.segment.log_segment import (
+    DELETED,
     INDEX_SUFFIX,
     LOG_SUFFIX,
     SUFFIXES,
@@ -51,14 +55,13 @@ from blumfeld.storage.segment.log_segment import (
     TXN_INDEX_SUFFIX,
     Segment,
 )
-from blumfeld.storage.segment.scan import CHUNK_BYTES, BadBatch, HeaderFields, Readable, scan, scan_checked
+from blumfeld.storage.segment.scan import BadBatch, HeaderFields, Readable, scan, scan_checked
 
 if TYPE_CHECKING:
     from blumfeld.storage.log.unified_log import Log
 
 _logger = logging.getLogger("blumfeld.storage.recovery")
 
-DELETED = ".deleted"
 CLEANED = ".cleaned"
 SWAP = ".swap"
 _INDEX_SUFFIXES = (INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX)
@@ -159,11 +162,9 @@ def _finish_interrupted(log: Log, names: list[str]) -> list[str]:
         disk.sync_directory(directory)
     for name in removed:
         disk.remove(f"{directory}/{name}")
-    for name in replaced:
-        _logger.info(
-            "Completing an interrupted compaction of %s: deleting the replaced file %s", log.topic_partition, name
-        )
-        disk.remove(f"{directory}/{name}")
+    key = (log.topic, log.partition)
+    with Quarantine(log.log_dir, key, StrayCause.REPLACED, read_topic_id(disk, directory)) as quarantine:
+        quarantine.take_files([f"{directory}/{name}" for name in replaced])
     disk.sync_directory(directory)
     for name in sorted(swaps, key=lambda name: not name.endswith(LOG_SUFFIX + SWAP)):
         disk.rename(f"{directory}/{name}", f"{directory}/{name.removesuffix(SWAP)}")
@@ -194,7 +195,7 @@ def _replaced_by(log: Log, swaps: list[str], names: list[str]) -> list[str]:
             f"{log.directory}/{last_name} is damaged: it ends at offset {end}, but the last segment starts at offset "
             f"{last_base}. Restore the partition from a backup or another replica"
         )
-    return [name for name in names if name.endswith(SUFFIXES) and lowest <= _offset_of(name) < end]
+    return [n for n in names if n.endswith(SUFFIXES) and (lowest <= _offset_of(n) < end or n + SWAP in swaps)]
 
 
 def _check_batches(log: Log, name: str) -> HeaderFields | None:
@@ -284,37 +285,24 @@ def _detach_below(log: Log, start_offset: int) -> list[Segment]:
 
 
 def _remove_below_start(log: Log, segments: list[Segment], start_offset: int) -> None:
-    """Delete the files of `segments`, which lie below the log start offset and are no longer part of the log.
+    """Move `segments`, which lie below the log start offset and are no longer part of the log, to a stray log.
 
     If the log ends below its start offset, also empty the log. This happens if the log lost its tail in a power
-    failure, or if its checkpointed start offset is corrupt (the file has no checksum). The two causes cannot be
-    distinguished, so the records are saved as a stray log instead of being deleted.
+    failure, or if its checkpointed start offset is corrupt.
     """
+    cause = StrayCause.BELOW_START
     if log.segments and log.log_end_offset < start_offset:
+        cause = StrayCause.ENDS_BELOW_START
         segments = [*segments, *log.segments][::-1]  # Newest first, so that a crash leaves no hole.
         log.segments.clear()
         log.epochs.clear()
         log.snapshots.remove_above(-1)
         log.producers.clear(start_offset)
-        outcome = "deleting all its segments"
-        if log.log_dir.keeps_strays and any(segment.size for segment in segments):
-            saved = SavedTail(log)
-            for segment in segments:
-                segment.data.close()
-                saved.move(segment.data.path, segment.base_offset)
-            outcome = f"its records are saved in {saved.path}. Read them with `blumfeld dump-log`"
-        _logger.warning(
-            "%s ends at offset %d, below its log start offset %d; %s",
-            log.topic_partition,
-            log.log_end_offset,
-            start_offset,
-            outcome,
-        )
-    for segment in segments:
-        for path in segment.paths():
-            if log.log_dir.disk.exists(path):
-                log.log_dir.disk.remove(path)
-        flush.mark_names_changed(log)
+    with Quarantine.of(log, cause) as quarantine:
+        for segment in segments:
+            segment.data.close()
+            quarantine.take_files(segment.paths())
+            flush.mark_names_changed(log)
 
 
 def _load_clean_end_offset(log: Log, expected_end: int) -> None:
@@ -515,71 +503,25 @@ def _truncate_at_damage(
             "flushed, and only a backup or another replica can restore them",
             intact_offset=segment.base_offset,
         )
-    lost = segment.size - damage.position + sum(later.size for later in log.segments[index + 1 :])
-    saved = _save_tail(log, index, damage.position, end_offset, is_committed=end_offset < high_watermark)
-    if saved is None:
-        _logger.warning(
-            "Truncated %s to offset %d, discarding %d bytes above the last recorded flush offset (%s, %s)",
-            log.topic_partition,
-            end_offset,
-            lost,
-            segment.data.path,
-            damage,
-        )
-    else:
-        _logger.error(
-            "Truncated %s to offset %d because %s is damaged %s. The %d removed bytes may contain acknowledged "
-            "records and are saved in %s. Read them with `blumfeld dump-log`",
-            log.topic_partition,
-            end_offset,
-            segment.data.path,
-            damage,
-            lost,
-            saved.path,
-        )
+    level = logging.ERROR if end_offset < high_watermark else logging.WARNING
+    _logger.log(level, "Truncating to offset %d because %s is damaged %s", end_offset, segment.data.path, damage)
     kept = index if segment.base_offset < end_offset and not damage.position else index + 1
-    for removed in reversed(log.segments[kept:]):
-        for path in removed.paths():
-            if log.log_dir.disk.exists(path):
-                log.log_dir.disk.remove(path)
-        log.log_dir.disk.sync_directory(log.directory)  # Delete from the end, so that a crash leaves no hole.
-    del log.segments[kept:]
+    cause = StrayCause.COMMITTED_DAMAGE if end_offset < high_watermark else StrayCause.INVALID_TAIL
+    with Quarantine.of(log, cause) as quarantine:
+        if kept > index:  # Intact batches get a file of their own, so that they can be read and restored.
+            position, offset = find_intact_batch(segment, damage.position + 1) or (segment.size, end_offset)
+            suffix = _OVERLAPPING if any(later.base_offset == offset for later in log.segments[kept:]) else ""
+            quarantine.copy(segment, damage.position, position, f"{end_offset:020}{LOG_SUFFIX}{_DAMAGED}")
+            quarantine.copy(segment, position, segment.size, f"{offset:020}{LOG_SUFFIX}{suffix}")
+        while len(log.segments) > kept:
+            quarantine.take_files(log.segments.pop().paths())
+            log.log_dir.disk.sync_directory(log.directory)  # Remove from the end, so that a crash leaves no hole.
     if kept > index:
         segment.data.use().truncate(damage.position)
         segment.size = damage.position
         if not segment.size:
             segment.reset_indexes()
         segment.data.close()
-
-
-def _save_tail(log: Log, index: int, position: int, end_offset: int, *, is_committed: bool) -> SavedTail | None:
-    """Save the data that recovery is about to truncate in a new stray log, and return that stray log.
-
-    The data starts at byte `position` of `log.segments[index]`. Return None without saving anything if the data is only
-    an incomplete last write, or if the log directory keeps no stray logs.
-    """
-    if not log.log_dir.keeps_strays:
-        return None
-    segment, later = log.segments[index], [other for other in log.segments[index + 1 :] if other.size]
-    intact = find_intact_batch(segment, position + 1)
-    if intact is None and not later and (not is_committed or _has_only_zeros(segment, position)):
-        segment.data.close()
-        return None
-    saved = SavedTail(log)
-    intact_position, intact_offset = intact or (segment.size, end_offset)
-    saved.copy(segment, position, intact_position, end_offset, _DAMAGED)
-    overlaps = any(other.base_offset == intact_offset for other in later)
-    saved.copy(segment, intact_position, segment.size, intact_offset, _OVERLAPPING if overlaps else "")
-    segment.data.close()
-    for other in reversed(later):
-        saved.move(other.data.path, other.base_offset)
-    return saved
-
-
-def _has_only_zeros(segment: Segment, start: int) -> bool:
-    """Return whether the file has only zeros from `start` on, as can happen after a power failure."""
-    chunks = (bytes(segment.data.use().read_at(at, CHUNK_BYTES)) for at in range(start, segment.size, CHUNK_BYTES))
-    return all(chunk.count(0) == len(chunk) for chunk in chunks)
 
 
 def _set_offsets(log: Log, clean: bool, log_start_offset: int) -> None:

@@ -23,8 +23,10 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.storage.log import truncation
-from blumfeld.storage.log.recovery import CLEANED, DELETED, SWAP
+from blumfeld.storage.causes import DeletionCause
+from blumfeld.storage.log import flush
+from blumfeld.storage.log.recovery import CLEANED, SWAP
+from blumfeld.storage.segment.log_segment import DELETED
 
 if TYPE_CHECKING:
     from blumfeld.storage.log.unified_log import Log
@@ -51,7 +53,7 @@ def advance_log_start_offset(log: Log, offset: int) -> ErrorCode:
     return ErrorCode.NONE
 
 
-def delete_old_segments(log: Log, deletable: Callable[[Segment, Segment | None], bool], reason: str) -> int:
+def delete_old_segments(log: Log, deletable: Callable[[Segment, Segment | None], bool], cause: DeletionCause) -> int:
     """Delete a log's oldest segments while `deletable` accepts them, and return their number.
 
     `deletable` receives a segment and the next segment, which is None for the active segment. A segment with offsets at
@@ -77,15 +79,16 @@ def delete_old_segments(log: Log, deletable: Callable[[Segment, Segment | None],
                 log.topic_partition,
                 count,
                 segments[count].base_offset,
-                reason,
+                cause.name,
             )
             start = segments[count].base_offset
             advance_log_start_offset(log, max(start, log.log_start_offset))
             log.hints = {}
             for _ in range(count):
-                base_offset = segments[0].base_offset
-                truncation.drop_segment(log, 0)
-                log.snapshots.remove(base_offset)
+                segment = segments.pop(0)
+                _delete_later(log, segment, cause)
+                flush.mark_names_changed(log)
+                log.snapshots.remove(segment.base_offset)
     except OSError as error:
         log.log_dir.fail(error, f"deleting old segments of {log.topic_partition}")
         raise
@@ -136,7 +139,6 @@ def finish_pending_replacements(log: Log) -> None:
 def _replace_files(log: Log, new: list[Segment], old: list[Segment]) -> None:
     log.pending_replacements.remove((new, old))  # After a disk error, the renames must not be repeated.
     disk = log.log_dir.disk
-    due_ms = log.log_dir.clock.time_ms() + log.config.file_delete_delay_ms
     try:
         if log.deleted:
             return
@@ -145,9 +147,7 @@ def _replace_files(log: Log, new: list[Segment], old: list[Segment]) -> None:
                 segment.rename(CLEANED, SWAP)
                 disk.sync_directory(log.directory)
         for segment in old:
-            _close_segment(segment)
-            for path in segment.rename("", DELETED):
-                log.log_dir.schedule_deletion(path, due_ms)
+            _delete_later(log, segment, DeletionCause.COMPACTION)
         disk.sync_directory(log.directory)
         for segment in new:
             if segment in log.segments:
@@ -159,10 +159,10 @@ def _replace_files(log: Log, new: list[Segment], old: list[Segment]) -> None:
                 log.snapshots.remove(segment.base_offset)
     finally:
         for segment in old:  # They have left the log, so no other code will close them.
-            _close_segment(segment)
+            segment.close_handles()
 
 
-def _close_segment(segment: Segment) -> None:
-    segment.data.close()
-    segment.offset_index.release()
-    segment.time_index.release()
+def _delete_later(log: Log, segment: Segment, cause: DeletionCause) -> None:
+    segment.close_handles()
+    for path in segment.rename("", DELETED):
+        log.log_dir.schedule_deletion(path, log.log_dir.clock.time_ms() + log.config.file_delete_delay_ms, cause)

@@ -19,6 +19,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.concurrency import budgets
+from blumfeld.storage.causes import DeletionCause
 from blumfeld.storage.segment.timestamp_check import TimestampCheck
 
 if TYPE_CHECKING:
@@ -93,7 +94,8 @@ def remove(log: Log) -> int:
     start = min(log.log_start_offset, log.log_dir.durable_start(log))
     last = log.segments[min(budgets.RETENTION_SEGMENTS, len(log.segments) - 1)].base_offset
     return log.delete_old_segments(
-        lambda _, following: following is not None and following.base_offset <= min(start, last), "retention"
+        lambda _, following: following is not None and following.base_offset <= min(start, last),
+        DeletionCause.LOG_START_OFFSET,
     )
 
 

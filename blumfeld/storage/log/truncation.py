@@ -1,7 +1,7 @@
 """Truncates the end of a log, for example when a follower has diverged from its leader.
 
-Checkpoints beyond the new end are lowered first, and later segments are deleted before earlier ones. A crash during
-truncation can therefore leave a log that is too long, but never one with a hole.
+The removed records go to a stray log. Checkpoints beyond the new end are lowered first, and later segments are removed
+before earlier ones. A crash during truncation can therefore leave a log that is too long, but never one with a hole.
 
 Invariant: after a truncation, the log end offset is the end of the active segment's last batch, or that segment's base
 offset if it is empty. Both are at or below the requested offset. Apache Kafka differs: it sets the log end offset to
@@ -14,10 +14,11 @@ import logging
 from typing import TYPE_CHECKING
 
 from blumfeld.protocol.batch import BASE_OFFSET
-from blumfeld.storage.directories.strays import SavedTail
+from blumfeld.storage.causes import UNSYNCED, StrayCause
+from blumfeld.storage.directories.quarantine import Quarantine
 from blumfeld.storage.log import flush, new_logs
-from blumfeld.storage.log.recovery import DELETED, rebuild_producers
-from blumfeld.storage.segment.log_segment import Segment
+from blumfeld.storage.log.recovery import rebuild_producers
+from blumfeld.storage.segment.log_segment import LOG_SUFFIX, Segment
 from blumfeld.storage.segment.scan import BadBatch
 
 if TYPE_CHECKING:
@@ -26,39 +27,11 @@ if TYPE_CHECKING:
 _logger = logging.getLogger("blumfeld.storage.truncation")
 
 
-def truncate_and_save(log: Log, offset: int) -> str:
-    """Truncate a log to `offset`, save the removed records as a stray log, and return the stray log's path.
-
-    Whole segments are moved to the stray log; only the tail of a partly truncated segment is copied.
-    """
-    keeps_nothing = offset <= log.segments[0].base_offset
-    try:
-        saved = SavedTail(log)
-        holder = (
-            None
-            if keeps_nothing
-            else next(segment for segment in reversed(log.segments) if segment.base_offset <= offset)
-        )
-        found = None if holder is None else holder.find(offset)
-        if holder is not None and found is not None:
-            position, header = found
-            saved.copy(holder, position, holder.size, header[BASE_OFFSET])
-    except (OSError, BadBatch) as error:
-        failure = error if isinstance(error, OSError) else OSError(str(error))
-        log.log_dir.fail(failure, f"saving the committed records of {log.topic_partition}")
-        raise failure from error
-    if keeps_nothing:
-        truncate_and_start_at(log, offset, saved)
-    else:
-        truncate_to(log, offset, saved)
-    return saved.path
-
-
-def truncate_to(log: Log, offset: int, saved: SavedTail | None = None) -> bool:
+def truncate_to(log: Log, offset: int, cause: StrayCause | None) -> bool:
     """Remove the batches that contain or follow `offset`, and return whether the log was truncated.
 
-    If `saved` is given, whole segments are moved to that stray log instead of being deleted. A disk error takes the log
-    directory offline and raises OSError.
+    The default cause depends on whether the batches are committed. A disk error takes the log directory offline and
+    raises OSError.
     """
     assert offset >= 0, f"cannot truncate {log.topic_partition} to the negative offset {offset}"
     if offset >= log.log_end_offset:
@@ -66,17 +39,26 @@ def truncate_to(log: Log, offset: int, saved: SavedTail | None = None) -> bool:
         log.epochs.truncate_from_end(log.log_end_offset)
         log.epochs_changed()
         return False
-    if offset < log.segments[0].base_offset:
-        truncate_and_start_at(log, offset, saved)
+    cause = cause or (StrayCause.COMMITTED_TRUNCATION if offset < log.high_watermark else StrayCause.DIVERGED)
+    first = log.segments[0].base_offset
+    if offset < first or (offset == first and cause not in UNSYNCED):
+        truncate_and_start_at(log, offset, cause)
         return True
     _logger.info("Truncating %s from log end offset %d to offset %d", log.topic_partition, log.log_end_offset, offset)
     try:
-        with log.files_lock:
+        with log.files_lock, Quarantine.of(log, cause) as quarantine:
             _begin_truncation(log, _end_before(log, offset))
-            while log.segments[-1].base_offset > offset:
-                drop_segment(log, len(log.segments) - 1, saved)
-                log.log_dir.disk.sync_directory(log.directory)  # Make each deletion durable before the next one.
-            log.log_end_offset = log.segments[-1].truncate_to(offset)
+            while log.active.base_offset > offset:
+                _remove_active(log, quarantine)
+            active = log.active
+            position, header = active.find(offset) or (active.size, (offset,))
+            # The first segment's name is the only record of a start offset above 0, and replacing it needs a sync.
+            if not position and active.size and (len(log.segments) > 1 or not first):
+                quarantine.take_segment(active)
+                log.segments[-1] = _create_segment(log, active.base_offset)
+            else:
+                quarantine.copy(active, position, active.size, f"{header[BASE_OFFSET]:020}{LOG_SUFFIX}")
+            log.log_end_offset = log.active.truncate_to(offset)
             flush.mark_truncated(log)
             _finish_truncation(log)
     except (OSError, BadBatch) as error:
@@ -86,28 +68,19 @@ def truncate_to(log: Log, offset: int, saved: SavedTail | None = None) -> bool:
     return True
 
 
-def truncate_and_start_at(log: Log, offset: int, saved: SavedTail | None = None) -> None:
+def truncate_and_start_at(log: Log, offset: int, cause: StrayCause) -> None:
     """Remove all records from a log, and set its start offset and end offset to `offset`.
 
-    If `saved` is given, the segments are moved to that stray log instead of being deleted. A disk error takes the log
-    directory offline and raises OSError.
+    A disk error takes the log directory offline and raises OSError.
     """
     _logger.info("Truncating %s to an empty log that starts at offset %d", log.topic_partition, offset)
     try:
         new_logs.create_on_disk(log)
-        with log.files_lock:
+        with log.files_lock, Quarantine.of(log, cause) as quarantine:
             _begin_truncation(log, min(offset, log.segments[0].base_offset))
-            while len(log.segments) > 1 or (log.segments and (log.segments[0].base_offset != offset or saved)):
-                drop_segment(log, len(log.segments) - 1, saved)
-                log.log_dir.disk.sync_directory(log.directory)
-            if log.segments:
-                log.segments[0].truncate_to(offset)
-                flush.mark_truncated(log)
-                assert not log.segments[0].size, f"{log.segments[0]} should be empty"
-            else:
-                segment = Segment(log.log_dir, log.directory, offset, log.config)
-                segment.create()
-                log.segments.append(segment)
+            while log.segments:
+                _remove_active(log, quarantine)
+            log.segments.append(_create_segment(log, offset))
             log.snapshots.remove_above(-1)
             log.log_dir.disk.sync_directory(log.directory)  # The segment's name is the only record of the start offset.
             log.log_start_offset = log.log_end_offset = offset
@@ -158,23 +131,17 @@ def _finish_truncation(log: Log) -> None:
     log.mark_unflushed(log.log_dir.clock.time_ms())
 
 
-def drop_segment(log: Log, index: int, saved: SavedTail | None = None) -> None:
-    """Remove a segment from the log, rename its files and schedule their deletion.
-
-    If `saved` is given, the data file is moved to that stray log instead of being deleted.
-    """
-    segment = log.segments.pop(index)
-    segment.data.close()
-    segment.offset_index.release()
-    segment.time_index.release()
-    if saved is None:
-        paths = segment.rename("", DELETED)
-    else:  # The data file must never have the suffix `.deleted`, because recovery would delete it after a crash.
-        paths = segment.rename("", DELETED, data_path=saved.segment_path(segment.base_offset))[1:]
-        log.log_dir.disk.sync_directory(saved.path)
-    flush.mark_names_changed(log)
-    if segment.base_offset in log.snapshots.offsets and index:
+def _remove_active(log: Log, quarantine: Quarantine) -> None:
+    segment = log.segments.pop()
+    quarantine.take_segment(segment)
+    if segment.base_offset in log.snapshots.offsets and log.segments:
         log.snapshots.remove(segment.base_offset)
-    due_ms = log.log_dir.clock.time_ms() + log.config.file_delete_delay_ms
-    for path in paths:
-        log.log_dir.schedule_deletion(path, due_ms)
+    flush.mark_names_changed(log)
+    log.log_dir.disk.sync_directory(log.directory)  # Make each removal durable before the next one.
+
+
+def _create_segment(log: Log, base_offset: int) -> Segment:
+    segment = Segment(log.log_dir, log.directory, base_offset, log.config)
+    segment.create()
+    flush.mark_names_changed(log)
+    return segment

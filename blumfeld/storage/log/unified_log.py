@@ -32,6 +32,7 @@ from blumfeld.protocol.batch import (
     TRANSACTIONAL_FLAG,
 )
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.storage.causes import DeletionCause, StrayCause
 from blumfeld.storage.directories.log_directory import LogDirectory
 from blumfeld.storage.log import append, log_validator, new_logs, recovery, removal, timestamp_lookup, truncation
 from blumfeld.storage.log import flush as flushing
@@ -523,28 +524,24 @@ class Log:
         """Start a new active segment at the log end offset. May raise OSError."""
         return append.roll(self, self.log_end_offset)
 
-    def truncate_to(self, offset: int) -> bool:
-        """Remove the batches that contain or follow `offset`, and return whether there were any.
+    def truncate_to(self, offset: int, cause: StrayCause | None = None) -> bool:
+        """Move the batches that contain or follow `offset` to a stray log, and return whether there were any.
 
-        May raise OSError.
+        The default cause depends on whether the batches are committed. May raise OSError.
         """
-        return truncation.truncate_to(self, offset)
+        return truncation.truncate_to(self, offset, cause)
 
-    def truncate_and_save(self, offset: int) -> str:
-        """Truncate like `truncate_to`, but save the removed records as a stray log and return its path."""
-        return truncation.truncate_and_save(self, offset)
+    def truncate_and_start_at(self, offset: int, cause: StrayCause = StrayCause.RESTARTED) -> None:
+        """Move all records to a stray log, and restart the log at `offset`. May raise OSError."""
+        truncation.truncate_and_start_at(self, offset, cause)
 
-    def truncate_and_start_at(self, offset: int) -> None:
-        """Remove all records and restart the log at `offset`. May raise OSError."""
-        truncation.truncate_and_start_at(self, offset)
-
-    def delete_old_segments(self, deletable: Callable[[Segment, Segment | None], bool], reason: str) -> int:
+    def delete_old_segments(self, deletable: Callable[[Segment, Segment | None], bool], cause: DeletionCause) -> int:
         """Delete the oldest segments while `deletable(segment, next)` is true, and return their number.
 
         A segment with offsets at or above the high watermark is never deleted. The files are removed after
         file.delete.delay.ms. May raise OSError.
         """
-        return removal.delete_old_segments(self, deletable, reason)
+        return removal.delete_old_segments(self, deletable, cause)
 
     def replace_segments(self, new: list[Segment], old: list[Segment]) -> None:
         """Replace the `old` segments with their compacted versions, so that a crash leaves either the old or the new.

@@ -34,6 +34,7 @@ INDEX_SUFFIX = ".index"
 TIME_INDEX_SUFFIX = ".timeindex"
 TXN_INDEX_SUFFIX = ".txnindex"
 SUFFIXES = (LOG_SUFFIX, INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX)
+DELETED = ".deleted"
 MAX_SEGMENT_BYTES = 2**31 - 1
 
 
@@ -171,10 +172,13 @@ class Segment:
         if file is None:
             file = data.use()
         position = self.size
-        if file.size == position:
-            file.append(parts)
-        else:  # the rest of the file is preallocated
-            file.write_at(position, b"".join(parts) if isinstance(parts, list) else parts)
+        try:
+            if file.size == position:
+                file.append(parts)
+            else:  # the rest of the file is preallocated
+                file.write_at(position, b"".join(parts) if isinstance(parts, list) else parts)
+        except OSError as error:
+            self._retry_append(b"".join(parts) if isinstance(parts, list) else parts, error)
         self.size = position + size
         self.index_batch(position, size, last_offset, max_timestamp)
         return position
@@ -186,15 +190,21 @@ class Segment:
         """
         file = self.data.use()
         first = position = self.size
-        if file.size == position:
-            file.append(batches)
-        else:
-            file.write_at(position, batches)
+        try:
+            if file.size == position:
+                file.append(batches)
+            else:
+                file.write_at(position, batches)
+        except OSError as error:
+            self._retry_append(batches, error)
         self.size = position + len(batches)
         for size, last_offset, max_timestamp in batch_infos:
             self.index_batch(position, size, last_offset, max_timestamp)
             position += size
         return first
+
+    def _retry_append(self, data: Buffer, error: OSError) -> None:
+        self.log_dir.strays.retry_if_full(lambda: self.data.use().write_at(self.size, data), error)
 
     def index_batch(self, position: int, size: int, last_offset: int, max_timestamp: int) -> None:
         """Update the segment's max timestamp and indexes for a batch that has been written.

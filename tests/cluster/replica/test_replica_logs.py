@@ -28,6 +28,8 @@ from tests.cluster.replica.logs_harness import BATCH_BYTES, OTHER_DIRECTORY, Bro
 from tests.storage.builders import sized_batch
 from tests.storage.manager_harness import ID_A, ID_B, fill
 
+WEEK_MS = 7 * 86_400_000
+
 
 def change(**fields: Any) -> Record:
     return PartitionChangeRecord(partition_id=0, topic_id=ID_A, **fields)
@@ -307,12 +309,14 @@ def test_recovery_cuts_before_a_corrupt_offset_in_the_last_batch_of_a_segment(br
     assert [saved_offsets(stray) for stray in broker.strays] == [[3, 4, 5, 6, 7, 8]]
 
 
-def test_recovery_does_not_save_an_incomplete_last_write(broker: Broker) -> None:
+def test_an_incomplete_last_write_is_saved_for_seven_days(broker: Broker) -> None:
     broker.fill(replicas=(1,))
     broker.office.release()
     broker.segment(6).write_bytes(broker.segment(6).read_bytes()[:-10])
     broker.start()
-    assert (broker.offsets, broker.strays) == (list(range(8)), [])
+    assert (broker.offsets, len(broker.strays)) == (list(range(8)), 1)
+    broker.office.advance(ms=WEEK_MS)
+    assert broker.strays == []
 
 
 @pytest.mark.parametrize(("high_watermark", "offset"), [(9, 0), (9, 4), (9, 6), (4, 4)])
@@ -323,10 +327,22 @@ def test_a_follower_saves_committed_records_that_its_leader_lacks(
     broker.partition.log.update_high_watermark(high_watermark)
     broker.commit(change(leader=2, isr=[2]))
     assert broker.partition.truncate_to(offset)
-    broker.office.advance(ms=120_000)
     assert broker.offsets == list(range(offset))
+    assert [saved_offsets(stray) for stray in broker.strays] == [list(range(offset, 9))]
+    broker.office.advance(ms=WEEK_MS)
     expected = [list(range(offset, 9))] if offset < high_watermark else []
     assert [saved_offsets(stray) for stray in broker.strays] == expected
+
+
+def test_deleting_a_topic_deletes_only_its_stray_logs_that_expire(broker: Broker) -> None:
+    broker.fill()
+    broker.partition.log.update_high_watermark(4)
+    broker.commit(change(leader=2, isr=[2]))
+    for offset in (6, 2):
+        assert broker.partition.truncate_to(offset)
+    broker.commit(RemoveTopicRecord(topic_id=ID_A))
+    broker.office.advance(ms=1_000)
+    assert [saved_offsets(stray) for stray in broker.strays] == [[2, 3, 4, 5]]
 
 
 @pytest.mark.parametrize("keeps_new_disk", [True, False])

@@ -31,10 +31,12 @@ from blumfeld.env.faulty_disk import FaultyDisk, PowerCut
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.records import Record, build_batch, read_records
+from blumfeld.storage.causes import DeletionCause
 from blumfeld.storage.directories import future_logs
 from blumfeld.storage.directories.future_logs import FutureLogs
 from blumfeld.storage.log.unified_log import FUTURE, Log
 from blumfeld.storage.log_manager import LogManager
+from tests.sim import start_checks
 from tests.sim.storage.world import SimulationFailure
 
 TOPIC_ID = b"t" * 16
@@ -169,6 +171,7 @@ class World:
         self.pending_assignments.clear()  # The controller receives no more messages from the old process.
         while True:
             end()
+            before = start_checks.batches_to_keep(self.disk)
             try:
                 self._open()
             except PowerCut:
@@ -176,6 +179,7 @@ class World:
                 end = self.disk.crash
                 continue
             break
+        start_checks.check_kept(before, self.disk)
         self._check_contents(has_all=end == self.disk.kill)
 
     def _check_contents(self, *, has_all: bool) -> None:
@@ -375,7 +379,7 @@ def arbitrary_log_chosen() -> Any:
 
     def choose(self: FutureLogs, topic: str, partition: int, topic_id: bytes, directory_id: bytes) -> None:
         for log in self._duplicates.pop((topic, partition), ()):
-            self._dispose(log)
+            self._dispose(log, DeletionCause.MOVE)
 
     return _patched(FutureLogs, "choose", choose)
 

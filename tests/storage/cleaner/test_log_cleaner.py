@@ -13,6 +13,7 @@ from blumfeld.config.kafka_config import load
 from blumfeld.env.clock import SystemClock
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.storage.causes import DeletionCause
 from blumfeld.storage.cleaner.cleaned_transactions import CheckedTransactions
 from blumfeld.storage.cleaner.compaction import CompactionAborted, CompactionRound
 from blumfeld.storage.cleaner.log_cleaner import CleanerThrottle, LogCleaner
@@ -169,7 +170,7 @@ def test_segment_deleted_by_retention_during_a_round_is_not_a_disk_error(steps: 
     log.advance_log_start_offset(log.segments[3].base_offset)
     start = log.log_start_offset
     count = log.delete_old_segments(
-        lambda _, following: following is not None and following.base_offset <= start, "test"
+        lambda _, following: following is not None and following.base_offset <= start, DeletionCause.LOG_START_OFFSET
     )
     assert count > 0
     log.log_dir.delete_due_files(1 << 60)

@@ -13,8 +13,9 @@ import pytest
 
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.disk import Disk
+from blumfeld.storage.causes import DeletionCause
 from blumfeld.storage.directories import future_logs
-from blumfeld.storage.directories.strays import list_strays
+from blumfeld.storage.directories.strays import expiry_ms, list_strays
 from blumfeld.storage.errors import StorageError
 from blumfeld.storage.log.unified_log import Log
 from tests.storage.manager_harness import ID_A, ID_B, MINUTE_MS, LogManagerHarness, all_offsets, fill
@@ -39,9 +40,11 @@ def moving(two: LogManagerHarness, count: int = 5, copied: int = 3) -> tuple[Log
 
 
 def names(two: LogManagerHarness, root: int) -> list[str]:
-    """List the partition directories that are not marked for deletion."""
+    """List the partition directories that are neither marked for deletion nor expire."""
     found = two.disk.list(two.roots[root])
-    return sorted(name for name in found if name.startswith("t-") and not name.endswith("-delete"))
+    return sorted(
+        name for name in found if name.startswith("t-") and not name.endswith("-delete") and not expiry_ms(name)
+    )
 
 
 @pytest.mark.parametrize("end", ["restart", "kill"])
@@ -123,7 +126,7 @@ def test_records_deleted_after_the_swap_stay_deleted_after_a_crash(two: LogManag
     two.manager.swap_future("t", 0)
     fill(future, extra, clock=two.clock)
     future.advance_log_start_offset(5)
-    future.delete_old_segments(lambda segment, following: following is not None, "test")
+    future.delete_old_segments(lambda segment, following: following is not None, DeletionCause.LOG_START_OFFSET)
     future.flush()
     two.kill().futures.choose("t", 0, ID_A, two.manager.directories[1].id)
     assert two.manager.get("t", 0).log_start_offset == 5
@@ -231,7 +234,7 @@ def test_resumed_move_copies_the_log_again_if_the_future_log_lacks_a_segment(two
     two.open()
     assert resume_move(two) == [*range(9)]
     assert ("may be missing" in caplog.text) is (missing is not None)
-    assert not list(list_strays(two.disk, two.roots[1]))
+    assert all(expiry_ms(stray.path) for stray in list_strays(two.disk, two.roots[1]))
 
 
 @pytest.mark.parametrize("kept", [0, 2])

@@ -9,6 +9,7 @@ import pytest
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.memory_disk import MemoryDisk
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.storage.causes import DeletionCause
 from blumfeld.storage.directories.memory_bound import MemoryBound
 from tests.storage.builders import NOW, LogHarness, sized_batch
 
@@ -78,6 +79,6 @@ def test_deleted_files_in_memory_are_freed_without_delay() -> None:
     home = bench.log.log_dir
     before = disk.used_bytes
     disk.write_file_atomically("/data/old", bytes(5000))
-    home.schedule_deletion("/data/old", NOW + 60_000)
+    home.schedule_deletion("/data/old", NOW + 60_000, DeletionCause.MARKED)
     assert home.delete_due_files(NOW) == 1
     assert disk.used_bytes == before

@@ -9,6 +9,7 @@ import pytest
 
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.disk import RealDisk
+from blumfeld.storage.causes import StrayCause
 from blumfeld.storage.directories import checkpoint
 from tests.storage.manager_harness import ID_A, LogManagerHarness, fill
 
@@ -60,6 +61,6 @@ def test_crash_while_saving_truncated_segments_loses_no_records(
     with monkeypatch.context() as patch:
         patch.setattr(RealDisk, "rename", rename_and_crash)
         with pytest.raises(Crash):
-            log.truncate_and_save(0)
+            log.truncate_to(0, StrayCause.COMMITTED_TRUNCATION)
     harness.kill()
     assert segments(tmp_path) == before

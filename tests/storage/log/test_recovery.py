@@ -271,7 +271,7 @@ def test_truncation_is_logged(bench: LogHarness, caplog: pytest.LogCaptureFixtur
     bench.cut(FIRST, 9500)
     with caplog.at_level(logging.WARNING):
         bench.open()
-    assert "to offset 9, discarding 500 bytes above the last recorded flush offset" in caplog.text
+    assert f"Truncating to offset 9 because {bench.log.active.data.path} is damaged at byte 9000" in caplog.text
 
 
 def test_long_recovery_logs_its_progress(

@@ -14,6 +14,7 @@ from blumfeld.env.clock import ManualClock
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.storage.causes import DeletionCause, StrayCause
 from blumfeld.storage.errors import CorruptLog
 from blumfeld.storage.log import removal
 from blumfeld.storage.log.recovery import CLEANED
@@ -47,7 +48,7 @@ def first(count: int) -> object:
 
 
 def delete(bench: LogHarness, count: int) -> int:
-    return bench.log.delete_old_segments(first(count), "test")  # type: ignore[arg-type]  # a callable
+    return bench.log.delete_old_segments(first(count), DeletionCause.LOG_START_OFFSET)  # type: ignore[arg-type]  # a callable
 
 
 def test_log_start_offset_advances_at_most_to_the_high_watermark(bench: LogHarness) -> None:
@@ -287,8 +288,8 @@ def test_segment_age_is_available_during_a_rename(bench: LogHarness, monkeypatch
 
 # Truncations between the adoption of a compacted segment and the renaming of its files.
 TRUNCATIONS: dict[str, tuple[Callable[[Log], object], list[int]]] = {
-    "saving_all": (lambda log: log.truncate_and_save(0), []),
-    "saving_a_part": (lambda log: log.truncate_and_save(5), [1, 4]),
+    "saving_all": (lambda log: log.truncate_to(0, StrayCause.COMMITTED_TRUNCATION), []),
+    "saving_a_part": (lambda log: log.truncate_to(5, StrayCause.COMMITTED_TRUNCATION), [1, 4]),
     "inside_the_new_segment": (lambda log: log.truncate_to(5), [1, 4]),
     "to_its_base_offset": (lambda log: log.truncate_to(0), []),
     "restart_at_its_base_offset": (lambda log: log.truncate_and_start_at(0), []),

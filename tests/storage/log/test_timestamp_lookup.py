@@ -14,6 +14,7 @@ from blumfeld.env.faulty_disk import FaultyDisk, FaultyFile
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.records import Record, build_batch
+from blumfeld.storage.causes import DeletionCause
 from blumfeld.storage.cleaner.compaction import CompactionLimits, CompactionRound, find_cleanable_range
 from blumfeld.storage.log import timestamp_lookup
 from blumfeld.storage.log.results import LookupResult
@@ -198,7 +199,7 @@ def test_concurrent_log_reset_gives_offset_not_available(cold: LogHarness) -> No
 @pytest.mark.parametrize("files", ["kept", "gone"])
 def test_concurrent_retention_gives_offset_not_available(cold: LogHarness, files: str) -> None:
     taken, left = cold.log.offset_for_timestamp(NOW), cold.log.offset_for_timestamp(NOW + 41)
-    cold.log.delete_old_segments(lambda segment, _: segment.base_offset < 4, "test")
+    cold.log.delete_old_segments(lambda segment, _: segment.base_offset < 4, DeletionCause.LOG_START_OFFSET)
     if files == "gone":
         cold.log.log_dir.delete_due_files(NOW + 5000)
     assert work(taken)().error is ErrorCode.OFFSET_NOT_AVAILABLE

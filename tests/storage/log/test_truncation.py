@@ -54,13 +54,13 @@ def test_truncation_after_a_gap_lowers_the_recovery_point_to_the_log_end(
     assert bench.log.log_end_offset == end
 
 
-def test_segments_after_the_offset_are_deleted(bench: LogHarness) -> None:
+def test_segments_after_the_offset_are_removed(bench: LogHarness) -> None:
     bench.configure(segment_bytes=3000, index_interval_bytes=500)
     bench.fill(20)
     bench.log.truncate_to(7)
     assert [segment.base_offset for segment in bench.log.segments] == [0, 3, 6]
     assert bench.read_all() == list(range(7))
-    assert min(name for name in bench.names() if name.endswith(".log.deleted")) == "00000000000000000009.log.deleted"
+    assert max(name for name in bench.names() if name.endswith(".log")) == "00000000000000000006.log"
     bench.fill(5)
     assert bench.read_all() == list(range(12))
     bench.log.log_dir.delete_due_files(NOW + 59_999)

@@ -10,6 +10,7 @@ import pytest
 
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.disk import RealDisk
+from blumfeld.storage.causes import DeletionCause
 from blumfeld.storage.errors import SliceLost
 from blumfeld.storage.log.read import IN_FILE_FROM_BYTES
 from blumfeld.storage.log.results import ReadResult
@@ -74,7 +75,7 @@ def test_slice_is_invalid_after_its_log_changes(on_disk: LogHarness, change: str
     if change == "truncated":
         on_disk.log.truncate_to(2)
     elif change == "deleted":
-        on_disk.log.delete_old_segments(lambda segment, _: segment.size > 0, "the test says so")
+        on_disk.log.delete_old_segments(lambda segment, _: segment.size > 0, DeletionCause.LOG_START_OFFSET)
     else:
         on_disk.log.log_dir.fail(OSError("broken"), "testing")
     for attempt in (records.check, lambda: records.read(0, 10), lambda: records.is_cached(0, 10)):

@@ -1,9 +1,9 @@
 """Backups of a metadata directory, made before its contents are replaced or truncated.
 
 A backup is the directory `__cluster_metadata-0/backups/<UTC time>-<reason>`. It is inside the metadata directory
-because Apache Kafka rejects unknown directories in a log directory. Only backups of damaged logs are removed
-automatically (`healing.py`), because log damage can recur without an operator's action and other voters have the
-records. A backup made before a truncation at startup is kept, because it may hold the only copy of committed records.
+because Apache Kafka rejects unknown directories in a log directory. The metadata log's stray logs are in `backups/`
+too. They expire, and so does a backup made before a truncation at startup. `healing.py` limits the backups of damaged
+logs. All other backups stay until an operator removes them.
 
 Invariant: no file is removed before its copy is durable.
 """
@@ -17,6 +17,7 @@ from blumfeld.cluster.raft.io import marks
 from blumfeld.env import paths
 from blumfeld.env.disk import make_durable_directories
 from blumfeld.env.times import compact_utc
+from blumfeld.storage.directories.strays import STRAY
 from blumfeld.storage.segment.log_segment import LOG_SUFFIX
 
 if TYPE_CHECKING:
@@ -47,6 +48,7 @@ def back_up(env: Env, directory: str, reason: str, extra_files: Collection[str] 
     disk.sync_directory(unfinished)
     disk.rename(unfinished, target)
     disk.sync_directory(root)
+    disk.sync_directory(directory)  # A stray log may have created `root` without syncing it.
     return target
 
 
@@ -54,7 +56,7 @@ def list_backups(disk: Disk, directory: str) -> list[str]:
     """Return the paths of the complete backups of a metadata directory, oldest first."""
     root = paths.join(directory, BACKUPS)
     names = disk.list(root) if disk.exists(root) else []
-    return [paths.join(root, name) for name in names if name != _UNFINISHED]
+    return [paths.join(root, name) for name in names if name != _UNFINISHED and not name.endswith(STRAY)]
 
 
 def clear(disk: Disk, directory: str, keep: Collection[str] = ()) -> None:

@@ -3,7 +3,7 @@
 Opening a log truncates it at the first invalid batch. That is correct if a crash interrupted the write of the batch,
 but not if the batch was damaged later. This module distinguishes the two cases by the offset in the `flushed-offset`
 file: an invalid batch below that offset is damage. A power failure can leave that file stale, so an invalid batch at or
-above the offset may be damage too. If the log's contents suggest that, the caller must back up the log first.
+above the offset may be damage too. The caller therefore backs up the log before it truncates it.
 
 A batch's CRC does not cover its base offset, length, leader epoch and magic byte. These fields are checked against the
 neighbouring batches: offsets have no gaps, and only a control batch starts a new epoch.
@@ -38,7 +38,7 @@ class Verified(NamedTuple):
     start_offset: int
     """The offset at which the contiguous part of the log starts."""
     possible_damage: str | None = None
-    """The location and cause of an invalid batch, if truncating the log there could remove flushed records."""
+    """The location and cause of the first invalid batch, if there is one."""
     invalid_offset: int | None = None
     """The offset of the first invalid batch, if there is one. The log must be truncated to this offset."""
 
@@ -71,11 +71,7 @@ def verify(disk: Disk, directory: str) -> Verified:
                     f"{path} is damaged {error}; the metadata record at offset {walk.offset} had been flushed "
                     "but is now unreadable"
                 ) from error
-            later = [other for other_offset, other in segments if other_offset > base_offset]
-            is_suspect = _has_intact_batch(disk, path, error.position, later) or _looks_flushed(
-                disk, path, error.position, walk.offset
-            )
-            return Verified(start_offset, f"{path} is invalid {error}" if is_suspect else None, walk.offset)
+            return Verified(start_offset, f"{path} is invalid {error}", walk.offset)
     if max(walk.offset, latest.offset) < durable:
         raise DamagedLogError(
             f"the log is damaged: it ends at offset {walk.offset}, but had been flushed up to offset {durable}"
@@ -112,18 +108,10 @@ class _Walk:
             file.close()
 
 
-def _has_intact_batch(disk: Disk, path: str, position: int, later: list[str]) -> bool:
-    """Return whether an intact batch follows byte `position` of the segment `path`, there or in a `later` segment."""
-    from blumfeld.cluster.raft.io.salvage import has_valid_batch
-
-    return has_valid_batch(disk.read_file(path), position) or any(has_valid_batch(disk.read_file(p), 0) for p in later)
-
-
 def _looks_flushed(disk: Disk, path: str, position: int, offset: int) -> bool:
     """Guess whether an invalid batch is corrupted data rather than an interrupted write.
 
-    For a log without a `flushed-offset` file, which comes from an earlier release or from Apache Kafka, the guess
-    decides whether the log is damaged. For any other log, it can only cause a backup.
+    Only a log without a `flushed-offset` file needs the guess. It comes from an earlier release or from Apache Kafka.
     """
     from blumfeld.cluster.raft.io.salvage import is_interrupted_write
 

@@ -119,11 +119,6 @@ def _read_file(disk: Disk, path: str, offset: int, keep_from: int, found: Salvag
     return offset
 
 
-def has_valid_batch(contents: bytes, start: int) -> bool:
-    """Return whether a batch with a valid CRC begins at or after byte `start`."""
-    return _next_valid_batch(memoryview(contents), start - 1) is not None
-
-
 def is_interrupted_write(contents: bytes, position: int, offset: int) -> bool:
     """Return whether the invalid bytes at `position` look like an unfinished write of the batch at `offset`."""
     data = memoryview(contents)

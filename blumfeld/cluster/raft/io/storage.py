@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from blumfeld.cluster.raft import quorum_state
 from blumfeld.cluster.raft.core.log_outline import BOOTSTRAP_SNAPSHOT, LogOutline
 from blumfeld.cluster.raft.core.messages import BatchInfo
-from blumfeld.cluster.raft.io import batches, checkpoint, integrity, marks
+from blumfeld.cluster.raft.io import backups, batches, checkpoint, integrity, marks
 from blumfeld.cluster.raft.io.recovery import recover
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.cluster.raft.rpc.elections import TOPIC_ID
@@ -22,6 +22,10 @@ from blumfeld.env import paths
 from blumfeld.env.disk import make_durable_directories
 from blumfeld.protocol.batch import CorruptBatch, RecordBatch, iterate_batches
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.storage.causes import DeletionCause, StrayCause
+from blumfeld.storage.directories import strays
+from blumfeld.storage.directories.log_directory import LogDirectory
+from blumfeld.storage.directories.quarantine import Quarantine
 from blumfeld.storage.log.leader_epoch_cache import FILE_NAME as EPOCHS
 from blumfeld.storage.log.log_config import LogConfig
 from blumfeld.storage.log.unified_log import Log
@@ -55,6 +59,7 @@ class RaftStorage:
         self._options = options
         self.directory = directory
         self.log: Log
+        self._strays = strays.ExpiringStrays(env.disk, paths.join(directory, backups.BACKUPS))
         self.vote_floor = marks.START
         """The end of a damaged log that this replica discarded and has not fetched again yet."""
         self._flushed_mark_lock = threading.Lock()
@@ -74,7 +79,12 @@ class RaftStorage:
         make_durable_directories(disk, directory)
         start_offset, possible_damage, invalid_offset = integrity.verify(disk, directory)
         election = self._read_election_state()
+        for name in disk.list(self._strays.root) if disk.exists(self._strays.root) else ():
+            self._strays.track(paths.join(self._strays.root, name))
+        self._strays.delete_due(self._clock.time_ms())
         backup = None if possible_damage is None else self._back_up(possible_damage)
+        log_dir = LogDirectory(paths.parent(directory), disk, self._clock)
+        log_dir.strays, log_dir.keeps_strays = self._strays, backup is None and not log_dir.disk_is_memory
         fetched = checkpoint.find_fetched_snapshot(disk, directory)
         if fetched is not None:
             self._lower_flushed_mark(marks.START)
@@ -99,14 +109,17 @@ class RaftStorage:
             recovery_point=latest.offset,
             log_start_offset=start_offset if fetched is None else fetched.offset,
             topic_id=TOPIC_ID,
+            log_dir=log_dir,
         )
         if invalid_offset is not None and log.log_end_offset > invalid_offset:
             log.truncate_to(invalid_offset)  # `Log.open` accepts a wrong base offset or leader epoch.
         if backup is not None:
+            log_dir.keeps_strays = True  # until here, the backup had everything that left the log
             _log.warning(
                 "The metadata log was recovered up to offset %d: %s. The records from that byte on may have been "
                 "flushed and committed, because a power failure can leave the recorded flush offset too low. The "
-                "original log is saved in %s. No action is needed if a majority of the controllers is intact. "
+                "original log is kept for up to seven days in %s. No action is needed after an interrupted write, or "
+                "if a majority of the controllers is intact. "
                 "Otherwise, if metadata is missing, stop all nodes and pass that directory to `blumfeld recover quorum "
                 "--metadata`, which discards all later metadata changes",
                 log.log_end_offset,
@@ -127,10 +140,11 @@ class RaftStorage:
             static_voters=static_voters,
         )
         if recovered.reset_to is not None:
-            log.truncate_and_start_at(recovered.reset_to)
+            log.truncate_and_start_at(recovered.reset_to, StrayCause.BELOW_START)
         if recovered.advance_to is not None:
             self._advance(recovered.advance_to)
-        self.remove_snapshots(recovered.obsolete)
+        with Quarantine.of(log, StrayCause.BELOW_START) as quarantine:
+            quarantine.take_files([self._path(id_) for id_ in recovered.obsolete])
         if marks.read(disk, directory, marks.FLUSHED) is None:  # create it before the flush, which syncs the directory
             marks.overwrite(disk, directory, marks.FLUSHED, marks.START, sync=False)
         self.flush()  # the core treats the whole recovered log as durable
@@ -138,16 +152,17 @@ class RaftStorage:
         return recovered.outline, election
 
     def _back_up(self, damage: str) -> str:
-        from blumfeld.cluster.raft.io import backups
-
         try:
-            return backups.back_up(self._env, self.directory, backups.TRUNCATED)
+            reason = backups.TRUNCATED + strays.expiry_suffix(self._clock.time_ms())
+            path = backups.back_up(self._env, self.directory, reason)
+            self._strays.track(path)
         except OSError as error:
             raise OSError(
                 error.errno,
                 f"Cannot back up the metadata log before truncating it ({damage}): {error.strerror or error}. Make "
                 f"sure that {self.directory} is writable and has space for a copy of its files",
             ) from error
+        return path
 
     def _load_vote_floor(self, end: OffsetAndEpoch) -> None:
         floor = marks.read(self._disk, self.directory, marks.VOTE_FLOOR)
@@ -251,7 +266,11 @@ class RaftStorage:
         self._disk.sync_directory(self.directory)
 
     def advance_start(self, effect: AdvanceLogStart) -> None:
+        def is_below(segment: Segment, following: Segment | None) -> bool:
+            return following is not None and following.base_offset <= effect.offset
+
         self._advance(effect.offset)
+        self.log.delete_old_segments(is_below, DeletionCause.SNAPSHOT)
         self.remove_snapshots(effect.obsolete)
 
     def _advance(self, offset: int) -> None:
@@ -259,11 +278,6 @@ class RaftStorage:
         log.update_high_watermark(max(log.high_watermark, offset))
         error = log.advance_log_start_offset(offset)
         assert error is ErrorCode.NONE, error
-
-        def is_below(segment: Segment, following: Segment | None) -> bool:
-            return following is not None and following.base_offset <= offset
-
-        log.delete_old_segments(is_below, "a snapshot covers the records in these segments")
 
     def roll_large_segment(self) -> None:
         """Roll the active segment if it has reached 1 MiB.
@@ -314,6 +328,7 @@ class RaftStorage:
         """Flush the log up to the snapshot's end offset, then write the snapshot durably. Blocks on disk I/O."""
         self.flush(id_.offset)
         checkpoint.write(self._disk, self.directory, id_, contents, now_ms=self._clock.time_ms())
+        self._strays.delete_due(self._clock.time_ms())
 
     def remove_snapshots(self, ids: Sequence[OffsetAndEpoch]) -> None:
         for id_ in ids:

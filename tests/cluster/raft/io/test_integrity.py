@@ -12,11 +12,15 @@ from blumfeld.cluster.raft.core.options import RaftOptions
 from blumfeld.cluster.raft.core.voters import NO_VOTERS
 from blumfeld.cluster.raft.io import backups, marks
 from blumfeld.cluster.raft.io.batches import data_batch
+from blumfeld.cluster.raft.io.checkpoint import SnapshotContents
 from blumfeld.cluster.raft.io.files import segment_files
 from blumfeld.cluster.raft.io.salvage import salvage
 from blumfeld.cluster.raft.io.storage import RaftStorage
+from blumfeld.cluster.raft.listener import OffsetAndEpoch
+from blumfeld.env.clock import ManualClock
 from blumfeld.env.environment import Env
 from blumfeld.env.faulty_disk import FaultyDisk
+from blumfeld.storage.directories.strays import list_strays
 from tests.cluster.raft.io.small_storage import DIRECTORY, SMALL, opened
 
 BATCH_BYTES = 129
@@ -69,12 +73,33 @@ def test_batches_that_may_have_been_flushed_are_backed_up(
 
 
 @pytest.mark.parametrize("tail", [b"", bytes(600)], ids=["short file", "zeros"])
-def test_a_torn_last_write_is_truncated_without_a_backup(tail: bytes) -> None:
+def test_a_torn_last_write_is_backed_up_for_seven_days(tail: bytes) -> None:
     disk = with_stale_mark(ONE_SEGMENT)
     file = disk.open(segment_files(disk, DIRECTORY)[0][1])
     file.truncate(5 * BATCH_BYTES + 70)
     file.append(tail)
-    assert opened(disk)[1].end_offset == 5
+    earlier_release = f"{DIRECTORY}/backups/20200101T000000Z-before-truncation"
+    disk.make_directories(earlier_release)
+    clock = ManualClock()
+    for days, count in ((0, 2), (6, 2), (1, 1)):
+        clock.advance(ms=days * 86_400_000)
+        storage = RaftStorage(replace(Env.real(), disk=disk, clock=clock), DIRECTORY, ONE_SEGMENT)
+        assert storage.open(NO_VOTERS)[0].end_offset == 5
+        storage.abandon()
+        assert len(disk.list(f"{DIRECTORY}/backups")) == count
+    assert backups.list_backups(disk, DIRECTORY) == [earlier_release]
+
+
+def test_a_diverged_follower_saves_its_records_within_the_size_limit() -> None:
+    disk = with_stale_mark(ONE_SEGMENT)
+    storage, _ = opened(disk)
+    original = segments(disk, DIRECTORY)[0]
+    storage.log.log_dir.strays.max_bytes = 1
+    for offset in (5, 3):
+        storage.truncate(offset)
+    storage.write_snapshot(OffsetAndEpoch(3, 1), SnapshotContents(NO_VOTERS, 0, 1, []))
+    (stray,) = list_strays(disk, f"{DIRECTORY}/backups")
+    assert segments(disk, stray.path) == {3: original[3 * BATCH_BYTES : 5 * BATCH_BYTES]}
     assert not backups.list_backups(disk, DIRECTORY)
 
 

@@ -19,7 +19,7 @@ from tests.cluster.raft.quorum import voters_of
 
 LOCAL_SNAPSHOT = OffsetAndEpoch(3, 1)
 LEADER_SNAPSHOT = OffsetAndEpoch(48, 2)
-MANY_CALLS = 100
+MANY_CALLS = 1_000
 """More disk calls than any operation in this module makes."""
 
 
