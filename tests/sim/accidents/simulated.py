@@ -12,6 +12,7 @@ from blumfeld.testing.simulation import SimulatedCluster, Universe
 from blumfeld.testing.simulation.cluster import CONTROLLER_PORT, DIRECTORY
 from tests.sim.accidents.accident import Accident, AccidentFailed
 from tests.sim.accidents.deployment import NODES, PROPERTIES
+from tests.sim.start_checks import StartWatch
 
 if TYPE_CHECKING:
     from blumfeld.env.disk import Disk
@@ -25,13 +26,15 @@ class Simulated:
 
     timeout_s = 90.0
 
-    def __init__(self, universe: Universe, *, static: bool) -> None:
+    def __init__(self, universe: Universe, seed: int, *, static: bool) -> None:
         properties = dict(PROPERTIES)
         if static:
             addresses = (f"{node}@{universe.host(f'kafka-{node}').address}:{CONTROLLER_PORT}" for node in NODES)
             properties["controller.quorum.voters"] = ",".join(addresses)
         cluster = SimulatedCluster(universe, brokers=len(NODES), properties=properties)
         self._universe, self._nodes = universe, cluster.nodes
+        for node in cluster.nodes.values():
+            StartWatch(node, seed)
         self.env = universe.host("world").env()
         self.bootstrap_servers = cluster.bootstrap_servers
 
@@ -92,7 +95,7 @@ class Simulated:
 def run(case: Case, seed: int) -> list[str]:
     """Run one accident in a simulation. Return the repairs that it needed, or raise AccidentFailed."""
     universe = Universe(seed, log_level=logging.INFO)
-    deployment = Simulated(universe, static=case.voters == "static")
+    deployment = Simulated(universe, seed, static=case.voters == "static")
     accident = Accident(deployment, case, seed)
     try:
         universe.run(accident.run())

@@ -10,10 +10,12 @@ from contextlib import AbstractContextManager, contextmanager
 from typing import Any
 
 from blumfeld.protocol.batch import RecordBatch
+from blumfeld.storage.causes import StrayCause
 from blumfeld.storage.cleaner import batch_filter, compaction
 from blumfeld.storage.cleaner.cleaned_transactions import CleanedTransactions
 from blumfeld.storage.cleaner.offset_map import OffsetMap
 from blumfeld.storage.directories.managed_log_directory import ManagedLogDirectory
+from blumfeld.storage.directories.quarantine import Quarantine
 from blumfeld.storage.log import removal
 from blumfeld.storage.segment.index import OffsetIndex, TimeIndex
 from blumfeld.storage.segment.log_segment import Segment
@@ -93,6 +95,27 @@ def checkpoint_not_lowered() -> AbstractContextManager[None]:
     return _patched(ManagedLogDirectory, "lower_checkpoints", lambda self, log, offset: None)
 
 
+def start_deletes_segments() -> AbstractContextManager[None]:
+    """Delete the segments that a start removes from a log, instead of moving them to a stray log."""
+    return _patched(Quarantine, "take_files", delete_files)
+
+
+def delete_files(quarantine: Quarantine, paths: list[str]) -> None:
+    for path in filter(quarantine._disk.exists, paths):
+        quarantine._disk.remove(path)
+
+
+def damaged_tail_not_copied() -> AbstractContextManager[None]:
+    """Keep no copy of the committed batches that follow a damaged one."""
+
+    def copy(self: Quarantine, *arguments: Any) -> None:
+        if self._cause is not StrayCause.COMMITTED_DAMAGE:
+            original(self, *arguments)
+
+    original = Quarantine.copy
+    return _patched(Quarantine, "copy", copy)
+
+
 PLANTS: dict[str, Callable[[], AbstractContextManager[None]]] = {
     "skipped fsync": skipped_fsync,
     "offset index off by one": offset_index_off_by_one,
@@ -101,6 +124,8 @@ PLANTS: dict[str, Callable[[], AbstractContextManager[None]]] = {
     "newest value lost": newest_value_lost,
     "leaked file handle": leaked_file_handle,
     "checkpoint not lowered": checkpoint_not_lowered,
+    "start deletes segments": start_deletes_segments,
+    "damaged tail not copied": damaged_tail_not_copied,
 }
 SEEDS = {"lost rename": 152, "newest value lost": 7, "checkpoint not lowered": 26}
 """The first seed to try for the rarer bugs. A change in event order may change which seeds detect them."""

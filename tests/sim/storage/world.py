@@ -14,7 +14,7 @@ from random import Random
 
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.entropy import SeededEntropy
-from blumfeld.env.faulty_disk import FaultyDisk, PowerCut
+from blumfeld.env.faulty_disk import Fault, FaultyDisk, PowerCut
 from blumfeld.protocol.batch import iterate_batches, set_append_time, set_offset_and_epoch
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.records import Record, build_batch, end_transaction_batch
@@ -33,6 +33,7 @@ from blumfeld.storage.log.log_config import LogConfig
 from blumfeld.storage.log.log_validator import Origin
 from blumfeld.storage.log.results import LookupResult, ReadResult
 from blumfeld.storage.log.unified_log import Log
+from tests.sim import start_checks
 from tests.sim.storage import checks
 from tests.sim.storage.checks import Violation, require
 from tests.sim.storage.model import Entry, Line, Model
@@ -87,6 +88,8 @@ class World:
         self.step = 0
         self.random = Random(seed)
         self.look_up_random = Random(seed)
+        self.flip_random = Random(f"flips {seed}")
+        self.full_disk_faults: list[Fault] = []
         self.clock = ManualClock()
         self.disk = FaultyDisk(seed, cold=0.1, clock=self.clock)
         self.config = self._draw_config()
@@ -197,8 +200,11 @@ class World:
         self.cold_look_ups.clear()
         crashed = end == self.disk.crash
         lossless = not crashed and self.log.log_dir.error is None
+        before, is_durable = None, False
         while True:
             end()
+            if before is None or (end == self.disk.crash and not is_durable):  # A power cut loses unsynced batches.
+                before, is_durable = self._before_start(), end == self.disk.crash
             try:
                 self.open()
             except PowerCut:
@@ -211,7 +217,17 @@ class World:
                 end, lossless = self.disk.kill, False
                 continue
             break
+        self._after_start(before)
         self._settle(lossless=lossless, crashed=crashed)
+
+    def _before_start(self) -> dict[bytes, str]:
+        self.full_disk_faults = [fault for fault in self.full_disk_faults if not fault.hits]
+        start_checks.check_start_with_flipped_bit(self.disk, [DIRECTORY], self.flip_random, self.clock.time_ms())
+        return start_checks.batches_to_keep(self.disk)
+
+    def _after_start(self, before: dict[bytes, str]) -> None:
+        if not any(fault.hits for fault in self.full_disk_faults):  # A full disk may evict the new stray logs.
+            start_checks.check_kept(before, self.disk)
 
     def _settle(self, *, lossless: bool, crashed: bool) -> None:
         """Check that the recovered log is one of the states that the model allows, and adopt it."""
@@ -305,14 +321,20 @@ class World:
         crashed = self.random.random() < 0.5
         if crashed:
             self.disk.crash()
+        before = self._before_start()
         self.open()
+        self._after_start(before)
         self._settle(lossless=True, crashed=crashed)
 
     def disk_error(self) -> None:
         """Make one of the next disk operations fail."""
         self.counts["disk error"] += 1
         operation = self.random.choice(["append", "write_at", "sync", "rename", "open", "sync_directory"])
-        self.disk.inject(self.random.choice([errno.ENOSPC, errno.EIO]), operation, after=self.random.randrange(5))
+        fault = self.disk.inject(
+            self.random.choice([errno.ENOSPC, errno.EIO]), operation, after=self.random.randrange(5)
+        )
+        if fault.code == errno.ENOSPC:
+            self.full_disk_faults.append(fault)
 
     # Appends
     def _records(self) -> list[Record]:

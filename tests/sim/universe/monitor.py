@@ -10,6 +10,7 @@ from functools import partial
 from random import Random
 from typing import TYPE_CHECKING
 
+from tests.sim.start_checks import StartWatch
 from tests.sim.universe.coordinator_checks import CoordinatorChecks
 from tests.sim.universe.history import Partition, Violation
 from tests.sim.universe.metadata_checks import MetadataChecks
@@ -35,6 +36,7 @@ class Monitor:
         self.coordinators = CoordinatorChecks(self.replicas)
         for node in world.cluster.nodes.values():
             node.host.after_turn = partial(self._check, node)
+            StartWatch(node, world.seed)
 
     def committed_value(self, topic_partition: Partition, offset: int) -> bytes | None:
         """Return the value of the committed record at an offset, or None."""

@@ -15,6 +15,7 @@ from blumfeld.coordinator.runtime.coordinator_runtime import CoordinatorRuntime
 from blumfeld.coordinator.runtime.replica_log import ReplicaLog
 from blumfeld.protocol.batch import RecordBatch
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.storage.directories.quarantine import Quarantine
 from blumfeld.storage.log import append, truncation
 from blumfeld.storage.producer_state.state_manager import ProducerStates
 
@@ -94,6 +95,11 @@ def accept_commits_of_zombie_members(patch: Patcher) -> None:
     patch.setattr(Offsets, "_validate_commit", lambda self, request, version: ErrorCode.NONE)
 
 
+def truncate_without_a_copy(patch: Patcher) -> None:
+    """Keep no copy of the batches that recovery cuts off a segment."""
+    patch.setattr(Quarantine, "copy", lambda *arguments: None)
+
+
 PLANTS: dict[Callable[[Patcher], None], int] = {
     acknowledge_before_replication: 1,
     respond_before_commit: 0,
@@ -104,5 +110,6 @@ PLANTS: dict[Callable[[Patcher], None], int] = {
     keep_producer_state_after_truncation: 0,
     forget_votes: 0,
     accept_commits_of_zombie_members: 0,
+    truncate_without_a_copy: 0,
 }
 """Each planted bug and the first seed that detects it. A change in event order may change these seeds."""
