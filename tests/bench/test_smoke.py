@@ -48,6 +48,7 @@ def test_broker_benchmark_fills_every_row(capsys: pytest.CaptureFixture[str], mo
     assert all(found.values())
 
 
+@pytest.mark.slow
 def test_topics_benchmark_fills_every_row(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(topics, "SETTLE_S", 0.05)
     assert topics.main(["--alone", "--topics", "10", "--rounds", "1", "--watch", "0.05"]) == 0
@@ -127,6 +128,7 @@ def test_transactions_benchmark_fills_every_row(capsys: pytest.CaptureFixture[st
     assert all(found.values())
 
 
+@pytest.mark.slow
 def test_rebalance_benchmark_fills_every_row(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -197,6 +197,7 @@ def test_deleting_several_topics_reports_the_missing_ones(shell: Shell, kafka: K
     assert not {first, second} & set(kafka.topics())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["describe", "consume", "topics delete"])
 def test_unknown_topic_error_suggests_similar_names(shell: Shell, kafka: Kafka, command: str) -> None:
     topic = kafka.topic()

@@ -106,6 +106,7 @@ def test_active_group_cannot_be_reset_or_deleted(shell: Shell, kafka: Kafka, rea
     assert kafka.committed(group) == {(topic, 0): 2}
 
 
+@pytest.mark.slow
 def test_invalid_option_combinations_are_rejected(shell: Shell, kafka: Kafka, read: tuple[str, str]) -> None:
     group, topic = read
     for options, message in (

@@ -47,6 +47,7 @@ def test_a_plan_changes_nothing_until_it_is_executed(three: Shell) -> None:
     assert consumed(three, "planned") == sorted(VALUES)
 
 
+@pytest.mark.slow
 def test_the_replication_factor_goes_up_and_down(three: Shell) -> None:
     create(three, "factor", "1", 3)
     plan = three.json("reassign", "-t", "factor", "--replication-factor", "3", "--execute")

@@ -28,6 +28,7 @@ def test_partitions_of_every_leader_are_reached_through_any_broker(cluster: Clus
     assert found == set(range(6))
 
 
+@pytest.mark.slow
 def test_client_survives_the_death_of_its_bootstrap_broker(cluster: Cluster) -> None:
     door = cluster.brokers[2]
     topic = put_leader_on(cluster, 1)

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import pytest
+
 from bench.steady import SteadyProducer
 from blumfeld.testing import Cluster
 from tests.cluster_e2e.helpers import assert_exact, elect_preferred_leaders, leader, put_leader_on, wait_for_isr
 from tests.waiting import wait_until
 
 
+@pytest.mark.slow
 def test_preferred_election_restores_the_preferred_leader(cluster: Cluster) -> None:
     topic = put_leader_on(cluster, 2)
     wait_for_isr(cluster, topic)

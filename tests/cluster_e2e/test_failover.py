@@ -98,6 +98,7 @@ def test_controlled_shutdown_is_quick_and_loses_no_records(
     assert_exact(cluster, topic, producer)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("choose", VICTIMS_WITH_FULL_MARKS)
 def test_briefly_paused_broker_loses_no_records(cluster: Cluster, choose: Callable[[Cluster], tuple[int, str]]) -> None:
     victim, topic = choose(cluster)

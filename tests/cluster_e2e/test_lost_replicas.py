@@ -97,6 +97,7 @@ def test_an_unclean_election_brings_back_the_intact_part_of_the_only_replica(tmp
         assert all(value in saved.read_bytes() for value in VALUES[20:])
 
 
+@pytest.mark.slow
 def test_a_follower_that_is_stuck_on_a_corrupt_batch_names_the_file_and_the_fix(tmp_path: Path) -> None:
     with Cluster(3, data=tmp_path, timeout_s=90) as cluster:
         kafka = cluster.kafka

@@ -102,6 +102,7 @@ async def test_groups_of_every_type_are_listed_and_described(surfer: Surfer, kaf
     assert (await surfer.get("/groups/group")).status == 400
 
 
+@pytest.mark.slow
 async def test_offsets_are_reset_as_previewed_and_the_group_is_deleted(surfer: Surfer, kafka: Kafka) -> None:
     servers, group = kafka.bootstrap_servers, unique_name("a group, <b>said</b> so")
     topic, other = kafka.topic(partitions=2), kafka.topic()

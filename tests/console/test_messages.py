@@ -73,6 +73,7 @@ async def test_records_are_listed_newest_first_or_from_a_chosen_position(surfer:
     assert values(found) == [each for each in newest if not set("123") & set(each)]
 
 
+@pytest.mark.slow
 @simulated(brokers=1)
 async def test_search_needs_few_round_trips_and_keeps_its_order(world: World) -> None:
     env = world.universe.host("console").env()
@@ -145,6 +146,7 @@ async def test_live_tail_returns_new_records(surfer: Surfer, kafka: Kafka) -> No
         assert values(page) == new[::-1]
 
 
+@pytest.mark.slow
 async def test_hostile_records_are_escaped_and_exported_intact(surfer: Surfer, kafka: Kafka, tmp_path: Path) -> None:
     name, copy = kafka.topic(), kafka.topic()
     kafka.produce_messages(name, list(HOSTILE.values()))
@@ -204,6 +206,7 @@ async def test_large_records_are_truncated_on_pages_but_downloaded_whole(surfer:
     assert kafka.consume(name, offset=2)[0].value == noise
 
 
+@pytest.mark.slow
 async def test_download_contains_the_search_results(surfer: Surfer, kafka: Kafka) -> None:
     name = kafka.topic(partitions=2)
     for number in range(300):
@@ -245,6 +248,7 @@ async def test_full_download_fails_instead_of_skipping_a_partition(
     assert len((await surfer.get(f"{everything}&partition=2")).html.splitlines()) == 1
 
 
+@pytest.mark.slow
 async def test_record_can_be_produced_and_resent(surfer: Surfer, kafka: Kafka) -> None:
     name = kafka.topic(partitions=2)
     form = await surfer.get(f"/topics/{name}/messages/new")

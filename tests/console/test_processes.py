@@ -79,6 +79,7 @@ def test_console_starts_restarts_on_the_same_port_and_stops_with_the_broker(tmp_
         get(url)
 
 
+@pytest.mark.slow
 def test_console_of_a_secured_cluster_requires_a_password(tmp_path: Path) -> None:
     options = ("--user", "alice:secret", "--acl", "alice --consumer --topic x --group y", "--port", "0")
     refused = blumfeld("up", *options, "--console")

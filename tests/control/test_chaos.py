@@ -110,6 +110,7 @@ def test_a_fault_of_the_test_takes_precedence(cluster: Cluster) -> None:
     assert faults == []
 
 
+@pytest.mark.slow
 def test_the_leader_really_moves_in_a_secured_cluster() -> None:
     with Cluster(brokers=3, user="alice:secret") as three:
         topic = three.kafka.topic()

@@ -56,6 +56,7 @@ def test_newer_features_are_rejected(kafka):
             raw.ask(MetadataRequest(topics=[]), 13)
 
 
+@pytest.mark.slow
 def test_cluster_as_version_3_0_replicates_and_serves_transactions():
     with Cluster(3, as_version="3.0", config={"min.insync.replicas": 3}, timeout_s=60) as cluster:
         topic, servers = cluster.kafka.topic("t", partitions=3), cluster.bootstrap_servers

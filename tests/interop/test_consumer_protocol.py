@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 
 from blumfeld.testing import Cluster
@@ -13,6 +14,7 @@ from tests.interop.coordinators import coordinator_of
 from tests.waiting import wait_until
 
 
+@pytest.mark.slow
 def test_members_keep_consuming_after_coordinator_is_killed() -> None:
     with Cluster(3, timeout_s=TIMEOUT_S) as cluster:
         topic, group = cluster.kafka.topic(partitions=PARTITIONS), unique_name("group")

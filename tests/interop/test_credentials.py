@@ -76,6 +76,7 @@ def authentication_error(settings: dict[str, Any]) -> str:
     return wait_until(failures, "authentication fails", details=lambda: errors)[0].str()
 
 
+@pytest.mark.slow
 def test_password_change_affects_only_new_connections(guarded: Broker) -> None:
     topic = guarded.cluster.kafka.topic()
     kind = ScramMechanism.SCRAM_SHA_256
@@ -106,6 +107,7 @@ def certificate(guarded: Broker) -> str:
     return ssl.get_server_certificate((host, int(port)))
 
 
+@pytest.mark.slow
 def test_rotating_certificates_and_passwords_under_load_loses_no_records(guarded: Broker) -> None:
     """One producer and one consumer stay connected; after each rotation, a new producer uses the new password."""
     topic, kind, shown = guarded.cluster.kafka.topic(), ScramMechanism.SCRAM_SHA_512, {certificate(guarded)}

@@ -158,6 +158,7 @@ def test_new_member_resumes_from_committed_offset(client: Client, topic: str, gr
     second.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", GROUP_CLIENTS, ids=lambda kind: kind.name)
 def test_offsets_and_groups_survive_broker_restart(kind: type[Client], tmp_path: Path) -> None:
     with Cluster(data=tmp_path / "data", timeout_s=TIMEOUT_S) as cluster:

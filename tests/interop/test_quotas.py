@@ -149,6 +149,7 @@ def test_controller_mutation_quota_rejects_topic_creation(broker: Cluster, limit
     free.close()
 
 
+@pytest.mark.slow
 def test_quotas_survive_restart_and_stop_applying_when_removed(tmp_path: Path) -> None:
     with Cluster(data=tmp_path) as cluster:
 

@@ -119,6 +119,7 @@ def test_second_instance_fences_the_first(kafka: Kafka, start: Start) -> None:
     assert read_with_confluent(kafka.bootstrap_servers, topic, committed=True) == [b"heir's"]
 
 
+@pytest.mark.slow
 def test_read_committed_stops_at_open_and_skips_aborted_transactions(kafka: Kafka, start: Start) -> None:
     servers, name = kafka.bootstrap_servers, unique_name("app")
     topic = kafka.topic(name)

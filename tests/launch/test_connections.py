@@ -132,6 +132,7 @@ def churn_connections(cluster: Cluster, count: int) -> None:
             channel.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("count", "most_bytes"), [(2_000, 4 << 20), pytest.param(10_000, 12 << 20, marks=pytest.mark.full)]
 )

@@ -71,6 +71,7 @@ def test_directory_of_another_cluster_or_node_is_rejected(tmp_path: Path, name: 
     assert_serves(data, tmp_path, b"kept")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("part", ["", "1", "1/__cluster_metadata-0"])
 def test_read_only_directory_is_rejected(tmp_path: Path, part: str) -> None:
     data = create_data_directory(tmp_path)
@@ -212,6 +213,7 @@ def test_failed_log_directory_goes_offline_and_others_keep_serving(tmp_path: Pat
             assert len(broker.kafka.consume("t")) >= acknowledged + 2
 
 
+@pytest.mark.slow
 def test_unwritable_log_directory_starts_offline_and_others_serve(tmp_path: Path) -> None:
     arguments = two_directories(tmp_path, tmp_path / "second")
     with running(tmp_path, *arguments) as broker:
@@ -228,6 +230,7 @@ def test_unwritable_log_directory_starts_offline_and_others_serve(tmp_path: Path
         assert [record.value for record in broker.kafka.consume("t")] == [b"kept"] * 4
 
 
+@pytest.mark.slow
 def test_voter_with_separate_metadata_dir_survives_offline_first_log_dir(tmp_path: Path) -> None:
     arguments = [*two_directories(tmp_path, tmp_path / "second"), "--set", f"metadata.log.dir={tmp_path}/metadata"]
     first = tmp_path / "first"

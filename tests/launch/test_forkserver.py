@@ -101,6 +101,7 @@ def test_fork_server_survives_a_request_abandoned_before_the_fork(tmp_path: Path
     server.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_master", [False, pytest.param(True, marks=needs_pidfd)])
 def test_brokers_and_their_files_are_cleaned_up_when_the_owner_is_killed(has_master: bool) -> None:
     """This must hold for paused brokers, for an owner that has forked, and for a pytest-xdist worker."""

@@ -94,6 +94,7 @@ def test_segment_files_get_half_of_the_open_file_limit(limit: int | None, files:
     )
 
 
+@pytest.mark.slow
 def test_connections_leave_descriptors_for_the_logs(tmp_path: Path) -> None:
     """With too many clients, every partition stays writable and no log directory goes offline."""
     resource = pytest.importorskip("resource")

@@ -35,6 +35,7 @@ def authenticate(port: int, user: str, password: str) -> int:
         return int(raw.ask(SaslAuthenticateRequest(auth_bytes=f"\0{user}\0{password}".encode()), 1).error_code)
 
 
+@pytest.mark.slow
 def test_bitnami_properties_file_with_password_from_a_config_provider(services: Services, tmp_path: Path) -> None:
     port, controller = services.port(), services.port()
     placeholder = "${env:SAM_PASSWORD}"

@@ -84,6 +84,7 @@ def apache_settings(directory: Path) -> tuple[dict[str, str], dict[str, str]]:
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("image", [bitnami_settings, confluent_settings, apache_settings])
 def test_nodes_and_clients_authenticate(services: Services, tmp_path: Path, image: object) -> None:
     nodes, client = image(tmp_path)  # type: ignore[operator]

@@ -227,6 +227,7 @@ class BrokenStream(io.StringIO):
         raise BrokenPipeError
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("signals")
 def test_broken_stderr_does_not_stop_the_children(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     parent = supervisor(tmp_path, monkeypatch, READY_THEN_EXITS, PRINTS_LINES)

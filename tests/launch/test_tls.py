@@ -133,6 +133,7 @@ def blumfeld(served: TlsBroker, tmp_path: Path, *arguments: str, **properties: s
     return subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
 
 
+@pytest.mark.slow
 def test_commands_connect_over_tls_and_explain_handshake_failures(served: TlsBroker, tmp_path: Path) -> None:
     topic = served.broker.kafka.topic()
     listed = blumfeld(served, tmp_path, "topics", "--json")
@@ -161,6 +162,7 @@ def serial_number(address: str, certificates: Certificates) -> Any:
         return (connection.getpeercert() or {})["serialNumber"]
 
 
+@pytest.mark.slow
 def test_dynamic_certificate_change_persists_and_keeps_connections_open(tmp_path: Path) -> None:
     certificates = Certificates(tmp_path)
     address = f"127.0.0.1:{free_port('127.0.0.1')}"
@@ -187,6 +189,7 @@ def test_dynamic_certificate_change_persists_and_keeps_connections_open(tmp_path
         assert serial_number(address, certificates) == second
 
 
+@pytest.mark.slow
 def test_missing_key_store_fails_the_start(tmp_path: Path) -> None:
     listeners = ("--set", "listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0")
     assert "ssl.keystore.location has no value (default)" in failed_start_output(*listeners)

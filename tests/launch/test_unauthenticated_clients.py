@@ -73,6 +73,7 @@ def test_control_port_rejects_a_wrong_secret_before_reading_the_body(guarded: Se
         assert b" 403 " in connection.recv(4096)
 
 
+@pytest.mark.slow
 def test_sasl_listener_that_cannot_be_secured_fails_the_start() -> None:
     for protocol, properties, message in (
         ("SASL_PLAINTEXT", {}, "GSSAPI (Kerberos) is not"),

@@ -43,6 +43,7 @@ def test_an_invalid_user_line_is_named_without_its_password(tmp_path: Path) -> N
     assert "hush" not in str(raised.value)
 
 
+@pytest.mark.slow
 def test_only_the_users_of_the_file_can_authenticate(tmp_path: Path) -> None:
     file = tmp_path / "users"
     file.write_bytes(b"")

@@ -31,6 +31,7 @@ def test_every_broker_knows_the_initial_topics_when_ready() -> None:
         assert kafka.topics() == ["orders"]
 
 
+@pytest.mark.slow
 def test_invalid_entries_are_logged_and_valid_topics_are_created(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

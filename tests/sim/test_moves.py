@@ -17,6 +17,7 @@ def test_move_invariants_hold_and_required_events_occur(first: int) -> None:
         assert occurrences[what] >= CHUNK * 0.05, f"{what} occurred in too few seeds: {occurrences}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", PLANTS)
 def test_planted_bug_is_detected(name: str) -> None:
     assert find(name) is not None

@@ -25,6 +25,7 @@ def test_raft_invariants_hold_and_every_fault_occurs() -> None:
         assert share >= 0.05, f"{what}: in {share:.1%} of seeds only"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("plant", PLANTS, ids=lambda plant: plant.__name__)
 def test_planted_bug_is_detected_within_1000_seeds(plant: Callable[[Patcher], None]) -> None:
     assert find_plant(plant) is not None

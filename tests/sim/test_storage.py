@@ -21,6 +21,7 @@ def test_storage_invariants_hold_and_required_events_occur(first: int) -> None:
         assert occurrences[what] >= _CHUNK * 0.05, f"{what} occurred in too few seeds: {occurrences}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", PLANTS)
 def test_planted_bug_is_detected(name: str) -> None:
     found = find(name)

@@ -89,6 +89,7 @@ def test_plugin_coexists_with_another_that_uses_the_same_names(
     assert "2 passed" in run(tmp_path, *loaded, "--kafka", neighbour=NEIGHBOUR, test_suite=text)
 
 
+@pytest.mark.slow
 def test_a_conftest_may_name_the_plugin_and_override_its_broker(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -346,6 +347,7 @@ def test_kafka_keep_leaves_the_cluster_of_a_failed_test_running(tmp_path: Path) 
     assert "add -n 0" in run(tmp_path, "--kafka-keep", "-n", "2", code=4)
 
 
+@pytest.mark.slow
 def test_ctrl_c_during_start_leaves_no_broker_running(tmp_path: Path) -> None:
     conftest = """
         import os, signal
@@ -413,6 +415,7 @@ def test_plugin_ignores_environment_settings_for_another_broker(tmp_path: Path) 
     assert "1 passed" in run(tmp_path, "-W", "error", "-p", "no:asyncio", conftest=conftest, test_suite=text)
 
 
+@pytest.mark.slow
 def test_killed_or_paused_broker_is_restored_for_the_next_test(tmp_path: Path) -> None:
     text = """
         def test_kill(kafka):
@@ -428,6 +431,7 @@ def test_killed_or_paused_broker_is_restored_for_the_next_test(tmp_path: Path) -
     assert "3 passed" in run(tmp_path, test_suite=text)
 
 
+@pytest.mark.slow
 def test_project_modules_may_shadow_standard_library_names(tmp_path: Path) -> None:
     """The broker process starts in the working directory of the tests but must not import from it."""
     names = ("asyncio", "click", "logging", "queue", "secrets", "struct")
@@ -443,6 +447,7 @@ def test_project_modules_may_shadow_standard_library_names(tmp_path: Path) -> No
     assert "1 passed" in run(tmp_path, test_suite=text)
 
 
+@pytest.mark.slow
 def test_only_the_tests_own_topics_are_deleted_from_an_external_cluster(
     kafka_broker: Cluster, kafka: Kafka, tmp_path: Path
 ) -> None:
@@ -476,6 +481,7 @@ def test_only_the_tests_own_topics_are_deleted_from_an_external_cluster(
     assert {before, others} <= set(kafka.topics())
 
 
+@pytest.mark.slow
 def test_unreachable_external_cluster_is_reported_without_a_traceback(tmp_path: Path) -> None:
     servers = f"127.0.0.1:{free_port('127.0.0.1')}"
     said = run(tmp_path, "--kafka", servers, code=1, test_suite="def test_it(kafka): pass")

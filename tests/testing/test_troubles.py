@@ -73,6 +73,7 @@ class Idempotent:
         return self.told
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cut", [Cluster.cut, by_http.cut])
 def test_cut_link_causes_not_enough_replicas_and_heals_without_loss(three: Cluster, cut: Any) -> None:
     leader, follower = no_controllers(three)
@@ -173,6 +174,7 @@ def test_full_disk_returns_a_storage_error_to_the_producer(three: Cluster) -> No
     assert [record.value for record in three.kafka.consume(orders)] == [b"a tea"]
 
 
+@pytest.mark.slow
 def test_disk_failure_moves_leadership_to_another_broker(three: Cluster) -> None:
     orders = topic_on(three, 1, 2)
     waiter = Idempotent(three)

@@ -41,6 +41,7 @@ def test_command_gets_a_broker_that_stops_when_it_exits() -> None:
         socket.create_connection((host, int(port)), TIMEOUT_S)
 
 
+@pytest.mark.slow
 def test_command_gets_client_config_files_for_a_secured_cluster() -> None:
     inside = f"{sys.executable} -m blumfeld topics create orders --json && cat $BLUMFELD_CLIENT_LIBRDKAFKA"
     done = blumfeld("run", "--brokers", "2", "--user", "alice:secret", "sh", "-c", inside)

@@ -48,6 +48,7 @@ sys.exit(10 + count)
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "options",
     [[], ["--brokers", "3"], pytest.param(["--brokers", "3", "--restart"], marks=pytest.mark.full)],
@@ -64,6 +65,7 @@ def test_a_secured_single_broker_has_a_secret_and_cannot_be_killed() -> None:
     assert "cannot stop or restart a single broker with TLS, authentication or a console" in done.stderr
 
 
+@pytest.mark.slow
 def test_a_failed_command_shows_the_faults_and_the_seed(tmp_path: Path) -> None:
     done = blumfeld("run", "--chaos", "5", "--data", str(tmp_path), sys.executable, "-c", PRELUDE + LOSE_A_RESPONSE)
     assert done.returncode == 12, done.stderr
@@ -77,6 +79,7 @@ def test_the_command_is_not_taken_as_the_seed() -> None:
     assert "put -- before the command" in done.stderr
 
 
+@pytest.mark.slow
 def test_pytest_reports_the_second_broker_and_inherits_the_seed(tmp_path: Path) -> None:
     (tmp_path / "test_one.py").write_text(
         "import os\n"

@@ -17,6 +17,7 @@ from tests.schemas.samples import ORDERS, SAMPLES
 FIRST, SECOND = (json.dumps(order, ensure_ascii=False) for order in ORDERS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["AVRO", *(pytest.param(n, marks=pytest.mark.full) for n in ("PROTOBUF", "JSON"))])
 def test_round_trip(shell: Shell, kafka: Kafka, registry: RegistryClient, name: str):
     topic, copy, option = kafka.topic(), kafka.topic(), f"--registry={registry.url}"

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import pytest
+
 from blumfeld.testing import Kafka, unique_name
 from tests.cli.commands.completions import completions
 from tests.cli.shell import Shell, in_terminal
 
 
+@pytest.mark.slow
 def test_transaction_that_blocks_a_group_is_listed_and_aborted(shell: Shell, kafka: Kafka) -> None:
     topic, group, name = kafka.topic(), unique_name("group"), unique_name("orders")
     transaction = kafka.transaction(name)

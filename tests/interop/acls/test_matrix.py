@@ -30,6 +30,7 @@ def test_every_row_has_a_recorded_response() -> None:
     assert set(recorded()) == {row.name for row in ROWS}
 
 
+@pytest.mark.slow
 def test_authorization_results_match_apache_kafka() -> None:
     port = free_port(HOST)
     listeners = {

@@ -1,6 +1,6 @@
 """Tests that every message round-trips in every version and that independent codecs produce the same bytes.
 
-If Java is installed, bytes, field names and values are also compared with Apache Kafka's own classes.
+In the interop tier, bytes, field names and values are also compared with Apache Kafka's own classes.
 """
 
 from __future__ import annotations
@@ -24,19 +24,14 @@ ORACLES: tuple[Oracle, ...] = (Kio(), KafkaPython())
 
 
 @pytest.fixture(scope="module")
-def kafka() -> Iterator[Kafka | None]:
-    """Yield the Kafka oracle, or None without Java, in which case the last test is reported as skipped."""
-    try:
-        kafka = Kafka(require_java())
-    except pytest.skip.Exception:
-        yield None
-        return
+def kafka() -> Iterator[Kafka]:
+    kafka = Kafka(require_java())
     yield kafka
     kafka.close()
 
 
 @pytest.mark.parametrize("subject", all_versions(), ids=str)
-def test_message_round_trips_and_matches_every_oracle(kafka: Kafka | None, subject: Versioned) -> None:
+def test_message_round_trips_and_matches_the_python_codecs(subject: Versioned) -> None:
     oracles = [oracle for oracle in ORACLES if oracle.has(subject)]
 
     @sized
@@ -48,8 +43,6 @@ def test_message_round_trips_and_matches_every_oracle(kafka: Kafka | None, subje
         assert decoded == message
         assert decoded.encode(subject.version) == encoded
         assert b"".join(decoded.encode_parts(subject.version)) == encoded
-        if kafka is not None:
-            compare(kafka, subject, message, encoded)
         if oracles:
             bare = without_unknown_tags(decoded).encode(subject.version)
             for oracle in oracles:
@@ -58,13 +51,22 @@ def test_message_round_trips_and_matches_every_oracle(kafka: Kafka | None, subje
     survives()
 
 
-def compare(kafka: Kafka, subject: Versioned, message: Message, encoded: bytes) -> None:
-    result = kafka.ask(subject, encoded)
-    if result is None:
-        assert str(subject) in NEWER_THAN_THE_JARS
-        return
-    assert result.data == encoded
-    assert disagreements(message, subject.version, result.fields) == []
+@pytest.mark.java
+@pytest.mark.parametrize("subject", all_versions(), ids=str)
+def test_message_matches_apache_kafka(kafka: Kafka, subject: Versioned) -> None:
+    @sized
+    @given(st.data())
+    def matches(data: st.DataObject) -> None:
+        message = data.draw(messages(subject))
+        encoded = message.encode(subject.version)
+        result = kafka.ask(subject, encoded)
+        if result is None:
+            assert str(subject) in NEWER_THAN_THE_JARS
+            return
+        assert result.data == encoded
+        assert disagreements(message, subject.version, result.fields) == []
+
+    matches()
 
 
 def without_unknown_tags(message: Message) -> Message:
@@ -85,9 +87,7 @@ def _drop_unknown_tags(value: object) -> None:
 
 
 @pytest.mark.java
-def test_apache_kafka_oracle_is_available(kafka: Kafka | None) -> None:
-    require_java()
-    assert kafka is not None
+def test_apache_kafka_oracle_is_available(kafka: Kafka) -> None:
     result = kafka.ask(Versioned(MetadataRequest, 0), bytes.fromhex("00000001 0001 61"))
     assert result is not None
     assert result.fields == {"topics": [{"name": "a"}]}
