@@ -190,14 +190,14 @@ class ReassignmentPlan:
         # A move can complete before the cancellation arrives, so its target is a valid result too.
         await wait_for_metadata(self._cluster, {key: (move.source, move.target) for key, move in self.moves.items()})
 
-    async def set_throttle(self, bytes_per_s: int) -> None:
-        await set_throttle(self._cluster, {**self._layout.in_progress, **self.moves}, bytes_per_s)
+    async def set_throttle(self, bytes_per_s: int, *, unmarked: bool = False) -> None:
+        await set_throttle(self._cluster, {**self._layout.in_progress, **self.moves}, bytes_per_s, unmarked=unmarked)
 
-    async def remove_throttle(self, *, is_required: bool = True) -> None:
+    async def remove_throttle(self, *, is_required: bool = True, unmarked: bool = False) -> None:
         """Remove the throttles that this or an earlier reassignment of the selected topics set, and print them.
 
         Moving replicas needs no access to configs. A failure is therefore only a warning, unless `is_required` is true
-        or a part of a throttle has been removed.
+        or a part of a throttle has been removed. `unmarked` includes throttles that look like those of other tools.
         """
         topics = sorted({key.topic for key in (*self._layout.in_progress, *self._layout.partitions)})
         has_removed = False
@@ -208,7 +208,7 @@ class ReassignmentPlan:
             _print_removed(removed)
 
         try:
-            if await remove_throttle(self._cluster, topics, report):
+            if await remove_throttle(self._cluster, topics, report, unmarked=unmarked):
                 click.echo(
                     "The brokers keep their throttle rates while another reassignment is in progress. Run `blumfeld"
                     " reassign --wait` to wait for it and then remove them.",

@@ -112,3 +112,12 @@ def test_the_throttle_of_kafkas_tool_is_removed(shell):
         shell("brokers", "alter", broker, *options(rates))
     assert len(report(shell, "reassign", "--wait")) == 6
     assert throttles(shell) == {3: rates}
+
+
+def test_a_new_reassignment_keeps_a_standing_throttle_that_looks_like_that_of_kafkas_tool(shell):
+    lists, rate = {LEADERS: "0:1", FOLLOWERS: "0:2"}, {LEADER_RATE: "5000000"}
+    shell("topics", "alter", "orders", *options(lists))
+    shell("brokers", "alter", "1", *options(rate))
+    assert report(shell, "reassign", "-t", "orders", "--replicas", "1,2", "--execute") == []
+    shell("reassign", "-t", "orders", "--replicas", "1,2,3", "--throttle", "10M", "--execute")
+    assert throttles(shell) == {"orders": lists, 1: rate}

@@ -126,7 +126,7 @@ async def command(
         report("Cancelled: the partitions keep their original replicas.")
     elif wait:
         if throttle is not None:
-            await plan.set_throttle(throttle)
+            await plan.set_throttle(throttle, unmarked=True)
         await plan.wait(timeout_s)
         report("Reassignment complete.")
     elif execute:
@@ -139,7 +139,7 @@ async def command(
     elif not show_list:
         report("Nothing was changed. Add --execute to apply this plan.")
     if cancel or wait or (execute and not (no_wait and plan.moves)):
-        await plan.remove_throttle(is_required=throttle is not None)
+        await plan.remove_throttle(is_required=throttle is not None, unmarked=cancel or wait)
     if skipped:
         text = (
             f"Skipped {len(skipped)} offline partition(s), such as {skipped[0]}: they have no leader to copy from."

@@ -11,7 +11,7 @@ all of these values:
 
 `kafka-reassign-partitions` and earlier releases leave no such marks. Their lists are recognized by their shape: they
 name a partition's old replicas as leaders and only its new replicas as followers. Their rates are those of the brokers
-in these lists.
+in these lists. A standing throttle can have that shape too, so this applies only if the caller passes `unmarked`.
 """
 
 from __future__ import annotations
@@ -68,7 +68,9 @@ class _Rate(NamedTuple):
     notes: list[str]
 
 
-async def set_throttle(cluster: ClusterClient, moves: Mapping[TopicPartition, Move], bytes_per_s: int) -> None:
+async def set_throttle(
+    cluster: ClusterClient, moves: Mapping[TopicPartition, Move], bytes_per_s: int, *, unmarked: bool = False
+) -> None:
     """Throttle the replication traffic of the reassignments in `moves` to `bytes_per_s` on each broker.
 
     This replaces the entries of earlier reassignments in each affected topic's config. `moves` must therefore also
@@ -78,10 +80,10 @@ async def set_throttle(cluster: ClusterClient, moves: Mapping[TopicPartition, Mo
     if not copying:
         return
     configs, topics = Configs(cluster), by_topic(copying)
-    lists = await _read_lists(configs, topics)
+    lists = await _read_lists(configs, topics, unmarked)
     if unreadable := topics.keys() - lists.keys():
         await configs.describe(ConfigResourceType.TOPIC, min(unreadable))  # raises the reason
-        lists = await _read_lists(configs, topics)
+        lists = await _read_lists(configs, topics, unmarked)
     involved = {broker for move in copying.values() for broker in (*move.source, *move.target)}
     for broker, rates in (await _read_rates(cluster, lists.values())).items():
         if broker in involved:
@@ -104,7 +106,9 @@ async def set_throttle(cluster: ClusterClient, moves: Mapping[TopicPartition, Mo
             await configs.change(ConfigResourceType.TOPIC, topic, values)
 
 
-async def remove_throttle(cluster: ClusterClient, topics: Iterable[str], report: Callable[[Removed], None]) -> bool:
+async def remove_throttle(
+    cluster: ClusterClient, topics: Iterable[str], report: Callable[[Removed], None], *, unmarked: bool = False
+) -> bool:
     """Remove what reassignments have throttled from `topics` and from all running brokers, and report each change.
 
     A topic keeps its throttle while it is being reassigned. The brokers keep theirs while any reassignment is in
@@ -112,7 +116,7 @@ async def remove_throttle(cluster: ClusterClient, topics: Iterable[str], report:
     """
     configs = Configs(cluster)
     moving = by_topic(await list_reassignments(cluster))
-    lists = await _read_lists(configs, (topic for topic in topics if topic not in moving))
+    lists = await _read_lists(configs, (topic for topic in topics if topic not in moving), unmarked)
     for topic, found in lists.items():
         changes = {name: ",".join(each.standing) or None for name, each in found.items() if each.reassigned}
         try:
@@ -138,15 +142,17 @@ async def remove_throttle(cluster: ClusterClient, topics: Iterable[str], report:
     return False
 
 
-async def _read_lists(configs: Configs, topics: Iterable[str]) -> dict[str, dict[str, _ReplicaList]]:
+async def _read_lists(configs: Configs, topics: Iterable[str], unmarked: bool) -> dict[str, dict[str, _ReplicaList]]:
     """Return both lists of throttled replicas of each topic that the client can describe."""
-    return {topic: _parse_lists(values) for topic, values in (await configs.describe_topics(topics, _LISTS)).items()}
+    described = await configs.describe_topics(topics, _LISTS)
+    return {topic: _parse_lists(values, unmarked) for topic, values in described.items()}
 
 
-def _parse_lists(values: Mapping[str, str | None]) -> dict[str, _ReplicaList]:
+def _parse_lists(values: Mapping[str, str | None], unmarked: bool) -> dict[str, _ReplicaList]:
     senders, receivers = (re.findall(r"[^,\s]+", values.get(name) or "") for name in _LISTS)
     has_reassignment_shape = (
-        bool(receivers)
+        unmarked
+        and bool(receivers)
         and {_ALL, _END}.isdisjoint([*senders, *receivers])
         and set(senders).isdisjoint(receivers)
         and {entry.partition(":")[0] for entry in receivers} <= {entry.partition(":")[0] for entry in senders}
