@@ -121,3 +121,13 @@ def test_a_new_reassignment_keeps_a_standing_throttle_that_looks_like_that_of_ka
     assert report(shell, "reassign", "-t", "orders", "--replicas", "1,2", "--execute") == []
     shell("reassign", "-t", "orders", "--replicas", "1,2,3", "--throttle", "10M", "--execute")
     assert throttles(shell) == {"orders": lists, 1: rate}
+
+
+def test_a_standing_rate_is_restored_after_kafkas_tool_has_overwritten_the_throttle(shell):
+    shell("brokers", "alter", "1", "-c", f"{LEADER_RATE}=5000000")
+    move_unattended(shell, "orders")
+    shell("topics", "alter", "orders", *options({LEADERS: "0:1", FOLLOWERS: "0:2"}))
+    for broker in "12":
+        shell("brokers", "alter", broker, *options(dict.fromkeys((LEADER_RATE, FOLLOWER_RATE), "1000")))
+    shell("reassign", "--wait")
+    assert throttles(shell) == {1: {LEADER_RATE: "5000000"}}

@@ -186,8 +186,9 @@ async def _read_rates(
 def _parse_rate(values: Mapping[str, str | None], side: str, is_from_another_tool: bool) -> _Rate:
     value = (values.get(_RATES[side]) or "").strip() or None
     notes = [note for name in values if (note := re.fullmatch(_NOTE_PATTERN, name)) and note[1] == side]
-    standing = None if is_from_another_tool and not notes else value
+    standing = None if is_from_another_tool else value
     for note in notes:
-        if note[2] == value:  # Any other rate was set after the note was written, and stays.
+        # Any other rate was set after the note was written. It stays, unless it belongs to another tool's reassignment.
+        if note[2] == value or (value and is_from_another_tool):
             standing = None if note[3] == _NO_RATE else note[3]
     return _Rate(value, standing, [note[0] for note in notes])
