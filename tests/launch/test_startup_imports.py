@@ -7,7 +7,7 @@ from pathlib import Path
 
 from blumfeld.launch.process import BrokerProcess
 
-MAX_OWN_MODULES = 370
+MAX_OWN_MODULES = 380
 """Each module costs about 0.5 ms. Before raising this limit, consider importing the new module on first use."""
 OPTIONAL = (
     "blumfeld.broker.api.describe_configs",

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator
 from typing import Any, cast
+from unittest.mock import Mock
 
 import pytest
 
@@ -29,7 +30,7 @@ async def test_isr_check_runs_again_after_a_failure(monkeypatch: pytest.MonkeyPa
     env = Env.in_memory()
     config = Config([Layer("test", {"replica.lag.time.max.ms": "10"})])
     unused = cast(Any, None)
-    plane = DataPlane(env, config, 1, unused, Purgatory(env.clock), unused, "PLAINTEXT")
+    plane = DataPlane(env, config, 1, Mock(), Purgatory(env.clock), unused, "PLAINTEXT")
     monkeypatch.setattr(plane.replicas, "shrink_isrs_steps", fail)
     list(plane.start_steps())
     await until(lambda: iterations >= 2)
