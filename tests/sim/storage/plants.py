@@ -127,7 +127,7 @@ PLANTS: dict[str, Callable[[], AbstractContextManager[None]]] = {
     "start deletes segments": start_deletes_segments,
     "damaged tail not copied": damaged_tail_not_copied,
 }
-SEEDS = {"lost rename": 152, "newest value lost": 7, "checkpoint not lowered": 26}
+SEEDS = {"lost rename": 84, "newest value lost": 5, "checkpoint not lowered": 111}
 """The first seed to try for the rarer bugs. A change in event order may change which seeds detect them."""
 
 

@@ -102,7 +102,7 @@ def truncate_without_a_copy(patch: Patcher) -> None:
 
 PLANTS: dict[Callable[[Patcher], None], int] = {
     acknowledge_before_replication: 1,
-    respond_before_commit: 0,
+    respond_before_commit: 1,
     coordinate_without_loading: 0,
     read_above_high_watermark: 0,
     forget_producers_with_the_leader: 1,
@@ -110,6 +110,6 @@ PLANTS: dict[Callable[[Patcher], None], int] = {
     keep_producer_state_after_truncation: 0,
     forget_votes: 0,
     accept_commits_of_zombie_members: 0,
-    truncate_without_a_copy: 0,
+    truncate_without_a_copy: 1,
 }
 """Each planted bug and the first seed that detects it. A change in event order may change these seeds."""
