@@ -6,6 +6,8 @@ Invariant: unless the cause is in `UNSYNCED`, a file or byte range is durable in
 from __future__ import annotations
 
 import logging
+from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import partial
 from itertools import count
 from typing import TYPE_CHECKING, Self
@@ -28,7 +30,8 @@ _logger = logging.getLogger("blumfeld.storage.strays")
 class Quarantine:
     """A context manager that collects records in one stray log, which it creates on first use and reports on exit.
 
-    If the log directory keeps no stray logs, the records are dropped. All methods may raise OSError.
+    If the log directory keeps no stray logs, the records are dropped. So are records with an `UNSYNCED` cause that do
+    not fit on the disk, which would delete their stray log anyway. All methods may raise OSError.
     """
 
     def __init__(
@@ -37,6 +40,7 @@ class Quarantine:
         self._log_dir, self._key, self._cause, self._topic_id = log_dir, key, cause, topic_id
         self._disk, self._strays = log_dir.disk, log_dir.strays
         self._sync = cause not in UNSYNCED
+        self._keeps = log_dir.keeps_strays
         self._path = ""
 
     @classmethod
@@ -71,7 +75,7 @@ class Quarantine:
     def take_files(self, paths: list[str]) -> None:
         """Take those of the closed files that exist. Files without records are deleted."""
         for path in filter(self._disk.exists, paths):
-            if self._log_dir.keeps_strays and path.endswith(strays.RECORD_SUFFIXES) and self._disk.size(path):
+            if self._keeps and path.endswith(strays.RECORD_SUFFIXES) and self._disk.size(path):
                 self._disk.rename(path, self._target(path))
                 self._sync_names()
             else:
@@ -81,8 +85,12 @@ class Quarantine:
         """Take a segment that other threads may still read. Its indexes are deleted after file.delete.delay.ms."""
         log_dir = self._log_dir
         segment.close_handles()
-        target = self._target(segment.data.path) if log_dir.keeps_strays and segment.size else None
-        cause = DeletionCause.NO_RECORDS if log_dir.keeps_strays else DeletionCause.IN_MEMORY
+        target = None
+        if self._keeps and segment.size:
+            with self._dropping_if_full():
+                target = self._target(segment.data.path)
+        dropped = DeletionCause.EXPIRED if log_dir.keeps_strays else DeletionCause.IN_MEMORY
+        cause = DeletionCause.NO_RECORDS if self._keeps else dropped
         for path in segment.rename("", DELETED, data_path=target):
             if path != target:
                 log_dir.schedule_deletion(path, log_dir.clock.time_ms() + segment.config.file_delete_delay_ms, cause)
@@ -93,9 +101,26 @@ class Quarantine:
 
         Runs of zeros take no space, because a preallocated segment can end with a gigabyte of them.
         """
+        if self._keeps:
+            with self._dropping_if_full():
+                self._copy(segment, start, end, name)
+
+    @contextmanager
+    def _dropping_if_full(self) -> Iterator[None]:
+        try:
+            yield
+        except OSError as error:
+            if self._cause not in UNSYNCED or error.errno not in strays.DISK_FULL:
+                raise
+            message = "Removing records of %s-%d because %s. The disk is too full to keep them in a stray log"
+            _logger.warning(message, *self._key, self._cause.value)
+            self._strays.abandon(self._path)
+            self._keeps, self._path = False, ""
+
+    def _copy(self, segment: Segment, start: int, end: int, name: str) -> None:
         file = None
         try:
-            for position in range(start, end, CHUNK_BYTES) if self._log_dir.keeps_strays else ():
+            for position in range(start, end, CHUNK_BYTES):
                 chunk = bytes(segment.data.use().read_at(position, min(CHUNK_BYTES, end - position)))
                 if chunk.count(0) < len(chunk):
                     file = file or self._disk.open(self._target(name), create=True)

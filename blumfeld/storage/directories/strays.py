@@ -167,6 +167,11 @@ class ExpiringStrays:
             else:
                 return
 
+    def abandon(self, path: str) -> None:
+        """Delete an unfinished stray log that would expire, because it has filled the disk."""
+        assert expiry_ms(path) is not None, f"{path} is permanent"
+        self._delete(path, logging.WARNING, "the disk is full")
+
     def _delete(self, path: str, level: int, reason: str) -> None:
         with self._deleting:
             try:
