@@ -6,6 +6,7 @@ until the caller accepts the loss or removes the log.
 
 from __future__ import annotations
 
+import errno
 import logging
 from collections.abc import Mapping
 from contextlib import suppress
@@ -93,12 +94,16 @@ class DamagedLogs:
     def close_altered(self, error: SegmentAltered) -> bool:
         """Close a log whose segment file another program has changed, and mark the partition as damaged.
 
-        Return False if the log is not the partition's current log, or no longer is.
+        Return False if the log is not the partition's current log, or no longer is. If the whole log directory
+        has disappeared, for example because it was unmounted, take it offline instead and return False.
         """
         log, log_dir = error.log, error.log.log_dir
         assert isinstance(log_dir, ManagedLogDirectory)
         key = (log.topic, log.partition)
         if self._manager.get(*key) is not log:
+            return False
+        if not self._disk.exists(path := f"{log_dir.path}/{checkpoint.META_PROPERTIES}"):
+            log_dir.fail(OSError(errno.ENOENT, "No such file or directory", path), f"checking {log.topic_partition}")
             return False
         _logger.error(
             "%s. %s has lost records from offset %d on. Exclude %s from tools such as logrotate: its .log files hold "

@@ -8,6 +8,7 @@ Invariant: the broker's own truncations, renames and deletions are never reporte
 from __future__ import annotations
 
 from collections.abc import Iterable
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from blumfeld.protocol.batch import HEADER_SIZE
@@ -21,12 +22,22 @@ if TYPE_CHECKING:
 
 def check(log: Log, segment: Segment) -> None:
     """Raise `SegmentAltered` if a segment's file is not the one that the log wrote, and OSError if the disk fails."""
-    if log.log_dir.disk_is_memory or _find_change(segment) is None:
-        return
+    with suppress(OSError):  # Without the lock, a concurrent deletion can cause any error, such as ESTALE on NFS.
+        if log.log_dir.disk_is_memory or _find_change(segment) is None:
+            return
     with log.files_lock:
         change = None if log.deleted or segment not in log.segments else _find_change(segment)
     if change is not None:
-        raise SegmentAltered(f"Another program has changed {segment.data.path}: {change}", log, segment.base_offset)
+        raise _altered(log, segment, change)
+
+
+def classify(log: Log, error: OSError) -> OSError:
+    """Return `SegmentAltered` if an append or read failed because the active segment was deleted, or else `error`."""
+    if isinstance(error, FileNotFoundError) and log.is_on_disk:
+        for segment in log.segments[-1:]:
+            if not log.log_dir.disk.exists(segment.data.path):
+                return _altered(log, segment, "the file was deleted")
+    return error
 
 
 def check_all(segments: Iterable[tuple[Log, Segment]]) -> None:
@@ -38,6 +49,10 @@ def check_all(segments: Iterable[tuple[Log, Segment]]) -> None:
         except OSError as error:
             if error.errno not in TOO_MANY_OPEN_FILES:  # Otherwise the next retention run repeats the check.
                 log.log_dir.fail(error, f"checking {segment.data.path}")
+
+
+def _altered(log: Log, segment: Segment, change: str) -> SegmentAltered:
+    return SegmentAltered(f"Another program has changed {segment.data.path}: {change}", log, segment.base_offset)
 
 
 def _find_change(segment: Segment) -> str | None:

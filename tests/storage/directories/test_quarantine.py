@@ -200,3 +200,20 @@ def test_a_full_disk_deletes_an_old_stray_log_for_a_new_one(harness):
     harness.disk.inject(errno.ENOSPC, "write_at", "-stray")
     newer = diverge(harness, log)
     assert (paths(harness), log.offline) == ([newer], False)
+
+
+@pytest.mark.parametrize("operation", ["make_directories", "write_at"])
+@pytest.mark.parametrize("is_committed", [False, True])
+def test_a_copy_that_does_not_fit_stops_only_the_truncation_of_committed_records(harness, operation, is_committed):
+    """A follower could otherwise never rejoin, for the sake of a copy that a nearly full disk does not keep."""
+    log = filled(harness, 9 if is_committed else 0)
+    harness.disk.inject(errno.ENOSPC, operation, "-stray")
+    if is_committed:
+        before = batches_to_keep(harness.disk)
+        with pytest.raises(OSError, match="No space"):
+            log.truncate_to(4)
+        check_kept(before, harness.disk)
+    else:
+        log.truncate_to(4)
+        assert all_offsets(log) == [0, 1, 2, 3]
+    assert log.offline == is_committed

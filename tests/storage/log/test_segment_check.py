@@ -1,13 +1,16 @@
 """Retention checks, flushes and rolls notice when another program has changed a segment file."""
 
+import errno
 import os
 import shutil
 from pathlib import Path
 
 import pytest
 
-from blumfeld.env.disk import RealDisk
+from blumfeld.env.disk import RealDisk, RealFile
+from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.errors import CorruptLog, IncompleteLog
+from tests.storage.builders import sized_batch
 from tests.storage.manager_harness import ID_A, ID_B, MINUTE_MS, LogManagerHarness, ManualExecutor, all_offsets, fill
 
 
@@ -101,3 +104,45 @@ def test_changes_by_the_broker_are_not_reported(harness, caplog, preallocate):
     harness.advance()
     assert [log.topic for log in harness.manager.logs()] == ["a", "b", "d", "empty"]
     assert "Another program" not in caplog.text
+
+
+@pytest.mark.parametrize("access", ["append", "read"])
+def test_deleted_segment_that_is_not_open_leaves_the_directory_online(harness, access):
+    log, *others = [filled(harness), filled(harness, "u", ID_B), filled(harness, "v", ID_B)]
+    log.active.close_handles()
+    os.remove(log.active.data.path)
+    if access == "append":
+        now_ms = harness.clock.time_ms()
+        result = log.append_as_leader(bytes(sized_batch(1000, timestamp=now_ms)), 1, now_ms=now_ms)
+    else:
+        result = log.read(0, 1 << 20)
+    assert result.error is ErrorCode.KAFKA_STORAGE_ERROR
+    harness.advance()
+    assert list(harness.manager.logs()) == others
+    assert isinstance(harness.manager.damaged.damage_of("t", 0), IncompleteLog)
+
+
+def test_unmounted_directory_goes_offline_and_is_not_written(harness):
+    """A partition's only replica would otherwise continue with an empty log in the mount point."""
+    log_dir = filled(harness).log_dir
+    harness.advance(MINUTE_MS)
+    os.rename(log_dir.path, f"{log_dir.path}.unmounted")
+    os.mkdir(log_dir.path)
+    harness.advance(5 * MINUTE_MS)
+    harness.advance()
+    assert log_dir.offline
+    assert os.listdir(log_dir.path) == []
+
+
+def test_error_from_a_concurrent_deletion_is_not_reported(harness, monkeypatch):
+    """NFS reports a stale handle, and Windows a denied access, for a file that the broker has just removed."""
+    log = filled(harness)
+
+    def delete_and_fail(file, path):
+        harness.manager.delete("t", 0)
+        raise OSError(errno.ESTALE, "Stale file handle", path)
+
+    monkeypatch.setattr(RealFile, "size_at", delete_and_fail)
+    harness.advance(5 * MINUTE_MS)
+    assert log.deleted
+    assert not log.log_dir.offline
