@@ -14,6 +14,7 @@ import pytest
 from blumfeld.cli.session import show
 from blumfeld.testing import Kafka
 from tests.cli.shell import TIMEOUT_S, Shell, Terminal, commit, environment, in_terminal
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="needs pseudo-terminals")
 
@@ -126,13 +127,14 @@ def test_redirected_consume_output_contains_no_progress_bar(shell: Shell, kafka:
 
 def test_ctrl_c_stops_make_run_without_an_error(tmp_path: Path) -> None:
     ready = tmp_path / "ready.json"
-    make = ["make", "-C", str(ROOT), "-o", "venv", "run", f"BIN={tmp_path}", f"ARGS=--port 0 --ready-file {ready}"]
+    installed = ["-o", ".venv/.installed", "-o", ".venv/.installed-broker"]
+    make = ["make", "-C", str(ROOT), *installed, "run", f"BIN={tmp_path}", f"ARGS=--port 0 --ready-file {ready}"]
     (tmp_path / "blumfeld").write_text(f'#!/bin/sh\nexec {sys.executable} -m blumfeld "$@"\n')
     (tmp_path / "blumfeld").chmod(0o755)
     clean = {name: value for name, value in environment().items() if not name.startswith("MAKE")}
     with Terminal(make, clean) as terminal:
         terminal.read_until(lambda: "bootstrap" in terminal.text)
-        assert ready.exists()
+        wait_until(ready.exists)  # The broker writes this file after the banner.
         terminal.type(CTRL_C)
         assert terminal.wait() == 0, terminal.text
         assert "Interrupt" not in terminal.text
