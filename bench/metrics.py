@@ -22,7 +22,7 @@ from blumfeld.broker.middleware.request_metrics import RequestMetrics, RequestSt
 from blumfeld.broker.middleware.topic_metrics import Meter
 from blumfeld.broker.network.connection import Connection
 from blumfeld.config.kafka_config import load
-from blumfeld.launch import interpreter
+from blumfeld.launch.node_process import interpreter
 from blumfeld.node.plan import Plan
 from blumfeld.node.server import Node
 from blumfeld.protocol.frame import encode_request

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError
 from blumfeld.env.environment import Env
-from blumfeld.launch.open_files import raise_open_files
+from blumfeld.launch.node_process.open_files import raise_open_files
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.fetch import FetchRequest, FetchResponse
 from blumfeld.rpc.node_client import LinkError

@@ -27,7 +27,7 @@ from blumfeld.env.clock import SystemClock
 from blumfeld.env.disk import Disk, RealDisk
 from blumfeld.env.entropy import SystemEntropy
 from blumfeld.env.memory_disk import MemoryDisk
-from blumfeld.launch.interpreter import shorten_switch_interval
+from blumfeld.launch.node_process.interpreter import shorten_switch_interval
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.storage.log.log_config import LogConfig
 from blumfeld.storage.log.unified_log import Log

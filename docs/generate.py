@@ -284,7 +284,8 @@ def package_blocks(package: ModuleType, *, also: tuple[str, ...] = ()) -> Iterat
         for member in public_members(definition)
         for name in re.findall(r"\w+", ast.unparse(member.returns))
     }
-    for path in sorted(Path(str(package.__file__)).parent.glob("*.py")):
+    directory = Path(str(package.__file__)).parent
+    for path in sorted([*directory.glob("*.py"), *directory.glob("faults/*.py"), *directory.glob("helpers/*.py")]):
         for node in parse(path).body:
             if isinstance(node, ast.ClassDef) and (node.name in returned or node.name in also):
                 definitions.setdefault(node.name, node)
@@ -333,7 +334,7 @@ def type_alias_blocks() -> Iterator[str]:
     aliases = [
         f"{ast.unparse(node.target)} = {ast.unparse(node.value)}"
         for name in ("arguments.py", "matching.py")
-        for node in parse(Path(testing.__file__).with_name(name)).body
+        for node in parse(Path(testing.__file__).parent / "helpers" / name).body
         if isinstance(node, ast.AnnAssign) and ast.unparse(node.annotation) == "TypeAlias"
     ]
     yield "## Argument types"

@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 
 from bench.bytecode import keep_bytecode
-from blumfeld.launch.process import BrokerProcess
+from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.node.plan import PLAN_FILE, Plan
 
 STOP_TIMEOUT_S = 30.0

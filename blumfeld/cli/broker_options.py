@@ -132,7 +132,7 @@ def check_removals(
     Raises:
         UsageError: A setting or the config file is both given and removed, or `--unset` has a value.
     """
-    from blumfeld.launch.kept_settings import NO_FILE
+    from blumfeld.launch.settings.saved_settings import NO_FILE
 
     if no_config and config_file is not None:
         raise click.UsageError("--config and --no-config cannot be used together")

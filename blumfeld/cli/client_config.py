@@ -58,7 +58,7 @@ def read_client_config(path: str) -> dict[str, str]:
     """Read a client properties file and resolve its config providers. Raises ValueError."""
     from blumfeld.cli.librdkafka_config import parse_librdkafka_file, to_java_names
     from blumfeld.config.properties import parse_properties
-    from blumfeld.launch.providers import resolve_providers
+    from blumfeld.launch.settings.providers import resolve_providers
     from blumfeld.launch.text_files import read_text_file
 
     try:

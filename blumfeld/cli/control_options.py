@@ -16,9 +16,9 @@ from typing import Any, TypeAlias
 
 import click
 
+from blumfeld.launch.cluster_control.client import Control, ControlRefused
 from blumfeld.launch.healthcheck import READY_FILE
 from blumfeld.node.ready_file import DATA_READY_FILE, Ready
-from blumfeld.testing.control_client import Control, ControlRefused
 
 Controls: TypeAlias = dict[int, Control]
 """The control port clients of a cluster, by node ID."""

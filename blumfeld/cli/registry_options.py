@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import click
 from click.core import ParameterSource
 
-from blumfeld.launch.registry_environment import CA_FILE, CERT_FILE, OWN_URL, USER_INFO
-from blumfeld.launch.registry_environment import URL as SHARED_URL
+from blumfeld.launch.processes.registry_environment import CA_FILE, CERT_FILE, OWN_URL, USER_INFO
+from blumfeld.launch.processes.registry_environment import URL as SHARED_URL
 
 if TYPE_CHECKING:
     from blumfeld.schemas.registry_client import RegistryClient

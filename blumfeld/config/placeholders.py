@@ -1,6 +1,6 @@
 """The syntax of config provider placeholders: `${provider:key}` and `${provider:path:key}` (KIP-421).
 
-`launch/providers.py` resolves them. This module decides which unresolved ones are errors, and does no I/O.
+`launch/settings/providers.py` resolves them. This module decides which unresolved ones are errors, and does no I/O.
 
 Invariant: in a known static property or a sensitive dynamic config, a placeholder is never accepted as literal text if
 it makes up a whole password, or if its provider has a conventional name such as `env` or `file` (`USUAL_NAMES`).

@@ -13,10 +13,10 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
-    from blumfeld.launch.console import ConsoleProcess
-    from blumfeld.launch.kept_settings import SavedSettings
-    from blumfeld.launch.registry import RegistryProcess
+    from blumfeld.launch.processes.console import ConsoleProcess
+    from blumfeld.launch.processes.registry import RegistryProcess
     from blumfeld.launch.seed.seed_file import Seed
+    from blumfeld.launch.settings.saved_settings import SavedSettings
     from blumfeld.node.cluster_security import ClusterSecurity
     from blumfeld.node.ready_file import Ready
 
@@ -45,7 +45,7 @@ class Services(NamedTuple):
         if self.security is not None:
             ready = replace(ready, clients=self.security.client_files)
         if self.registry is not None:
-            from blumfeld.launch.registry import POLL_S
+            from blumfeld.launch.processes.registry import POLL_S
 
             self.registry.start(ready.bootstrap_servers)
             while not is_stopping() and not self.registry.is_ready():  # noqa: ASYNC110  the signal is a file

@@ -20,17 +20,17 @@ if TYPE_CHECKING:
     from blumfeld.client.errors import ClientError as ClientError
     from blumfeld.client.errors import NoBroker as NoBroker
     from blumfeld.client.errors import RequestFailed as RequestFailed
-    from blumfeld.launch.process import StartFailed as StartFailed
+    from blumfeld.launch.cluster_control.client import ControlError as ControlError
+    from blumfeld.launch.cluster_control.client import ControlRefused as ControlRefused
+    from blumfeld.launch.processes.broker import StartFailed as StartFailed
     from blumfeld.protocol.errors import ErrorCode as ErrorCode
     from blumfeld.schemas.registry_client import RegistryError as RegistryError
-    from blumfeld.testing.arguments import Message as Message
     from blumfeld.testing.clients import Clients as Clients
     from blumfeld.testing.cluster import BrokerHandle as BrokerHandle
     from blumfeld.testing.cluster import Cluster as Cluster
-    from blumfeld.testing.control_client import ControlError as ControlError
-    from blumfeld.testing.control_client import ControlRefused as ControlRefused
+    from blumfeld.testing.helpers.arguments import Message as Message
+    from blumfeld.testing.helpers.names import unique_name as unique_name
     from blumfeld.testing.kafka import Kafka as Kafka
-    from blumfeld.testing.names import unique_name as unique_name
     from blumfeld.testing.registry import DecodedRecord as DecodedRecord
     from blumfeld.testing.registry import SchemaRegistry as SchemaRegistry
     from blumfeld.testing.transactions import OpenTransaction as OpenTransaction
@@ -41,20 +41,20 @@ _MODULES = {
     "Clients": "blumfeld.testing.clients",
     "Cluster": "blumfeld.testing.cluster",
     "Consumed": "blumfeld.client.consumer.consumer",
-    "ControlError": "blumfeld.testing.control_client",
-    "ControlRefused": "blumfeld.testing.control_client",
+    "ControlError": "blumfeld.launch.cluster_control.client",
+    "ControlRefused": "blumfeld.launch.cluster_control.client",
     "DecodedRecord": "blumfeld.testing.registry",
     "ErrorCode": "blumfeld.protocol.errors",
     "Kafka": "blumfeld.testing.kafka",
-    "Message": "blumfeld.testing.arguments",
+    "Message": "blumfeld.testing.helpers.arguments",
     "NoBroker": "blumfeld.client.errors",
     "OpenTransaction": "blumfeld.testing.transactions",
     "RegistryError": "blumfeld.schemas.registry_client",
     "RequestFailed": "blumfeld.client.errors",
     "SchemaRegistry": "blumfeld.testing.registry",
-    "StartFailed": "blumfeld.launch.process",
+    "StartFailed": "blumfeld.launch.processes.broker",
     "Transaction": "blumfeld.client.admin.transactions",
-    "unique_name": "blumfeld.testing.names",
+    "unique_name": "blumfeld.testing.helpers.names",
 }
 
 __all__ = [

@@ -14,8 +14,8 @@ from blumfeld.client import waiting
 from blumfeld.client.consumer.blocked import blocked_records
 from blumfeld.client.errors import RequestFailed
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.testing.matching import Matcher
-from blumfeld.testing.polling import poll
+from blumfeld.testing.helpers.matching import Matcher
+from blumfeld.testing.helpers.polling import poll
 
 if TYPE_CHECKING:
     from blumfeld.client.consumer.consumer import Consumed

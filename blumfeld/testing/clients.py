@@ -10,11 +10,11 @@ import runpy
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from blumfeld.testing import arguments
+from blumfeld.testing.helpers import arguments
 
 if TYPE_CHECKING:
     from blumfeld.node.cluster_security import ClusterSecurity
-    from blumfeld.testing.arguments import Seconds
+    from blumfeld.testing.helpers.arguments import Seconds
 
 
 class Clients:

@@ -15,33 +15,40 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.config.tables.own import as_version_setting
-from blumfeld.launch.kept_settings import CONTROL_PORT, NO_SETTINGS, SavedSettings, of_cluster, remaining_overrides
-from blumfeld.launch.planning import StartOptions, inherited_settings, plan_cluster, saved_plan
-from blumfeld.launch.process import BrokerProcess, StartFailed
-from blumfeld.launch.proxy_bypass import loopback_bypass
+from blumfeld.launch.processes.broker import BrokerProcess, StartFailed
+from blumfeld.launch.processes.proxy_bypass import loopback_bypass
+from blumfeld.launch.settings.planning import StartOptions, inherited_settings, plan_cluster, saved_plan
+from blumfeld.launch.settings.saved_settings import (
+    CONTROL_PORT,
+    NO_SETTINGS,
+    SavedSettings,
+    of_cluster,
+    remaining_overrides,
+)
 from blumfeld.node.plan import PLAN_FILE, Plan, PlanError, has_security_files
-from blumfeld.testing import arguments, broker_events
-from blumfeld.testing.arguments import Configs, Seconds
 from blumfeld.testing.clients import Clients
 from blumfeld.testing.environment import environment_of
+from blumfeld.testing.faults import broker_events
+from blumfeld.testing.helpers import arguments
+from blumfeld.testing.helpers.arguments import Configs, Seconds
+from blumfeld.testing.helpers.names import unique_name
 from blumfeld.testing.kafka import DEFAULT_TIMEOUT_S, Kafka
-from blumfeld.testing.names import unique_name
 
 if TYPE_CHECKING:
-    from blumfeld.launch.registry import RegistryProcess
+    from blumfeld.launch.cluster_control.client import Control
+    from blumfeld.launch.cluster_control.port import ClusterPort
+    from blumfeld.launch.processes.registry import RegistryProcess
     from blumfeld.launch.security.certificates import Fault as TlsFault
     from blumfeld.launch.security.token_issuer import Issuer
     from blumfeld.launch.seed.seed_file import Seed, SeedSource
     from blumfeld.node.cluster_security import ClusterSecurity
     from blumfeld.node.ready_file import ReadyBroker
-    from blumfeld.testing.clock import Clock
-    from blumfeld.testing.cluster_port import ClusterPort
-    from blumfeld.testing.control_client import Control
-    from blumfeld.testing.disk import Disk
-    from blumfeld.testing.faults import Fault
+    from blumfeld.testing.faults.clock import Clock
+    from blumfeld.testing.faults.disk import Disk
+    from blumfeld.testing.faults.request_faults import Fault
+    from blumfeld.testing.faults.request_log import Request
+    from blumfeld.testing.faults.undo import UndoHandle
     from blumfeld.testing.registry import SchemaRegistry
-    from blumfeld.testing.requests import Request
-    from blumfeld.testing.undoing import UndoHandle
 
 START_TIMEOUT_S = 60.0
 DAY_S = 86_400.0
@@ -138,7 +145,7 @@ class BrokerHandle:
     @property
     def control(self) -> Control:
         """The client for this broker's control port."""
-        from blumfeld.testing.control_client import Control
+        from blumfeld.launch.cluster_control.client import Control
 
         self._ready_broker()
         return Control(self._control, f"broker {self.id}", lambda: self.is_paused)
@@ -152,7 +159,7 @@ class BrokerHandle:
     @property
     def disk(self) -> Disk:
         """The broker's disk, for injecting disk-full and disk-failure faults."""
-        from blumfeld.testing.disk import Disk
+        from blumfeld.testing.faults.disk import Disk
 
         return Disk(self)
 
@@ -431,8 +438,8 @@ class Cluster:
             StartFailed: If the registry does not become ready.
         """
         if self._registry is None:
-            from blumfeld.launch.console import HOST
-            from blumfeld.launch.registry import RegistryProcess
+            from blumfeld.launch.processes.console import HOST
+            from blumfeld.launch.processes.registry import RegistryProcess
             from blumfeld.node.errors import StartError
             from blumfeld.testing.registry import SchemaRegistry
 
@@ -608,8 +615,8 @@ class Cluster:
         Other programs can call this API. The port is opened on first use, and the URL stays the same until `stop`.
         """
         if self._control_port is None:
-            from blumfeld.testing.cluster_port import ClusterPort
-            from blumfeld.testing.control_client import ControlError
+            from blumfeld.launch.cluster_control.client import ControlError
+            from blumfeld.launch.cluster_control.port import ClusterPort
 
             brokers = list(self._started().values())
             urls = [url for broker in brokers if (url := broker.control.url) is not None]
@@ -647,7 +654,7 @@ class Cluster:
         Raises:
             ControlError: If the arguments are invalid or a broker's control port is unavailable.
         """
-        from blumfeld.testing.faults import add
+        from blumfeld.testing.faults.request_faults import add
 
         return add(self, api, broker, what)
 
@@ -657,7 +664,7 @@ class Cluster:
         Each dictionary holds the fault's settings, its `id`, its `broker`, and the number of requests affected
         (`done`).
         """
-        from blumfeld.testing.faults import list_faults
+        from blumfeld.testing.faults.request_faults import list_faults
 
         return list_faults(self)
 
@@ -669,7 +676,7 @@ class Cluster:
         Raises:
             ControlError: If a broker is stopped or paused, or the cluster has no active controller.
         """
-        from blumfeld.testing.cluster_state import reset
+        from blumfeld.launch.cluster_control.snapshots import reset
 
         reset(self._controls())
         self._refresh_registry()
@@ -689,7 +696,7 @@ class Cluster:
         Raises:
             ControlError: If a broker is stopped or paused.
         """
-        from blumfeld.testing.cluster_state import save
+        from blumfeld.launch.cluster_control.snapshots import save
 
         save(self._controls(), name)
         return name
@@ -705,7 +712,7 @@ class Cluster:
         Raises:
             ControlError: If a broker does not have the snapshot, or is stopped or paused.
         """
-        from blumfeld.testing.cluster_state import restore
+        from blumfeld.launch.cluster_control.snapshots import restore
 
         restore(self._controls(), name)
         self._refresh_registry()
@@ -716,7 +723,7 @@ class Cluster:
     @property
     def clock(self) -> Clock:
         """The brokers' clock, which a test can freeze and advance."""
-        from blumfeld.testing.clock import Clock
+        from blumfeld.testing.faults.clock import Clock
 
         return Clock(self)
 
@@ -736,14 +743,14 @@ class Cluster:
         Raises:
             ControlError: If an API name is unknown or a broker's control port is unavailable.
         """
-        from blumfeld.testing.requests import list_requests
+        from blumfeld.testing.faults.request_log import list_requests
 
         self._logs_requests = True
         return list_requests(self, client_id=client_id, api=api, topic=topic)
 
     def clear_requests(self) -> None:
         """Clear the request log, and start logging requests if logging is not yet active."""
-        from blumfeld.testing.requests import clear_requests
+        from blumfeld.testing.faults.request_log import clear_requests
 
         self._logs_requests = True
         clear_requests(self)
@@ -765,9 +772,9 @@ class Cluster:
         Raises:
             ControlError: If either broker is stopped or paused.
         """
-        from blumfeld.testing import troubles
+        from blumfeld.testing.faults import cluster_faults
 
-        return troubles.cut(self, one, other, one_way=one_way)
+        return cluster_faults.cut(self, one, other, one_way=one_way)
 
     def isolate(self, broker: int) -> UndoHandle:
         """Partition one broker from all other brokers, as `cut` does for a pair.
@@ -781,9 +788,9 @@ class Cluster:
         Raises:
             ControlError: If the broker is stopped, or any broker is paused.
         """
-        from blumfeld.testing import troubles
+        from blumfeld.testing.faults import cluster_faults
 
-        return troubles.isolate(self, broker)
+        return cluster_faults.isolate(self, broker)
 
     def delay(self, one: int, other: int, seconds: Seconds) -> UndoHandle:
         """Delay every request between two brokers, in both directions.
@@ -799,9 +806,9 @@ class Cluster:
         Raises:
             ControlError: If the delay is not positive, or either broker is stopped or paused.
         """
-        from blumfeld.testing import troubles
+        from blumfeld.testing.faults import cluster_faults
 
-        return troubles.delay(self, one, other, seconds)
+        return cluster_faults.delay(self, one, other, seconds)
 
     def hold_isr(self, topic: str, partition: int, isr: Sequence[int]) -> UndoHandle:
         """Shrink a partition's ISR to the given brokers and keep the other replicas out of sync.
@@ -817,9 +824,9 @@ class Cluster:
         Raises:
             ControlError: If `isr` omits the leader or the controller does not shrink the ISR in time.
         """
-        from blumfeld.testing import troubles
+        from blumfeld.testing.faults import cluster_faults
 
-        return troubles.hold_isr(self, topic, partition, isr)
+        return cluster_faults.hold_isr(self, topic, partition, isr)
 
     def move_leader(self, topic: str, partition: int = 0, *, to: int) -> UndoHandle:
         """Move a partition's leadership to another in-sync replica temporarily.
@@ -835,15 +842,15 @@ class Cluster:
         Raises:
             ClientError: If the topic does not exist or the election fails.
         """
-        from blumfeld.testing import troubles
+        from blumfeld.testing.faults import cluster_faults
 
-        return troubles.move_leader(self, topic, partition, to)
+        return cluster_faults.move_leader(self, topic, partition, to)
 
     def cluster_faults(self) -> list[dict[str, Any]]:
         """Return the active link, disk and ISR faults of all running brokers, each with its `id` and `broker`."""
-        from blumfeld.testing import troubles
+        from blumfeld.testing.faults import cluster_faults
 
-        return troubles.list_faults(self)
+        return cluster_faults.list_faults(self)
 
     @property
     def active_controller(self) -> int | None:
@@ -851,9 +858,9 @@ class Cluster:
 
         A majority of the brokers must report the same controller.
         """
-        from blumfeld.testing import troubles
+        from blumfeld.testing.faults import cluster_faults
 
-        return troubles.active_controller(self)
+        return cluster_faults.active_controller(self)
 
     def _started(self) -> dict[int, BrokerHandle]:
         if not self.brokers:

@@ -22,7 +22,7 @@ from blumfeld.config.variables import (
     environment_properties,
     without_node,
 )
-from blumfeld.launch.inputs import with_placeholders_resolved
+from blumfeld.launch.settings.inputs import with_placeholders_resolved
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

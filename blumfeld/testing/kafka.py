@@ -27,10 +27,10 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.registry import SCHEMAS_TOPIC
 from blumfeld.rpc.node_client import LinkError
 from blumfeld.security.client_security import PLAINTEXT_SECURITY, client_security_from_properties
-from blumfeld.testing import arguments
-from blumfeld.testing.arguments import Configs, Headers, Key, Message, Seconds, Timestamp, Value
-from blumfeld.testing.names import unique_name
-from blumfeld.testing.polling import POLL_S, poll
+from blumfeld.testing.helpers import arguments
+from blumfeld.testing.helpers.arguments import Configs, Headers, Key, Message, Seconds, Timestamp, Value
+from blumfeld.testing.helpers.names import unique_name
+from blumfeld.testing.helpers.polling import POLL_S, poll
 
 if TYPE_CHECKING:
     from blumfeld.client.admin.transactions import Transaction
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from blumfeld.launch.seed.seed_file import Seed, SeedSource
     from blumfeld.testing.aio import Aio
     from blumfeld.testing.cluster import Cluster
-    from blumfeld.testing.matching import Expected, ExpectedHeaders
+    from blumfeld.testing.helpers.matching import Expected, ExpectedHeaders
     from blumfeld.testing.registry import DecodedRecord, SchemaRegistry
     from blumfeld.testing.transactions import OpenTransaction
 
@@ -395,7 +395,7 @@ class Kafka:
 
     def _now_ms(self) -> int:
         """Return the default timestamp of records, which follows the brokers' clock if a test has changed it."""
-        from blumfeld.testing.clock import adjusted_time_ms
+        from blumfeld.testing.faults.clock import adjusted_time_ms
 
         return (adjusted_time_ms(self._controlled) if self._controlled else None) or self._env.clock.time_ms()
 
@@ -600,7 +600,7 @@ class Kafka:
         """
         __tracebackhide__ = True
         from blumfeld.testing.assertions import assert_produced
-        from blumfeld.testing.matching import Matcher
+        from blumfeld.testing.helpers.matching import Matcher
 
         times = None if times is None else arguments.count("times", times)
         timeout_s = ASSERTION_TIMEOUT_S if timeout is None else arguments.seconds("timeout", timeout)
@@ -642,7 +642,7 @@ class Kafka:
         """
         __tracebackhide__ = True
         from blumfeld.testing.assertions import assert_not_produced
-        from blumfeld.testing.matching import Matcher
+        from blumfeld.testing.helpers.matching import Matcher
 
         timeout_s = arguments.seconds("timeout", timeout)
         matcher = Matcher(value, key, headers, self._registry)

@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from blumfeld.testing import chaos_plugin, kafka_names, marks, run_notice
-from blumfeld.testing.isolation import Isolation
-from blumfeld.testing.unfired_faults import UnfiredFaults
+from blumfeld.testing.pytest_support import chaos, marks, run_notice, short_names
+from blumfeld.testing.pytest_support.isolation import Isolation
+from blumfeld.testing.pytest_support.unfired_faults import UnfiredFaults
 
 if TYPE_CHECKING:
     from blumfeld.testing.clients import Clients
@@ -44,7 +44,7 @@ OPTIONS: dict[str, dict[str, Any]] = {
             "existing cluster, the default is $SCHEMA_REGISTRY_URL."
         ),
     },
-    "-chaos": chaos_plugin.OPTION,
+    "-chaos": chaos.OPTION,
 }
 """The command-line options, by the suffix that follows `--kafka` or `--blumfeld`."""
 INTERNAL_PACKAGES = frozenset({"blumfeld", "asyncio", "concurrent"})
@@ -60,9 +60,9 @@ ISOLATION = pytest.StashKey[Isolation]()
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
     _import_as_compiled(pluginmanager)
-    _add_options(parser, kafka_names.LONG)
+    _add_options(parser, short_names.LONG)
     if any(str(name).endswith("conftest.py") for name, _ in pluginmanager.list_name_plugin()):
-        _add_options(parser, kafka_names.SHORT)  # the hook below does not run if a conftest loads this plugin
+        _add_options(parser, short_names.SHORT)  # the hook below does not run if a conftest loads this plugin
     for prefix in marks.MARKS:
         parser.addini(
             f"{prefix}_isolation",
@@ -107,9 +107,9 @@ def pytest_configure(config: pytest.Config) -> None:
         raise pytest.UsageError("--kafka-keep cannot pause tests that run in pytest-xdist workers: add -n 0")
     if not hasattr(config.option, "kafka"):
         config.option.kafka = config.option.blumfeld
-    for hooks in (chaos_plugin, run_notice):
+    for hooks in (chaos, run_notice):
         hooks.configure(config, is_external=config.option.blumfeld != BUILTIN)
-    kafka_names.register(config, sys.modules[__name__])
+    short_names.register(config, sys.modules[__name__])
     isolation = config.stash[ISOLATION] = Isolation(config)
     config.pluginmanager.register(isolation, "blumfeld-isolation")
     config.pluginmanager.register(UnfiredFaults(isolation), "blumfeld-unfired-faults")
@@ -138,8 +138,8 @@ def pytest_load_initial_conftests(
     If `--seeds` is given, also restart pytest with a fixed PYTHONHASHSEED. A simulation's seed does not determine the
     iteration order of sets of strings, so the seed alone would not reproduce a run.
     """
-    _add_options(parser, kafka_names.SHORT)
-    if chaos_plugin.separate_paths(args) or "--kafka" in args:  # parse again, to tell values from test paths
+    _add_options(parser, short_names.SHORT)
+    if chaos.separate_paths(args) or "--kafka" in args:  # parse again, to tell values from test paths
         early_config.known_args_namespace = parser.parse_known_args(args, copy(early_config.option))
     needs_fixed_hashes = (
         early_config.known_args_namespace.seeds and os.environ.get("PYTHONHASHSEED", "random") == "random"
@@ -163,8 +163,8 @@ def pytest_itemcollected(item: pytest.Item) -> None:
     """Start preloading the broker's modules in the background once a collected test needs a broker."""
     option = item.config.option
     names = getattr(item, "fixturenames", ())
-    if option.blumfeld == BUILTIN and not option.collectonly and any(map(kafka_names.is_own_fixture, names)):
-        from blumfeld.launch.process import warm_up
+    if option.blumfeld == BUILTIN and not option.collectonly and any(map(short_names.is_own_fixture, names)):
+        from blumfeld.launch.processes.broker import warm_up
 
         warm_up()
 
@@ -180,7 +180,7 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
     report = outcome.get_result()
     used = item.stash.get(USED, None)
     if used is not None and report.failed and call.when == "call":
-        from blumfeld.testing.failure_report import describe
+        from blumfeld.testing.pytest_support.failure_report import describe
 
         report.sections.append(("Kafka state at failure", describe(*used)))
 
@@ -218,10 +218,10 @@ def pytest_exception_interact(node: pytest.Item | pytest.Collector) -> None:
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_teardown(item: pytest.Item) -> None:
     """Remove the test's faults before its fixtures are torn down, and clear the shared clusters' request logs."""
-    undoing = sys.modules.get("blumfeld.testing.undoing")
+    undoing = sys.modules.get("blumfeld.testing.faults.undo")
     if undoing is not None:
         undoing.undo_all()
-    if any(map(kafka_names.is_own_fixture, getattr(item, "fixturenames", ()))):
+    if any(map(short_names.is_own_fixture, getattr(item, "fixturenames", ()))):
         for cluster in item.config.stash.get(SHARED, ()):
             cluster.clear_requests()
 
@@ -244,7 +244,7 @@ def blumfeld_bootstrap_servers(request: pytest.FixtureRequest) -> str:
     option = str(request.config.option.blumfeld)
     if option != BUILTIN:
         return option
-    return str(kafka_names.fixture_value(request, "blumfeld_broker").bootstrap_servers)
+    return str(short_names.fixture_value(request, "blumfeld_broker").bootstrap_servers)
 
 
 @pytest.fixture(scope="session")
@@ -294,7 +294,7 @@ def blumfeld_clients(request: pytest.FixtureRequest, _kafka_of_mark: Cluster | N
 
     if _kafka_of_mark is not None:
         return _kafka_of_mark.clients
-    return Clients(kafka_names.fixture_value(request, "blumfeld_bootstrap_servers"))
+    return Clients(short_names.fixture_value(request, "blumfeld_bootstrap_servers"))
 
 
 @pytest.fixture(scope="session")
@@ -302,7 +302,7 @@ def _kafka_session(request: pytest.FixtureRequest) -> Iterator[Kafka]:
     from blumfeld.client.errors import ClientError
     from blumfeld.testing.kafka import Kafka
 
-    with Kafka(kafka_names.fixture_value(request, "blumfeld_bootstrap_servers")) as kafka:
+    with Kafka(short_names.fixture_value(request, "blumfeld_bootstrap_servers")) as kafka:
         if request.config.option.blumfeld != BUILTIN:
             try:
                 kafka.topics()
@@ -320,11 +320,11 @@ def blumfeld(request: pytest.FixtureRequest, _kafka_of_mark: Cluster | None) -> 
     """
     from blumfeld.client.errors import RequestFailed
     from blumfeld.registry import SCHEMAS_TOPIC
-    from blumfeld.testing import registry_cleanup
+    from blumfeld.testing.pytest_support import registry_cleanup
 
     broker = _kafka_of_mark
     if broker is None and request.config.option.blumfeld == BUILTIN:
-        broker = kafka_names.fixture_value(request, "blumfeld_broker")
+        broker = short_names.fixture_value(request, "blumfeld_broker")
     if broker:
         broker.start()
     found: Kafka = request.getfixturevalue("_kafka_session") if _kafka_of_mark is None else _kafka_of_mark.kafka
@@ -354,10 +354,10 @@ def blumfeld_registry(request: pytest.FixtureRequest) -> Iterator[SchemaRegistry
     The test's changes to the registry are undone afterwards, and schema IDs are not reused. If `--kafka-registry` names
     an external registry, the cleanup only deletes the subjects that this client's `register` method created.
     """
-    from blumfeld.launch import registry_environment as variables
+    from blumfeld.launch.processes import registry_environment as variables
     from blumfeld.testing.registry import SchemaRegistry
 
-    kafka: Kafka = kafka_names.fixture_value(request, "blumfeld")
+    kafka: Kafka = short_names.fixture_value(request, "blumfeld")
     option = request.config.option
     url = option.blumfeld_registry or (os.environ.get(variables.URL) if option.blumfeld != BUILTIN else None)
     if not url:
@@ -397,12 +397,12 @@ def blumfeld_cluster(request: pytest.FixtureRequest) -> Iterator[Callable[..., C
 @pytest.fixture
 def blumfeld_topic(request: pytest.FixtureRequest) -> str:
     """The name of a new single-partition topic, which is deleted after the test."""
-    return str(kafka_names.fixture_value(request, "blumfeld").topic())
+    return str(short_names.fixture_value(request, "blumfeld").topic())
 
 
 @pytest.fixture
 def blumfeld_group() -> str:
     """A unique consumer group ID."""
-    from blumfeld.testing.names import unique_name
+    from blumfeld.testing.helpers.names import unique_name
 
     return unique_name("group")

@@ -14,8 +14,8 @@ from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.schemas.registry_client import RegistryClient, RegistryError
 from blumfeld.schemas.serde import Decoded, Encoder, Serde, guess_schema_type
 from blumfeld.schemas.wire_format import PARTS, read_frame
-from blumfeld.testing import arguments
-from blumfeld.testing.arguments import Message, Seconds
+from blumfeld.testing.helpers import arguments
+from blumfeld.testing.helpers.arguments import Message, Seconds
 
 if TYPE_CHECKING:
     from blumfeld.client.producing import Message as WireMessage

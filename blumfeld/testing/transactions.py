@@ -7,8 +7,8 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.client.errors import ClientError
-from blumfeld.testing import arguments
-from blumfeld.testing.arguments import Headers, Key, Message, Timestamp, Value, to_wire_message
+from blumfeld.testing.helpers import arguments
+from blumfeld.testing.helpers.arguments import Headers, Key, Message, Timestamp, Value, to_wire_message
 
 if TYPE_CHECKING:
     from types import TracebackType

@@ -8,7 +8,7 @@ import pytest
 from confluent_kafka import Consumer, Producer
 
 from blumfeld.testing import Cluster
-from blumfeld.testing.faults import take_unfired
+from blumfeld.testing.faults.request_faults import take_unfired
 
 ACLS = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",

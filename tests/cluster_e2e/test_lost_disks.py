@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from blumfeld.launch.process import BrokerProcess
+from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.node.ports import free_port
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.api_versions import ApiVersionsRequest

@@ -151,7 +151,7 @@ class Surfer:
 async def site_of(servers: str, **options: Any) -> AsyncIterator[str]:
     """Serve a console on a free port and yield its URL. `options` are passed to `Console`."""
     from blumfeld.console.server import serve
-    from blumfeld.launch.console import HOST, open_socket, url_of
+    from blumfeld.launch.processes.console import HOST, open_socket, url_of
 
     listening, stopping = open_socket(HOST, 0), asyncio.Event()
     serving = asyncio.create_task(serve(Surfer(servers, **options).console, listening, stopping))

@@ -11,7 +11,7 @@ from confluent_kafka import Producer
 from blumfeld.console.connections import group_into_clients
 from blumfeld.console.control import Controls, NodeResponses
 from blumfeld.console.pages.clients import load_clients
-from blumfeld.control.fault_injector import FaultInjector
+from blumfeld.control.injection.fault_injector import FaultInjector
 from blumfeld.control.node import BadRequest
 from blumfeld.testing import Cluster, Kafka, unique_name
 from tests.console.surfer import Surfer

@@ -10,7 +10,7 @@ from blumfeld.console.active_faults import _from_cluster_fault, _from_request_fa
 from blumfeld.console.control import Controls
 from blumfeld.env.environment import Env
 from blumfeld.testing import Cluster, Kafka
-from blumfeld.testing.faults import take_unfired
+from blumfeld.testing.faults.request_faults import take_unfired
 from tests.console.surfer import Surfer
 
 

@@ -12,9 +12,9 @@ from urllib.request import urlopen
 
 import pytest
 
-from blumfeld.launch.process import BrokerProcess
+from blumfeld.launch.cluster_control.client import Control, ControlRefused
+from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.testing import Cluster
-from blumfeld.testing.control_client import Control, ControlRefused
 
 
 def said(cluster: Cluster, request: str) -> tuple[int, dict[str, object]]:

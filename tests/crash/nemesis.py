@@ -20,7 +20,7 @@ from collections.abc import Callable
 from typing import Any
 
 from blumfeld.env.environment import Env
-from blumfeld.launch.process import StartFailed
+from blumfeld.launch.processes.broker import StartFailed
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 from blumfeld.protocol.messages.elect_leaders import ElectLeadersRequest

@@ -22,7 +22,7 @@ from confluent_kafka.admin import (
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.errors import TopicAuthorizationFailedError
 
-from blumfeld.launch.process import BrokerProcess
+from blumfeld.launch.processes.broker import BrokerProcess
 from tests.cli.shell import Shell
 from tests.interop.clients.interface import TIMEOUT_S
 from tests.interop.java_tools import JavaTools

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from blumfeld.launch.process import BrokerProcess
+from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.protocol.messages.add_raft_voter import AddRaftVoterRequest
 from blumfeld.protocol.messages.remove_raft_voter import RemoveRaftVoterRequest
 from blumfeld.storage.directories.checkpoint import META_PROPERTIES, decode_properties

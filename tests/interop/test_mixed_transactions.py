@@ -13,7 +13,7 @@ from contextlib import ExitStack
 import pytest
 
 from blumfeld.client.admin.transactions import Transactions as TransactionsOf
-from blumfeld.launch.process import BrokerProcess
+from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 from blumfeld.testing import Kafka
 from tests.cluster_e2e.helpers import wait_for_markers

@@ -19,7 +19,7 @@ from aiokafka.abc import AbstractTokenProvider
 from confluent_kafka import Consumer, KafkaException, Producer
 from kafka import KafkaConsumer, KafkaProducer
 
-from blumfeld.launch.process import BrokerProcess
+from blumfeld.launch.processes.broker import BrokerProcess
 from tests.interop.clients.interface import TIMEOUT_S
 from tests.interop.java_tools import JavaTools, ToolFailed
 

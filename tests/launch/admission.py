@@ -13,8 +13,8 @@ from blumfeld.config.restrictions import bound_endpoints
 from blumfeld.config.unsupported import config_warnings
 from blumfeld.config.variables import variable_of
 from blumfeld.env.environment import Env
-from blumfeld.launch.planning import StartOptions
-from blumfeld.launch.resolution import resolve
+from blumfeld.launch.settings.planning import StartOptions
+from blumfeld.launch.settings.resolution import resolve
 from blumfeld.security.sasl.exchange import AuthenticationError
 from blumfeld.security.sasl.mechanisms import serve_mechanisms
 from blumfeld.security.tls.credentials import Credentials

@@ -10,8 +10,9 @@ from pathlib import Path
 import pytest
 
 from blumfeld.config.kafka_config import load
-from blumfeld.launch import inputs, interpreter
 from blumfeld.launch.container import mounted, mounted_keys
+from blumfeld.launch.node_process import interpreter
+from blumfeld.launch.settings import inputs
 from blumfeld.node.plan import Plan
 from blumfeld.node.server import Node
 from tests.launch.compose import Services

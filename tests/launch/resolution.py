@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from blumfeld.launch.planning import StartOptions
-from blumfeld.launch.resolution import Resolved, resolve
+from blumfeld.launch.settings.planning import StartOptions
+from blumfeld.launch.settings.resolution import Resolved, resolve
 
 
 def found(environment: dict[str, str] | None = None, *, node_id: int | None = None, **request: object) -> Resolved:

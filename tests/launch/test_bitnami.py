@@ -9,8 +9,8 @@ import pytest
 from blumfeld.config.listeners import parse_listeners
 from blumfeld.config.values import ConfigError
 from blumfeld.config.variables import environment_properties, without_node
-from blumfeld.launch import inputs
 from blumfeld.launch.container import variable_checks
+from blumfeld.launch.settings import inputs
 from tests.certificates import Certificates
 from tests.launch.admission import (
     JAAS,

@@ -12,8 +12,8 @@ import pytest
 import yaml
 
 from blumfeld.config.listeners import parse_listeners, parse_voters
-from blumfeld.launch.planning import StartOptions
-from blumfeld.launch.resolution import resolve
+from blumfeld.launch.settings.planning import StartOptions
+from blumfeld.launch.settings.resolution import resolve
 from blumfeld.protocol.messages.describe_cluster import DescribeClusterRequest
 from blumfeld.testing import Kafka
 from tests.launch.compose import TIMEOUT_S, Services

@@ -27,7 +27,7 @@ from blumfeld.config.variables import environment_properties
 from blumfeld.node.ports import free_port
 from blumfeld.node.ready_file import Ready
 from blumfeld.testing import Kafka, SchemaRegistry
-from blumfeld.testing.polling import poll
+from blumfeld.testing.helpers.polling import poll
 from tests.launch.dockerfile import ROOT, dockerfile, image_environment
 from tests.waiting import wait_until
 

@@ -10,8 +10,8 @@ from click.testing import CliRunner
 from blumfeld.cli.main import cli
 from blumfeld.config.kafka_config import load
 from blumfeld.env.environment import Env
-from blumfeld.launch.planning import StartOptions
-from blumfeld.launch.resolution import resolve
+from blumfeld.launch.settings.planning import StartOptions
+from blumfeld.launch.settings.resolution import resolve
 from blumfeld.node.plan import PLAN_FILE, PlanError
 from blumfeld.storage.directories.checkpoint import META_PROPERTIES, decode_properties, encode_properties
 from blumfeld.storage.directories.data_format import DATA_FORMAT, DATA_FORMAT_KEY

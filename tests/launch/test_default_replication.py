@@ -9,9 +9,9 @@ import pytest
 from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource
 
-from blumfeld.launch.planning import StartOptions
-from blumfeld.launch.process import BrokerProcess
-from blumfeld.launch.resolution import resolve
+from blumfeld.launch.processes.broker import BrokerProcess
+from blumfeld.launch.settings.planning import StartOptions
+from blumfeld.launch.settings.resolution import resolve
 from blumfeld.node.ports import free_port
 from blumfeld.testing import Kafka
 

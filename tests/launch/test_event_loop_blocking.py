@@ -14,6 +14,7 @@ from urllib.request import urlopen
 import pytest
 
 from bench.company import GROUP, next_generation
+from blumfeld.launch.cluster_control.client import Control
 from blumfeld.node.server import Node
 from blumfeld.protocol.batch import set_offset_and_epoch
 from blumfeld.protocol.messages.describe_groups import DescribeGroupsRequest
@@ -22,7 +23,6 @@ from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest
 from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.testing import Kafka
-from blumfeld.testing.control_client import Control
 from tests.launch.loop_blocking import (
     MAX_BLOCKED_MS,
     TIMEOUT_S,

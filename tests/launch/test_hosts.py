@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from blumfeld.launch.process import BrokerProcess, StartFailed
+from blumfeld.launch.processes.broker import BrokerProcess, StartFailed
 from tests.launch.hosts import Hosts
 from tests.waiting import wait_until
 

@@ -16,7 +16,7 @@ from blumfeld.config.kafka_config import load
 from blumfeld.config.listeners import parse_listeners
 from blumfeld.env.disk import RealDisk
 from blumfeld.env.resolver import Resolver
-from blumfeld.launch.process import BrokerProcess
+from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.node.advertised_addresses import is_own_quorum
 from blumfeld.node.bootstrap_metadata import read_bootstrap_records
 from blumfeld.protocol.messages.metadata_log import UserScramCredentialRecord

@@ -10,8 +10,8 @@ from click.testing import CliRunner
 from blumfeld.cli.main import cli
 from blumfeld.config.values import ConfigError
 from blumfeld.config.variables import variable_of
-from blumfeld.launch.planning import StartOptions
-from blumfeld.launch.resolution import resolve, resolve_planned
+from blumfeld.launch.settings.planning import StartOptions
+from blumfeld.launch.settings.resolution import resolve, resolve_planned
 from tests.launch.brokers import running
 
 CONTROLLER = {

@@ -14,7 +14,7 @@ import pytest
 
 from bench.steady import SteadyProducer
 from blumfeld.env.environment import Env
-from blumfeld.launch.process import BrokerProcess
+from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.node.ports import free_port
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_cluster import DescribeClusterRequest

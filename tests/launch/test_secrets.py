@@ -14,7 +14,7 @@ import pytest
 
 from blumfeld.config.kafka_config import load
 from blumfeld.config.values import ConfigError
-from blumfeld.launch.process import BrokerProcess
+from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.protocol.messages.create_delegation_token import CreateDelegationTokenRequest
 from blumfeld.protocol.messages.describe_configs import DescribeConfigsRequest
 from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from blumfeld.launch.process import BrokerProcess
+from blumfeld.launch.processes.broker import BrokerProcess
 
 MAX_OWN_MODULES = 380
 """Each module costs about 0.5 ms. Before raising this limit, consider importing the new module on first use."""

@@ -8,7 +8,7 @@ import pytest
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient
 
-from blumfeld.launch.process import BrokerProcess
+from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.launch.security.users import read_users
 from blumfeld.launch.seed.seed_file import Seed, SeedError, read_seed
 from blumfeld.node.errors import StartError

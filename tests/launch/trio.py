@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from blumfeld.env.environment import Env
-from blumfeld.launch.process import BrokerProcess
+from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.node.ports import free_port
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
 from blumfeld.rpc.node_client import LinkError, NodeClient

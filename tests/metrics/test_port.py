@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from blumfeld.launch.process import BrokerProcess
+from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.metrics.port import MAX_CONNECTIONS
 from blumfeld.node.ports import free_port
 from blumfeld.testing import Cluster

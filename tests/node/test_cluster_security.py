@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from blumfeld.config.values import ConfigError
-from blumfeld.launch.planning import StartOptions
-from blumfeld.launch.resolution import resolve, resolve_planned
 from blumfeld.launch.security.token_issuer import AUDIENCE, KEY_FILE, PUBLIC_FILE, Issuer, sign
+from blumfeld.launch.settings.planning import StartOptions
+from blumfeld.launch.settings.resolution import resolve, resolve_planned
 from blumfeld.node.cluster_security import ClusterSecurity, PortRegistration, security_directory_for_port
 from blumfeld.node.plan import PLAN_FILE, Plan
 from blumfeld.security.oauth.claims import ClaimRules, validate_claims

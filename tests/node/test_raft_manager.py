@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from blumfeld.launch.process import BrokerProcess
+from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.node.plan import PLAN_FILE
 from blumfeld.node.ports import free_port
 from blumfeld.protocol.messages.api_versions import ApiVersionsRequest

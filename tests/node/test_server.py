@@ -9,7 +9,7 @@ import pytest
 
 from blumfeld.cluster.replica.data_plane import DataPlane
 from blumfeld.config.kafka_config import load
-from blumfeld.launch.main import start_node, stop_node
+from blumfeld.launch.node_process.main import start_node, stop_node
 from blumfeld.node import server as launch
 from blumfeld.node.plan import Plan
 from blumfeld.node.server import Node

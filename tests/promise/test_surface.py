@@ -29,6 +29,6 @@ def test_nothing_was_removed_and_no_argument_became_required() -> None:
 
 
 def test_fatal_error_exit_code_is_70() -> None:
-    from blumfeld.launch.main import EXIT_FAULT
+    from blumfeld.launch.node_process.main import EXIT_FAULT
 
     assert EXIT_FAULT == 70

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from blumfeld.cli.log_verification import verify
 from blumfeld.env.clock import SystemClock
 from blumfeld.env.disk import DiskBusy, RealDisk
+from blumfeld.launch.recovery.log_verification import verify
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.storage.cleaner.compaction import CompactionLimits, CompactionRound, find_cleanable_range

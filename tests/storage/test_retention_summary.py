@@ -5,7 +5,7 @@ import logging
 import pytest
 
 from blumfeld.env.memory_disk import MemoryDisk
-from blumfeld.launch.main import _set_up_logging
+from blumfeld.launch.node_process.main import _set_up_logging
 from tests.storage.manager_harness import ID_A, MINUTE_MS, LogManagerHarness, fill
 
 LOGGER = "blumfeld.storage.retention"

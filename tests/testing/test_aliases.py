@@ -8,9 +8,9 @@ from blumfeld import testing
 from blumfeld.console import texts
 from blumfeld.console.tables import Table
 from blumfeld.console.visit import Visit
+from blumfeld.launch.cluster_control.client import Control
 from blumfeld.testing import Cluster, Kafka, simulation
-from blumfeld.testing.control_client import Control
-from blumfeld.testing.disk import Disk
+from blumfeld.testing.faults.disk import Disk
 from blumfeld.testing.simulation.network import Network
 
 ALIASES: list[tuple[object, str, str]] = [

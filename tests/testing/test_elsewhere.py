@@ -13,7 +13,13 @@ from tests.interop.java import require_java
 from tests.interop.kafka import ApacheKafka
 
 HERE = Path(__file__).parent
-SUITE = ["test_assertions.py", "test_clock.py", "test_faults.py", "test_kafka.py", "test_transactions.py"]
+SUITE = [
+    "test_assertions.py",
+    "faults/test_clock.py",
+    "faults/test_request_faults.py",
+    "test_kafka.py",
+    "test_transactions.py",
+]
 PATIENCE_S = 200.0
 
 

@@ -351,7 +351,7 @@ def test_kafka_keep_leaves_the_cluster_of_a_failed_test_running(tmp_path: Path) 
 def test_ctrl_c_during_start_leaves_no_broker_running(tmp_path: Path) -> None:
     conftest = """
         import os, signal
-        from blumfeld.launch.process import BrokerProcess
+        from blumfeld.launch.processes.broker import BrokerProcess
 
         def interrupted(self, timeout_s):
             with open("pid", "w") as file:

@@ -52,8 +52,8 @@ def command(
     from blumfeld.config.options import BROKER_OPTIONS
     from blumfeld.config.unsupported import config_warnings
     from blumfeld.config.values import format_value
-    from blumfeld.launch.planning import StartOptions
-    from blumfeld.launch.resolution import resolve
+    from blumfeld.launch.settings.planning import StartOptions
+    from blumfeld.launch.settings.resolution import resolve
 
     unknown = [name for name in names if name not in BROKER_OPTIONS]
     if unknown:

@@ -22,8 +22,8 @@ from blumfeld.cli.session import (
 )
 from blumfeld.client.cluster import ClusterClient, parse_servers
 from blumfeld.env.platform import system
-from blumfeld.launch.console import HOST, PASSWORD, is_loopback, open_socket, url_of
 from blumfeld.launch.healthcheck import READY_FILE
+from blumfeld.launch.processes.console import HOST, PASSWORD, is_loopback, open_socket, url_of
 from blumfeld.node.errors import StartError
 
 if TYPE_CHECKING:

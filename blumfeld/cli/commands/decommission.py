@@ -27,7 +27,7 @@ from blumfeld.client.admin.topology import describe_brokers, unregister_broker
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError, LinkError, RequestFailed
 from blumfeld.cluster.metadata.features import KRAFT_VERSION
-from blumfeld.launch.node_removal import check_node, remove_node
+from blumfeld.launch.recovery.node_removal import check_node, remove_node
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 from blumfeld.protocol.messages.metadata import MetadataRequest
 

@@ -137,8 +137,8 @@ def command(
     from blumfeld.cluster.raft.core.voters import NO_VOTERS
     from blumfeld.config.listeners import controllers_listener
     from blumfeld.env.environment import Env
-    from blumfeld.launch.planning import StartOptions
-    from blumfeld.launch.resolution import resolve, resolve_planned
+    from blumfeld.launch.settings.planning import StartOptions
+    from blumfeld.launch.settings.resolution import resolve, resolve_planned
     from blumfeld.node.errors import StartError
     from blumfeld.node.formatting import format_node, parse_initial_controllers, require_unformatted
 

@@ -43,8 +43,8 @@ def command(profile: str, config_file: str | None, settings: tuple[str, ...], ti
     """
     from blumfeld.config.listeners import parse_listeners
     from blumfeld.launch.healthcheck import HealthCheckError, check_nodes
-    from blumfeld.launch.planning import StartOptions
-    from blumfeld.launch.resolution import resolve
+    from blumfeld.launch.settings.planning import StartOptions
+    from blumfeld.launch.settings.resolution import resolve
 
     with report_startup_errors():
         request = StartOptions(profile=profile, config_file=config_file, settings=settings)

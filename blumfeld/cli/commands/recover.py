@@ -49,9 +49,9 @@ def _locked(execute: bool, data: str | None, config_file: str | None, settings: 
     import logging
 
     from blumfeld.env.environment import Env
-    from blumfeld.launch.planning import StartOptions
     from blumfeld.launch.recovery.nodes import stopped_nodes
-    from blumfeld.launch.resolution import resolve, resolve_planned
+    from blumfeld.launch.settings.planning import StartOptions
+    from blumfeld.launch.settings.resolution import resolve, resolve_planned
     from blumfeld.node.plan import PLAN_FILE, Plan, has_security_files, is_cluster_directory
     from blumfeld.storage.errors import StorageError
 

@@ -30,9 +30,9 @@ from blumfeld.client.cluster import ClusterClient, parse_servers
 from blumfeld.client.errors import ClientError, LinkError, NoBroker, RequestFailed
 from blumfeld.env.environment import Env
 from blumfeld.env.platform import system
-from blumfeld.launch.console import HOST, is_loopback, open_socket, url_of
 from blumfeld.launch.healthcheck import READY_FILE
-from blumfeld.launch.registry import PASSWORD, PORT
+from blumfeld.launch.processes.console import HOST, is_loopback, open_socket, url_of
+from blumfeld.launch.processes.registry import PASSWORD, PORT
 from blumfeld.launch.shutdown_signals import install_shutdown_handlers
 from blumfeld.launch.text_files import read_text_file
 from blumfeld.node.errors import StartError

@@ -22,13 +22,13 @@ import click
 
 from blumfeld.cli.commands import up
 from blumfeld.env.platform import system
+from blumfeld.launch.cluster_control import chaos
 from blumfeld.launch.healthcheck import READY_FILE
-from blumfeld.launch.proxy_bypass import loopback_bypass
-from blumfeld.launch.registry_environment import OWN_URL, with_registry
-from blumfeld.testing import chaos
+from blumfeld.launch.processes.proxy_bypass import loopback_bypass
+from blumfeld.launch.processes.registry_environment import OWN_URL, with_registry
 
 if TYPE_CHECKING:
-    from blumfeld.launch.process import BrokerProcess
+    from blumfeld.launch.processes.broker import BrokerProcess
     from blumfeld.node.ready_file import Ready
 
 START_TIMEOUT_S: Final = 90.0
@@ -117,7 +117,7 @@ def _run(words: Sequence[str], for_up: Sequence[str], has_free_port: bool, seed:
     if shutil.which(words[0]) is None:
         click.echo(f"Error: the command {words[0]!r} was not found or is not executable", err=True)
         sys.exit(NOT_FOUND)
-    from blumfeld.launch.process import StartFailed
+    from blumfeld.launch.processes.broker import StartFailed
 
     forwarder = _SignalForwarder()
     with ExitStack() as cleanup:
@@ -170,7 +170,7 @@ class _UpProcess:
         self.process = self._create_process()
 
     def _create_process(self) -> BrokerProcess:
-        from blumfeld.launch.process import BrokerProcess
+        from blumfeld.launch.processes.broker import BrokerProcess
 
         return BrokerProcess(["up", *self._options], ready_file=self.ready_file, log_file=self._log_file)
 
@@ -205,7 +205,7 @@ def _open_control_port(broker: _UpProcess, ready: Ready, cleanup: ExitStack) -> 
     """
     if not ready.control:
         return ""
-    from blumfeld.testing.cluster_port import ClusterPort
+    from blumfeld.launch.cluster_control.port import ClusterPort
 
     restart_problem = (
         "cannot stop or restart a single broker with TLS, authentication or a console. The same applies with a "
@@ -219,7 +219,7 @@ def _open_control_port(broker: _UpProcess, ready: Ready, cleanup: ExitStack) -> 
 
 
 def _start_chaos(control_url: str, seed: int) -> None:
-    from blumfeld.testing.control_client import Control, ControlError
+    from blumfeld.launch.cluster_control.client import Control, ControlError
 
     try:
         Control(control_url or None, "the cluster").call("chaos/start", seed=seed)
@@ -233,7 +233,7 @@ def _report_chaos(control_url: str, seed: int, *, has_failed: bool) -> None:
 
     Print each fault if the user's command failed, and only the number of faults if it succeeded.
     """
-    from blumfeld.testing.control_client import Control, ControlError
+    from blumfeld.launch.cluster_control.client import Control, ControlError
 
     try:
         report = Control(control_url, "the cluster").call("chaos/stop")
@@ -253,7 +253,7 @@ def _show_saved_settings(output: str) -> None:
 
     Nothing is printed if the only saved setting is a profile.
     """
-    from blumfeld.launch.kept_settings import LINE_PREFIX
+    from blumfeld.launch.settings.saved_settings import LINE_PREFIX
 
     lines = [line.strip() for line in output.splitlines() if line.startswith(LINE_PREFIX)]
     if len(lines) > 1:

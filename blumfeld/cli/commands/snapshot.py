@@ -10,7 +10,7 @@ import click
 from blumfeld.cli.control_options import Controls, control_command
 from blumfeld.cli.option_forwarding import ForwardingGroup
 from blumfeld.cli.session import json_option, show
-from blumfeld.testing import cluster_state
+from blumfeld.launch.cluster_control import snapshots
 
 
 @click.group("snapshot", cls=ForwardingGroup)
@@ -35,7 +35,7 @@ def save(nodes: Controls, name: str) -> None:
     Example:
       blumfeld snapshot save before-test --data ./data
     """
-    cluster_state.save(list(nodes.values()), name)
+    snapshots.save(list(nodes.values()), name)
 
 
 @command.command("restore")
@@ -48,7 +48,7 @@ def restore(nodes: Controls, name: str) -> None:
     Example:
       blumfeld snapshot restore before-test --data ./data
     """
-    cluster_state.restore(list(nodes.values()), name)
+    snapshots.restore(list(nodes.values()), name)
 
 
 @command.command("list")

@@ -13,12 +13,12 @@ from blumfeld.cli import broker_options
 from blumfeld.cli.startup_errors import report_startup_errors
 
 if TYPE_CHECKING:
-    from blumfeld.launch.console import ConsoleProcess
-    from blumfeld.launch.planning import StartOptions
-    from blumfeld.launch.registry import RegistryProcess
-    from blumfeld.launch.resolution import Resolved
+    from blumfeld.launch.processes.console import ConsoleProcess
+    from blumfeld.launch.processes.registry import RegistryProcess
     from blumfeld.launch.seed.seed_file import Seed
     from blumfeld.launch.services import Services
+    from blumfeld.launch.settings.planning import StartOptions
+    from blumfeld.launch.settings.resolution import Resolved
     from blumfeld.node.cluster_security import ClusterSecurity
     from blumfeld.node.ready_file import Ready
 
@@ -167,14 +167,14 @@ def command(
       blumfeld up --registry
       blumfeld up --port 0 --user alice:secret
     """
-    from blumfeld.launch import interpreter
+    from blumfeld.launch.node_process import interpreter
 
     interpreter.prepare()
-    from blumfeld.launch.data_directory_check import check_data_directory
-    from blumfeld.launch.main import serve
-    from blumfeld.launch.planning import StartOptions, saved_plan
-    from blumfeld.launch.resolution import resolve, resolve_planned
+    from blumfeld.launch.node_process.main import serve
     from blumfeld.launch.services import Services
+    from blumfeld.launch.settings.data_directory_check import check_data_directory
+    from blumfeld.launch.settings.planning import StartOptions, saved_plan
+    from blumfeld.launch.settings.resolution import resolve, resolve_planned
     from blumfeld.node.errors import StartError
     from blumfeld.node.plan import Plan, has_security_files, is_cluster_directory
 
@@ -248,7 +248,7 @@ def command(
 
 def _console(address: str, security: ClusterSecurity | None, registry: RegistryProcess | None) -> ConsoleProcess:
     """Create the console process, which connects to the cluster as a superuser and stops when this command ends."""
-    from blumfeld.launch.console import ConsoleProcess
+    from blumfeld.launch.processes.console import ConsoleProcess
     from blumfeld.launch.seed.seed_file import superuser_properties
 
     secured = "cluster" if security and security.mechanisms else "registry" if registry and registry.user_info else ""
@@ -262,10 +262,10 @@ def _registry(address: str, security: ClusterSecurity | None) -> RegistryProcess
     `address` takes precedence over the `SCHEMA_REGISTRY_*` environment variables.
     """
     from blumfeld.cli.registry_variables import Variables
-    from blumfeld.launch.console import HOST
-    from blumfeld.launch.registry import PASSWORD, PORT, RegistryProcess
+    from blumfeld.launch.processes.console import HOST
+    from blumfeld.launch.processes.http_server import parse_address
+    from blumfeld.launch.processes.registry import PASSWORD, PORT, RegistryProcess
     from blumfeld.launch.seed.seed_file import superuser_properties
-    from blumfeld.launch.server_process import parse_address
 
     variables = Variables(os.environ)
     host, port = parse_address("--registry", address)
@@ -301,7 +301,7 @@ def _set_up_security(
 
     def advertised() -> list[str]:
         from blumfeld.config.kafka_config import load
-        from blumfeld.launch.kept_settings import of_data
+        from blumfeld.launch.settings.saved_settings import of_data
 
         settings = of_data(data).updated_with(request.changes).values
         return load(environment=os.environ, settings=settings).list("advertised.listeners")
@@ -366,10 +366,10 @@ def _run_cluster(
     from dataclasses import replace
 
     from blumfeld.cli.progress import ProgressBar
-    from blumfeld.launch import interpreter
-    from blumfeld.launch.process import StartFailed
+    from blumfeld.launch.node_process import interpreter
+    from blumfeld.launch.processes.broker import StartFailed
+    from blumfeld.launch.processes.supervisor import Supervisor
     from blumfeld.launch.services import IN_MEMORY, print_banner
-    from blumfeld.launch.supervisor import Supervisor
     from blumfeld.node.plan import PLAN_FILE
 
     interpreter.resume()
@@ -402,7 +402,7 @@ def _run_cluster(
         supervisor.on_restarted = update_ready_file
         try:
             if ready.control:
-                from blumfeld.testing.cluster_port import ClusterPort
+                from blumfeld.launch.cluster_control.port import ClusterPort
 
                 control_port = ClusterPort(supervisor.brokers, ready.control.values())
                 ready = replace(ready, cluster_control=control_port.url)

@@ -58,8 +58,8 @@ def _load(file: str | None, cluster_id: str | None) -> Config:
     import click
 
     from blumfeld.cli.startup_errors import report_startup_errors
-    from blumfeld.launch.planning import StartOptions
-    from blumfeld.launch.resolution import resolve
+    from blumfeld.launch.settings.planning import StartOptions
+    from blumfeld.launch.settings.resolution import resolve
 
     try:
         with report_startup_errors():

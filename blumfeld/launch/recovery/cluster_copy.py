@@ -19,12 +19,12 @@ from blumfeld.cluster.raft.core.voters import NO_VOTERS, VoterSet
 from blumfeld.config.addresses import metrics_address
 from blumfeld.config.kafka_config import PLAN
 from blumfeld.config.listeners import parse_listeners
-from blumfeld.launch import kept_settings
-from blumfeld.launch.planning import StartOptions
 from blumfeld.launch.recovery.rebuild import compensate_for_lost_metadata, require_controller, survey
 from blumfeld.launch.recovery.repair import Repair
 from blumfeld.launch.recovery.rewrite import add_backups, add_rewrite
-from blumfeld.launch.resolution import resolve
+from blumfeld.launch.settings import saved_settings
+from blumfeld.launch.settings.planning import StartOptions
+from blumfeld.launch.settings.resolution import resolve
 from blumfeld.node.errors import StartError
 from blumfeld.node.plan import LOOPBACK, PLAN_FILE
 from blumfeld.node.ports import free_port
@@ -183,14 +183,14 @@ def _with_new_ports(plan: Plan, config: Config, port: int) -> Plan:
         settings["advertised.listeners"] = moved(list(listeners.advertised.values()))
     if (metrics := metrics_address(config)) is not None:
         settings[_METRICS] = f"{f'[{metrics[0]}]' if ':' in metrics[0] else metrics[0]}:0"
-    kept = kept_settings.without_names(_ADDRESSES, (*plan.settings, *plan.address_settings))
+    kept = saved_settings.without_names(_ADDRESSES, (*plan.settings, *plan.address_settings))
     values = (*kept, *(f"{name}={value}" for name, value in settings.items()))
     return replace(plan, nodes=tuple(nodes), settings=values, address_settings=())
 
 
 def _save(plan: Plan, home: str, environment: Mapping[str, str]) -> None:
-    overrides = kept_settings.remaining_overrides(plan, kept_settings.Settings(unset=_ADDRESSES))
-    kept_settings.SavedSettings(kept_settings.NO_SETTINGS, overrides).save()
+    overrides = saved_settings.remaining_overrides(plan, saved_settings.Settings(unset=_ADDRESSES))
+    saved_settings.SavedSettings(saved_settings.NO_SETTINGS, overrides).save()
     path = os.path.join(home, PLAN_FILE)
     plan.save(path)
     resolve(StartOptions(data=home), environment, dry=True).plan.save(path)  # derives each node's addresses

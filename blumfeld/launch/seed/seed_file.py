@@ -24,7 +24,7 @@ from blumfeld.node.errors import StartError
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
-    from blumfeld.launch.registry import RegistryProcess
+    from blumfeld.launch.processes.registry import RegistryProcess
     from blumfeld.node.cluster_security import ClusterSecurity
     from blumfeld.schemas.registry_client import RegistryClient
 

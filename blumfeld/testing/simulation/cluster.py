@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from blumfeld.config.kafka_config import load
 from blumfeld.env.entropy import SeededEntropy
-from blumfeld.launch.main import start_node, stop_node
+from blumfeld.launch.node_process.main import start_node, stop_node
 from blumfeld.node.errors import start_failures
 from blumfeld.node.plan import NodePlan, Plan
 from blumfeld.node.server import Node

@@ -9,13 +9,13 @@ from collections.abc import Callable, Coroutine, Iterable
 from functools import wraps
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from blumfeld.testing.arguments import configs
+from blumfeld.testing.helpers.arguments import configs
 from blumfeld.testing.simulation.cluster import SimulatedCluster
 from blumfeld.testing.simulation.universe import Universe
 from blumfeld.testing.simulation.world import World
 
 if TYPE_CHECKING:
-    from blumfeld.testing.arguments import Configs
+    from blumfeld.testing.helpers.arguments import Configs
 
 T = TypeVar("T")
 

@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consumer
 from blumfeld.client.producing import Producer
-from blumfeld.testing import arguments
+from blumfeld.testing.helpers import arguments
 from blumfeld.testing.simulation.cluster import SimulatedNode
 from blumfeld.testing.simulation.service import Service
 
 if TYPE_CHECKING:
-    from blumfeld.testing.arguments import Configs, Data
+    from blumfeld.testing.helpers.arguments import Configs, Data
     from blumfeld.testing.simulation.cluster import SimulatedCluster
     from blumfeld.testing.simulation.universe import Universe
 

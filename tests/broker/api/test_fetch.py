@@ -18,7 +18,7 @@ from blumfeld.cluster.replica.partition import Partition
 from blumfeld.cluster.replica.replica_selector import select_replica_in_rack
 from blumfeld.concurrency import budgets
 from blumfeld.concurrency.time_slicing import TimeSlicer
-from blumfeld.control.fault_injector import is_fetch
+from blumfeld.control.injection.fault_injector import is_fetch
 from blumfeld.env.memory_disk import MemoryFile
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.errors import ErrorCode

@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner
 
 from blumfeld.cli.main import cli
-from blumfeld.launch.process import BrokerProcess
+from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.launch.seed.seed_file import read_seed
 from blumfeld.testing import Cluster, Kafka
 from blumfeld.testing.clients import Clients

@@ -21,7 +21,7 @@ from itertools import product as product_of
 from pathlib import Path
 from typing import Any
 
-from blumfeld.launch.process import BrokerProcess
+from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.node.ports import free_port
 from tests.interop.java import require_java
 from tests.interop.java_tools import JavaTools, ToolFailed

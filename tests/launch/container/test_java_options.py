@@ -9,8 +9,8 @@ import pytest
 from blumfeld.cluster.metadata.security import SecurityImage
 from blumfeld.config.values import ConfigError
 from blumfeld.env.environment import Env
-from blumfeld.launch.planning import StartOptions
-from blumfeld.launch.resolution import resolve
+from blumfeld.launch.settings.planning import StartOptions
+from blumfeld.launch.settings.resolution import resolve
 from blumfeld.security.sasl.mechanisms import serve_mechanisms
 
 TEXT = """

@@ -1,0 +1,1 @@
+"""The endpoints of a node's control port, which `control/routes.py` lists."""

@@ -1,0 +1,46 @@
+"""The control endpoints that list and clear a broker's log of client requests."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable
+from itertools import islice
+from typing import TYPE_CHECKING, Any
+
+from blumfeld.control.injection.fault import is_internal_client
+from blumfeld.control.injection.fault_injector import FaultInjector
+from blumfeld.control.injection.name_lookup import parse_apis
+from blumfeld.control.injection.request_log import RequestLog
+from blumfeld.control.node import BadRequest
+
+if TYPE_CHECKING:
+    from blumfeld.control.node import Node
+
+
+def forget(node: Node) -> None:
+    """Clear the request log, and start logging requests if logging is not yet active."""
+    node.component(FaultInjector).log(RequestLog).entries.clear()
+
+
+def list_requests(
+    node: Node, *, client_id: str | None = None, api: str = "", topic: str | None = None, last: int | None = None
+) -> Awaitable[list[dict[str, Any]]]:
+    """List the logged client requests, oldest first. The first call starts request logging.
+
+    `last` limits the response to that many of the most recent requests.
+    """
+    if last is not None and last < 0:
+        raise BadRequest(f"the `last` argument must be at least 0, got {last}")
+    names = {key.name for key in parse_apis(api)}
+    entries = list(node.component(FaultInjector).log(RequestLog).entries)
+
+    def describe() -> list[dict[str, Any]]:
+        found = (
+            entry
+            for entry in reversed(entries)
+            if (entry.client_id == client_id if client_id is not None else not is_internal_client(entry.client_id))
+            and (not names or entry.api in names)
+            and (topic is None or topic in entry.topics)
+        )
+        return [entry.to_json() for entry in islice(found, last)][::-1]
+
+    return node.member.computing.do(describe)  # on the worker thread, because there may be thousands

@@ -1,0 +1,238 @@
+"""The `snapshots` endpoints, which save and restore a cluster's state while client request handling is paused.
+
+To save, call `state/hold`, `snapshots/save` and `state/release`. To restore, call `state/hold`, `state/clear`,
+`snapshots/lay` on every broker, `snapshots/publish` on the active controller, and `state/release`.
+
+`snapshots/lay` writes the saved partition logs to the broker's log directories. `snapshots/publish` then recreates the
+topics in the metadata, and the brokers use those logs for them. The topics keep their IDs but get new leader epochs, so
+clients refresh their metadata. Consumer group members are not saved, because they may be gone by the time of the
+restore; live members rejoin.
+
+Invariants:
+- A snapshot reflects a single instant. The segment sizes are captured at that instant, and a worker thread later reads
+  the logs up to those sizes. This is safe because logs are append-only.
+- Logs are read and written in chunks, and other work runs between the chunks.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+from blumfeld.cluster.controller.decision import Decision
+from blumfeld.concurrency.time_slicing import yield_to_loop
+from blumfeld.control.endpoints.state import (
+    clear,
+    config_removal_records,
+    hold,
+    release,
+    require_single_node,
+    topic_removal_records,
+    wait_for_offset,
+)
+from blumfeld.control.node import BadRequest
+from blumfeld.coordinator.group.group_coordinator import OFFSETS_TOPIC
+from blumfeld.protocol.batch import CONTROL_FLAG, TRANSACTIONAL_FLAG, RecordBatch
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.metadata_log import (
+    RemoveAccessControlEntryRecord,
+    RemoveUserScramCredentialRecord,
+    TopicRecord,
+)
+from blumfeld.protocol.records import read_records
+from blumfeld.storage.segment.scan import scan
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from blumfeld.cluster.controller.decision import ControllerState
+    from blumfeld.cluster.metadata.image import MetadataImage
+    from blumfeld.control.node import Node
+    from blumfeld.protocol.schema import Record
+    from blumfeld.storage.log.unified_log import Log
+    from blumfeld.storage.segment.files import DataFile
+
+MAX_SNAPSHOTS = 100
+CHUNK_BATCHES = 100
+CHUNK_BYTES = 1 << 20
+_OFFSETS_AND_SHARES = frozenset({0, 1, *range(10, 16)})
+"""The `__consumer_offsets` record types that a snapshot keeps: offset commits and share group records.
+
+Other types describe group members, which a rebalance after the restore would have to wait for.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class _SavedLog:
+    start: int
+    high_watermark: int
+    chunks: list[bytes]
+
+
+@dataclass(frozen=True, slots=True)
+class _Snapshot:
+    time_ms: int
+    image: MetadataImage
+    logs: dict[tuple[bytes, int], _SavedLog]
+
+
+class _Snapshots(dict[str, _Snapshot]):
+    def __init__(self, node: Node) -> None:
+        super().__init__()
+
+    def named(self, name: str) -> _Snapshot:
+        if name not in self:
+            raise BadRequest(f"unknown snapshot {name!r}; saved snapshots: {', '.join(self) or 'none'}")
+        return self[name]
+
+
+def list_snapshots(node: Node) -> list[dict[str, Any]]:
+    """List the snapshots that this node keeps in memory."""
+    return [
+        {
+            "name": name,
+            "time_ms": saved.time_ms,
+            "topics": sum(not topic.startswith("__") for topic in saved.image.topics.ids),
+            "bytes": sum(len(chunk) for log in saved.logs.values() for chunk in log.chunks),
+        }
+        for name, saved in node.component(_Snapshots).items()
+    ]
+
+
+async def save(node: Node, *, name: str, offset: int = -1) -> int:
+    """Save or overwrite the snapshot `name` of this node's logs and metadata, and return the metadata log offset."""
+    snapshots = node.component(_Snapshots)
+    if name not in snapshots and len(snapshots) >= MAX_SNAPSHOTS:
+        raise BadRequest(f"the limit of {MAX_SNAPSHOTS} snapshots is reached: delete one with POST /snapshots/forget")
+    await wait_for_offset(node, offset)
+    image, now_ms = node.member.image, node.member.env.clock.time_ms()
+    views = [_LogView(log) for log in node.logs.logs() if log.topic_id in image.topics.by_id]
+    logs = await node.member.computing.do(lambda: {view.partition: view.read() for view in views})
+    snapshots[name] = _Snapshot(now_ms, image, logs)
+    return image.offset
+
+
+def forget(node: Node, *, name: str) -> None:
+    """Delete a snapshot."""
+    node.component(_Snapshots).named(name)
+    del node.component(_Snapshots)[name]
+
+
+async def lay(node: Node, *, name: str, offset: int) -> None:
+    """Recreate a snapshot's partition logs once this node has applied the metadata log up to `offset`.
+
+    Pass the offset that `state/clear` returned.
+    """
+    saved = node.component(_Snapshots).named(name)
+    await wait_for_offset(node, offset)
+    topics, own_id = saved.image.topics.by_id, node.member.node_id
+    for (topic_id, index), found in saved.logs.items():
+        topic = topics[topic_id]
+        log = node.logs.create(
+            topic.name,
+            index,
+            topic_id,
+            saved.image.configs.of_topic(topic.name),
+            directory_id=topic.partitions[index].directory(own_id),
+        )
+        if found.start:
+            log.truncate_and_start_at(found.start)
+        for chunk in found.chunks:
+            result = log.append_as_follower(chunk)
+            if result.error is not ErrorCode.NONE:
+                raise BadRequest(f"failed to restore {topic.name}-{index}: {result.message or result.error.name}")
+            await yield_to_loop()
+        log.update_high_watermark(found.high_watermark)
+        for producer_id in [p for p in log.producers.by_id if log.producers.by_id[p].txn_first_offset < 0]:
+            del log.producers.by_id[producer_id]  # a live producer's sequence may be ahead of the snapshot
+        await yield_to_loop()
+
+
+def publish(node: Node, *, name: str) -> int | None:
+    """Restore a snapshot's metadata. Return the metadata log offset, or null if this is not the active controller."""
+    saved = node.component(_Snapshots).named(name).image
+
+    def decide(turn: ControllerState) -> Decision[Any]:
+        return Decision([*_removal_records(turn.image, saved), *_restore_records(saved, turn.next_offset)], None)
+
+    return None if node.controller is None else node.controller.write(decide)
+
+
+async def restore(node: Node, *, name: str) -> None:
+    """Restore a snapshot and discard all later changes (single broker only)."""
+    require_single_node(node)
+    node.component(_Snapshots).named(name)
+    offset = None
+    hold(node)
+    try:
+        cleared = clear(node)
+        assert cleared is not None, "the only controller is always active"
+        await lay(node, name=name, offset=cleared)
+        offset = publish(node, name=name)
+    finally:
+        await release(node, offset=-1 if offset is None else offset)
+
+
+def _removal_records(image: MetadataImage, saved: MetadataImage) -> Iterator[Record]:
+    yield from topic_removal_records(image)
+    yield from config_removal_records(image)
+    for entry in image.security.acls.keys() - saved.security.acls.keys():
+        yield RemoveAccessControlEntryRecord(id=entry)
+    for user, mechanism in image.security.scram.keys() - saved.security.scram.keys():
+        yield RemoveUserScramCredentialRecord(name=user, mechanism=mechanism)
+
+
+def _restore_records(saved: MetadataImage, epoch: int) -> Iterator[Record]:
+    """Yield the metadata records that restore a snapshot. `epoch` must exceed every earlier leader epoch."""
+    for topic in saved.topics.by_id.values():
+        yield TopicRecord(name=topic.name, topic_id=topic.id)
+        for index, registration in topic.partitions.items():
+            after = registration._replace(leader_epoch=epoch, partition_epoch=registration.partition_epoch + 1)
+            yield after.to_record(topic.id, index)
+    yield from saved.configs.to_records()
+    yield from saved.security.to_records()
+
+
+class _LogView:
+    """A point-in-time view of a partition log, which a worker thread later reads for a snapshot."""
+
+    def __init__(self, log: Log) -> None:
+        assert log.topic_id is not None, "the log belongs to a topic"
+        self.partition = log.topic_id, log.partition
+        self._start = log.segments[0].base_offset
+        self._high_watermark = log.high_watermark
+        self._files: list[tuple[DataFile, int]] = [
+            (segment.data, segment.size) for segment in log.segments if segment.size
+        ]
+        self._has_members = log.topic == OFFSETS_TOPIC
+
+    def read(self) -> _SavedLog:
+        """Read the captured batches into memory. This runs on a worker thread."""
+        batches = filter(_is_not_membership, self._batches()) if self._has_members else self._batches()
+        return _SavedLog(self._start, self._high_watermark, list(_in_chunks(batches)))
+
+    def _batches(self) -> Iterator[memoryview]:
+        for data, size in self._files:
+            with data.pinned() as file:
+                yield from (batch for _, _, batch in scan(file, 0, size))
+
+
+def _is_not_membership(data: memoryview) -> bool:
+    batch = RecordBatch(data)
+    if batch.attributes & (CONTROL_FLAG | TRANSACTIONAL_FLAG):
+        return True
+    key = next(read_records(batch)).key
+    return key is not None and int.from_bytes(key[:2], "big") in _OFFSETS_AND_SHARES
+
+
+def _in_chunks(batches: Iterable[memoryview]) -> Iterator[bytes]:
+    chunk: list[memoryview] = []
+    size = 0
+    for batch in batches:
+        chunk.append(batch)
+        size += len(batch)
+        if len(chunk) == CHUNK_BATCHES or size >= CHUNK_BYTES:
+            yield b"".join(chunk)
+            chunk, size = [], 0
+    if chunk:
+        yield b"".join(chunk)

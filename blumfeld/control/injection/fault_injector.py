@@ -1,0 +1,162 @@
+"""Request middleware that applies injected faults and feeds the request log.
+
+The middleware is installed only while a fault, chaos mode or the request log is active.
+
+Invariant: a request that a fault affects is handled in order with the other requests of its connection, even if it is a
+produce request, so that responses keep their order.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Any, cast
+
+from blumfeld.broker.api.fetch import FetchOperation
+from blumfeld.broker.context import OrderedResponse
+from blumfeld.broker.metadata.response_cache import maybe_await
+from blumfeld.broker.middleware.chain import Layer, Middleware
+from blumfeld.broker.middleware.client_quota_manager import throttle_response
+from blumfeld.control.injection.error_injection import affected_partitions, inject_error
+from blumfeld.control.injection.fault import REPLY, REQUEST
+from blumfeld.control.injection.message_groups import request_groups
+from blumfeld.control.node import BadRequest
+from blumfeld.protocol.errors import ProtocolError
+from blumfeld.protocol.keys import ApiKey
+
+if TYPE_CHECKING:
+    from blumfeld.broker.context import Broker, Context
+    from blumfeld.broker.dispatch import AnyResponse, Handler
+    from blumfeld.control.endpoints.chaos import Chaos
+    from blumfeld.control.injection.fault import Fault
+    from blumfeld.control.injection.request_log import RequestLog
+    from blumfeld.control.node import Node
+
+
+class FaultInjector(Middleware):
+    """The middleware that injects faults into a broker's client requests and logs the requests."""
+
+    def __init__(self, node: Node) -> None:
+        if node.set_middleware is None:
+            raise BadRequest(f"node {node.member.node_id} is a controller-only node and has no clients")
+        self._set_middleware = node.set_middleware
+        self._purgatory = cast("Broker", node.member).purgatory
+        self._faults: dict[str, Fault] = {}
+        self._log: RequestLog | None = None
+        self.chaos: Chaos | None = None
+        node.on_stop.append(self.clear)
+
+    @property
+    def faults(self) -> list[Fault]:
+        """The active request faults, oldest first."""
+        return list(self._faults.values())
+
+    def add(self, fault: Fault) -> None:
+        """Activate a request fault.
+
+        If several faults would fire for a request, only the one that was added first is applied.
+        """
+        self._faults[fault.id] = fault
+        self._update_middleware()
+        if not fault.apis or ApiKey.FETCH in fault.apis:
+            self._purgatory.expire_matching(is_fetch)  # complete the waiting fetches, which would miss the fault
+
+    def remove(self, fault_id: str) -> Fault | None:
+        """Remove a request fault and return it, or None if the ID is unknown.
+
+        If the fault has the `drop` effect, the requests that it was holding are released. A connection on which the
+        fault dropped a response is closed.
+        """
+        fault = self._faults.pop(fault_id, None)
+        if fault is not None:
+            fault.removed.set()
+            self._update_middleware()
+        return fault
+
+    def clear(self) -> None:
+        """Remove all request faults."""
+        for fault in self.faults:
+            self.remove(fault.id)
+
+    def set_chaos(self, chaos: Chaos | None) -> None:
+        """Start or replace chaos mode, or stop it if `chaos` is None.
+
+        Chaos mode affects a request only if no other fault fires for it.
+        """
+        self.chaos = chaos
+        self._update_middleware()
+
+    def log(self, factory: type[RequestLog]) -> RequestLog:
+        """Return the request log. The first call starts request logging."""
+        if self._log is None:
+            self._log = factory()
+            self._update_middleware()
+        return self._log
+
+    def _update_middleware(self) -> None:
+        is_needed = self._faults or self._log is not None or self.chaos is not None
+        self._set_middleware(Layer.FAULTS, self if is_needed else None)
+
+    def wrap_handler(self, key: ApiKey, handler: Handler) -> Handler:
+        faults = [fault for fault in self.faults if not fault.apis or key in fault.apis]
+        log = self._log
+        chaos = self.chaos if self.chaos is not None and self.chaos.affects(key) else None
+        if not faults and log is None and chaos is None:
+            return handler
+
+        def handle(broker: Broker, context: Context, request: Any) -> Any:
+            if key is ApiKey.API_VERSIONS and context.header.correlation_id == -1:
+                return handler(broker, context, request)  # an unsupported ApiVersions version
+            entry = (
+                None
+                if log is None
+                else log.begin(key, context, request, affected_partitions(broker, request), broker.env.clock)
+            )
+            for fault in faults:
+                if fault.should_fire(
+                    key,
+                    context.client_id,
+                    lambda: affected_partitions(broker, request),
+                    lambda: request_groups(request),
+                ):
+                    response: Any = OrderedResponse(apply_fault(fault, handler, broker, context, request))
+                    break
+            else:
+                response = (
+                    handler(broker, context, request)
+                    if chaos is None
+                    else chaos.handle(handler, broker, context, request)
+                )
+            return (
+                response if log is None or entry is None else log.record_response(entry, response, context.api_version)
+            )
+
+        return handle
+
+
+def is_fetch(attempt: Any) -> bool:
+    """Return whether a purgatory callback belongs to a delayed fetch."""
+    return isinstance(getattr(attempt, "__self__", None), FetchOperation)
+
+
+async def apply_fault(
+    fault: Fault, handler: Handler, broker: Broker, context: Context, request: Any
+) -> AnyResponse | None:
+    """Handle a request with an injected fault, and return the response if there is one.
+
+    Raises ProtocolError if the fault closes the connection.
+    """
+    if fault.delay_s:
+        await asyncio.sleep(fault.delay_s)
+    if fault.drop == REQUEST:
+        await fault.removed.wait()  # the request arrives late, as after a network partition
+    if fault.close == REQUEST:
+        raise ProtocolError("injected fault: the connection was closed before the request was handled")
+    if fault.error is None:
+        response: AnyResponse | None = await maybe_await(handler(broker, context, request))
+    else:
+        response = await inject_error(fault, handler, broker, context, request)
+    if fault.drop == REPLY:
+        await fault.removed.wait()
+    if REPLY in (fault.drop, fault.close):
+        raise ProtocolError("injected fault: the request was handled and its response was dropped")
+    return throttle_response(context, response, round(fault.throttle_s * 1000)) if fault.throttle_s else response

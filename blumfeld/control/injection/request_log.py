@@ -1,0 +1,156 @@
+"""A bounded log of a broker's client requests and their outcomes. The oldest entries are dropped first."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Awaitable, Iterable
+from dataclasses import dataclass, field
+from itertools import islice
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from blumfeld.broker.context import OrderedResponse
+from blumfeld.control.injection.connection_activity import ConnectionActivity
+from blumfeld.control.injection.error_injection import errors_in
+from blumfeld.protocol.frame import EncodedResponse
+from blumfeld.protocol.keys import response_class
+from blumfeld.protocol.schema import Request, Response
+
+if TYPE_CHECKING:
+    from blumfeld.broker.context import Context
+    from blumfeld.broker.dispatch import ClientInformation, Peer
+    from blumfeld.control.injection.fault import PartitionRef
+    from blumfeld.env.clock import Clock
+    from blumfeld.protocol.keys import ApiKey
+    from blumfeld.security.principal import Principal
+
+MAX_ENTRIES: Final = 10_000
+MAX_PARTITIONS: Final = 100
+"""The maximum number of partitions recorded for one request."""
+MAX_NAME_LENGTH: Final = 249
+"""The length to which topic names and client IDs are truncated, which is the longest legal topic name."""
+MAX_DECODED_BYTES: Final = 64 << 10
+"""The size above which an already encoded response is not decoded to find its error codes."""
+MAX_CONNECTIONS: Final = 2_000
+"""The maximum number of tracked connections. The least recently active one is evicted first."""
+
+
+class ClientIdentity(NamedTuple):
+    """The identity of the client on an open or closed connection."""
+
+    listener: str
+    connection_id: int
+    host: str
+    port: int
+    principal: Principal
+    introduction: ClientInformation
+
+    @classmethod
+    def from_peer(cls, peer: Peer) -> ClientIdentity:
+        """Create a `ClientIdentity` from a connection's peer.
+
+        The result holds no reference to the peer, because such a reference would keep the connection in memory.
+        """
+        return cls(peer.listener, peer.connection_id, peer.host, peer.port, peer.principal, peer.client_information)
+
+
+@dataclass(slots=True)
+class RequestEntry:
+    """One request in the log."""
+
+    api: str
+    version: int
+    client_id: str
+    host: str
+    at_ms: int
+    topics: dict[str, list[int]]
+    started_s: float
+    activity: ConnectionActivity
+    took_ms: float | None = None
+    """The time taken to respond, or None while the response is pending."""
+    errors: list[str] = field(default_factory=list)
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the entry as JSON data."""
+        return {
+            "api": self.api,
+            "version": self.version,
+            "client_id": self.client_id,
+            "host": self.host,
+            "at_ms": self.at_ms,
+            "took_ms": None if self.took_ms is None else round(self.took_ms, 3),
+            "topics": self.topics,
+            "errors": self.errors,
+        }
+
+
+class RequestLog:
+    """The most recent client requests of one broker."""
+
+    def __init__(self) -> None:
+        self.entries: deque[RequestEntry] = deque(maxlen=MAX_ENTRIES)
+        self.connections: dict[tuple[str, int], tuple[ClientIdentity, ConnectionActivity]] = {}
+        """Each connection's identity and activity by (listener, connection ID), least recently active first."""
+        self._clock: Clock
+
+    def track(self, peer: Peer) -> ConnectionActivity:
+        """Mark a connection as the most recently active, and return its activity record."""
+        key = peer.listener, peer.connection_id
+        connections = self.connections.pop(key, None)
+        if connections is None:
+            if len(self.connections) >= MAX_CONNECTIONS:
+                del self.connections[next(iter(self.connections))]
+            connections = ClientIdentity.from_peer(peer), ConnectionActivity()
+        elif connections[0].principal is not peer.principal:  # the client has authenticated since its last request
+            connections = ClientIdentity.from_peer(peer), connections[1]
+        self.connections[key] = connections
+        return connections[1]
+
+    def begin(
+        self, key: ApiKey, context: Context, request: Request, partitions: Iterable[PartitionRef] | None, clock: Clock
+    ) -> RequestEntry:
+        """Record a newly received request in the request log, and return the new log entry."""
+        self._clock = clock
+        topics: dict[str, list[int]] = {}
+        for topic, index in islice(partitions or (), MAX_PARTITIONS):
+            topics.setdefault(topic[:MAX_NAME_LENGTH], []).extend([] if index is None else [index])
+        entry = RequestEntry(
+            key.name,
+            context.api_version,
+            context.client_id[:MAX_NAME_LENGTH],
+            context.client_host,
+            clock.time_ms(),
+            topics,
+            clock.monotonic(),
+            self.track(context.peer),
+        )
+        if not context.peer.client_information.client_id:  # the client sent no ApiVersions request
+            context.peer.client_information.client_id = entry.client_id
+        entry.activity.record_request(entry, request)
+        self.entries.append(entry)
+        return entry
+
+    def record_response(self, entry: RequestEntry, response: Any, version: int) -> Any:
+        """Record a request's outcome in its log entry once the response is ready.
+
+        Return the response. If the response is still pending, return an awaitable that yields it.
+        """
+        if not isinstance(response, Awaitable):
+            self._end(entry, response, version)
+            return response
+        later = self._record_when_ready(entry, response, version)
+        return OrderedResponse(later) if isinstance(response, OrderedResponse) else later
+
+    async def _record_when_ready(self, entry: RequestEntry, pending: Awaitable[Any], version: int) -> Any:
+        response = await pending
+        self._end(entry, response, version)
+        return response
+
+    def _end(self, entry: RequestEntry, response: Response | EncodedResponse | None, version: int) -> None:
+        entry.took_ms = (self._clock.monotonic() - entry.started_s) * 1000
+        if isinstance(response, EncodedResponse):
+            if response.size > MAX_DECODED_BYTES:
+                return
+            response = response_class(response.KEY).decode(b"".join(response.encode_parts(version)), version)
+        if response is not None:
+            entry.errors = sorted({error.name for error in errors_in(response)})
+            entry.activity.record_response(entry, getattr(response, "throttle_time_ms", 0))

@@ -1,0 +1,317 @@
+"""The endpoints of the cluster's control port. They are blocking functions that run on worker threads.
+
+Each broker also has its own control port. Most endpoints here forward the request to the endpoint of the same name on
+each broker's port. A forwarding endpoint takes the arguments of the broker's endpoint, plus `broker` to select a single
+broker.
+
+Invariant: starts, stops, snapshots, resets and changes of chaos mode run one at a time.
+"""
+
+from __future__ import annotations
+
+import inspect
+import os
+import threading
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final, Protocol
+
+from blumfeld.control import routes
+from blumfeld.control.node import BadRequest
+from blumfeld.launch.cluster_control import snapshots
+from blumfeld.launch.cluster_control.chaos import ChaosRun
+from blumfeld.launch.cluster_control.client import Control, ControlError
+from blumfeld.launch.processes.broker import StartFailed
+
+if TYPE_CHECKING:
+    from blumfeld.launch.processes.broker import BrokerProcess
+    from blumfeld.node.ready_file import Ready
+
+READ_ONLY: Final = routes.READ_ONLY | {"brokers"}
+_BROKER: Final = inspect.Parameter("broker", inspect.Parameter.KEYWORD_ONLY, default=None, annotation="int | None")
+_MAX_WAIT_S: Final = 3700.0
+"""The time limit for a `wait/` request, which exceeds the longest timeout that a node accepts."""
+
+
+class ManagedBroker(Protocol):
+    """A broker process that the control port can stop and start. `BrokerHandle` is one implementation."""
+
+    id: int
+    process: BrokerProcess
+    is_paused: bool
+
+    def start(self) -> None:
+        """Start the process without waiting for it."""
+
+    def wait_ready(self) -> object:
+        """Wait until the broker serves clients. Raises StartFailed."""
+
+    def stop(self) -> int:
+        """Shut the broker down cleanly and return its exit code."""
+
+    def kill(self) -> None:
+        """Kill the process and wait for it to exit."""
+
+
+class ClusterEndpoints:
+    """The handlers of the cluster's control port, which manage brokers and forward requests to them."""
+
+    def __init__(self, brokers: Sequence[ManagedBroker], restart_problem: str | None) -> None:
+        self._restart_problem = restart_problem
+        self._brokers = {broker.id: broker for broker in brokers}
+        self._operation_lock = threading.RLock()
+        self._start_lock = threading.Lock()
+        self._is_closed = False
+        self._chaos: ChaosRun | None = None
+        self._own: dict[str, Callable[..., Any]] = {
+            "brokers": self.list_brokers,
+            "brokers/kill": self.kill,
+            "brokers/restart": self.restart,
+            "brokers/start": self.start,
+            "brokers/stop": self.stop,
+            "chaos": self.show_chaos,
+            "chaos/start": self.start_chaos,
+            "chaos/stop": self.stop_chaos,
+            "reset": self.reset,
+            "snapshots/restore": self.restore,
+            "snapshots/save": self.save,
+            "verbs": self.openapi,
+        }
+        self._forwarded: dict[str, Callable[[str, int | None, dict[str, Any]], Any]] = {
+            **dict.fromkeys(("clients", "faults", "faults/remove", "rebalances", "replicas"), self._collect),
+            **dict.fromkeys(("snapshots", "troubles", "troubles/end"), self._collect),
+            **dict.fromkeys(("clock/advance", "clock/resume", "requests/forget", "snapshots/forget"), self._call_all),
+            **dict.fromkeys(("changes", "clock", "node", "wait/assigned", "wait/consumed"), self._call_any),
+            **dict.fromkeys(("disk/fail", "disk/full", "isr/hold", "links/cut", "links/delay"), self._call_one),
+            "clock/freeze": self._freeze_clock,
+            "faults/add": self._add_fault,
+            "requests": self._list_requests,
+        }
+
+    def close(self) -> None:
+        """Prevent any broker from being started from now on, even by a request that is in progress."""
+        with self._start_lock:
+            self._is_closed = True
+
+    def call(self, name: str, query: Mapping[str, str], body: Mapping[str, Any]) -> Any:
+        """Validate the arguments and run an endpoint. Raises LookupError or `BadRequest`."""
+        function, parameters = self._signature(name)
+        arguments = routes.read_arguments(name, parameters, query, body)
+        if name.startswith("brokers/") and self._restart_problem is not None:
+            raise BadRequest(self._restart_problem)
+        try:
+            if name in self._forwarded:
+                return self._forwarded[name](name, arguments.pop("broker", None), arguments)
+            if name in READ_ONLY:
+                return function(**arguments)
+            with self._operation_lock:
+                return function(**arguments)
+        except (ControlError, StartFailed) as error:
+            raise BadRequest(str(error)) from error
+
+    def _signature(self, name: str) -> tuple[Callable[..., Any], routes.Parameters]:
+        if name in self._own:
+            return self._own[name], routes.keyword_parameters(self._own[name])
+        if name not in self._forwarded:
+            raise routes.unknown_endpoint(name, sorted([*self._own, *self._forwarded]))
+        function = routes.find_endpoint(name)
+        return function, {**routes.keyword_parameters(function), "broker": _BROKER}
+
+    def openapi(self) -> dict[str, Any]:
+        """Return this OpenAPI description of the control port."""
+        endpoints = {name: self._signature(name) for name in sorted([*self._own, *self._forwarded])}
+        return routes.openapi_document("Blumfeld control API of the cluster", endpoints, READ_ONLY)
+
+    # --- Broker processes ---
+
+    def list_brokers(self) -> list[dict[str, Any]]:
+        """List the brokers with their state, and the address, process ID and control port of those that are ready."""
+        return [_describe(broker) for broker in self._brokers.values()]
+
+    def kill(self, *, broker: int | None = None) -> list[dict[str, Any]]:
+        """Kill one broker, or all brokers, without a clean shutdown."""
+        return self._end(broker, lambda found: found.kill())
+
+    def stop(self, *, broker: int | None = None) -> list[dict[str, Any]]:
+        """Shut down one broker, or all brokers, cleanly."""
+        return self._end(broker, lambda found: found.stop())
+
+    def _end(self, node_id: int | None, end: Callable[[ManagedBroker], object]) -> list[dict[str, Any]]:
+        running = [broker for broker in self._select(node_id) if broker.process.is_running]
+        if self._chaos is not None:
+            for broker in running:
+                self._chaos.remove(broker)
+        # The last broker of a sequential shutdown would wait for a controller that is gone.
+        with ThreadPoolExecutor(len(self._brokers)) as threads:
+            list(threads.map(end, running))
+        return self.list_brokers()
+
+    def start(self, *, broker: int | None = None) -> list[dict[str, Any]]:
+        """Start one or all stopped brokers. If a majority of brokers is up, wait until all running ones are ready."""
+        with self._start_lock:
+            if self._is_closed:
+                raise BadRequest("the cluster is shutting down")
+            for found in self._select(broker):
+                if not found.process.is_running:
+                    found.start()
+        running = [found for found in self._brokers.values() if found.process.is_running and not found.is_paused]
+        if 2 * len(running) > len(self._brokers):  # without a quorum, no broker becomes ready
+            for found in running:
+                found.wait_ready()
+                if self._chaos is not None:
+                    self._chaos.add(found, found.id, _control(found))
+        return self.list_brokers()
+
+    def restart(self, *, broker: int | None = None) -> list[dict[str, Any]]:
+        """Restart one broker, or all brokers. A running broker is shut down cleanly first."""
+        self.stop(broker=broker)
+        return self.start(broker=broker)
+
+    # --- Cluster state ---
+
+    def reset(self) -> None:
+        """Delete all topics, groups, transactions, dynamic configs and quotas. All brokers must be running."""
+        snapshots.reset(self._all_controls())
+
+    def save(self, *, name: str) -> None:
+        """Save or overwrite the snapshot `name` in the brokers' memory. All brokers must be running."""
+        snapshots.save(self._all_controls(), name)
+
+    def restore(self, *, name: str) -> None:
+        """Restore a snapshot and discard all later changes. All brokers must be running."""
+        snapshots.restore(self._all_controls(), name)
+
+    # --- Chaos mode ---
+
+    def start_chaos(self, *, seed: int) -> None:
+        """Start chaos mode, which randomly injects lost responses, retriable errors, leader moves and rebalances."""
+        self._chaos = ChaosRun(seed)
+        for broker in self._ready(None):
+            self._chaos.add(broker, broker.id, _control(broker))
+
+    def show_chaos(self) -> dict[str, Any] | None:
+        """Return chaos mode's random seed and the faults injected so far, or null if chaos mode is off."""
+        chaos = self._chaos
+        return None if chaos is None else chaos.report()
+
+    def stop_chaos(self) -> dict[str, Any] | None:
+        """Stop chaos mode, and return its seed and the faults that it injected, or null if it was off."""
+        chaos, self._chaos = self._chaos, None
+        return None if chaos is None else chaos.stop()
+
+    # --- Forwarding ---
+
+    def _collect(self, name: str, node_id: int | None, arguments: dict[str, Any]) -> list[dict[str, Any]]:
+        """Call an endpoint on one or all brokers, and concatenate the lists that they return.
+
+        Each entry gets a `broker` key with the ID of the broker that returned it.
+        """
+        responses = ((broker.id, _control(broker).send(name, **arguments)) for broker in self._ready(node_id))
+        return [{"broker": broker_id, **entry} for broker_id, entries in responses for entry in entries or ()]
+
+    def _call_all(self, name: str, node_id: int | None, arguments: dict[str, Any]) -> Any:
+        """Call an endpoint on one broker, or on all ready brokers, and return the first broker's response.
+
+        A paused broker handles the request when it resumes.
+        """
+        first, *others = self._ready(node_id)
+        response = _control(first).call(name, **arguments)
+        for broker in others:
+            _control(broker).send(name, **arguments)
+        return response
+
+    def _call_any(self, name: str, node_id: int | None, arguments: dict[str, Any]) -> Any:
+        control = _control(self._ready(node_id)[0])
+        if name.startswith("wait/"):
+            control.timeout_s = _MAX_WAIT_S
+        return control.call(name, **arguments)
+
+    def _call_one(self, name: str, node_id: int | None, arguments: dict[str, Any]) -> Any:
+        if node_id is None and len(self._brokers) > 1:
+            raise BadRequest(f"{name} requires the `broker` argument; {self._valid_ids()}")
+        return self._call_any(name, node_id, arguments)
+
+    def _freeze_clock(self, name: str, node_id: int | None, arguments: dict[str, Any]) -> Any:
+        if arguments.get("time_ms") is None:
+            arguments["time_ms"] = self._call_any("clock", node_id, {})["time_ms"]
+        return self._call_all(name, node_id, arguments)
+
+    def _add_fault(self, name: str, node_id: int | None, arguments: dict[str, Any]) -> Any:
+        """Add a request fault to the broker `node_id`, or to all ready brokers if `node_id` is None.
+
+        The fault has the same ID on every broker. If any broker rejects the fault, the fault is removed from the other
+        brokers.
+        """
+        arguments["id"] = arguments.get("id") or os.urandom(4).hex()
+        added: list[tuple[Control, Any]] = []
+        try:
+            for control in map(_control, self._ready(node_id)):
+                added.append((control, control.call(name, **arguments)))  # noqa: PERF401  needed after an error
+        except ControlError:
+            for control, _ in added:
+                with suppress(ControlError):
+                    control.send("faults/remove", id=arguments["id"])
+            raise
+        return added[0][1]
+
+    def _list_requests(self, name: str, node_id: int | None, arguments: dict[str, Any]) -> list[dict[str, Any]]:
+        found = sorted(self._collect(name, node_id, arguments), key=lambda entry: entry["at_ms"])
+        return found[-(arguments.get("last") or 0) :]
+
+    def _select(self, node_id: int | None) -> list[ManagedBroker]:
+        if node_id is None:
+            return list(self._brokers.values())
+        if node_id not in self._brokers:
+            raise BadRequest(f"broker {node_id} does not exist: {self._valid_ids()}")
+        return [self._brokers[node_id]]
+
+    def _ready(self, node_id: int | None) -> list[ManagedBroker]:
+        """Return the brokers that are ready, with the paused ones last.
+
+        If `node_id` is given, return only that broker, even if it is not ready.
+        """
+        found = [broker for broker in self._select(node_id) if node_id is not None or _read_ready(broker)]
+        if not found:
+            raise BadRequest("no broker is running: start the brokers with POST /brokers/start")
+        return sorted(found, key=lambda broker: broker.is_paused)
+
+    def _all_controls(self) -> list[Control]:
+        for broker in self._brokers.values():
+            if broker.is_paused:
+                raise BadRequest(f"broker {broker.id} is paused: resume it first")
+        return [_control(broker) for broker in self._brokers.values()]
+
+    def _valid_ids(self) -> str:
+        return f"the broker IDs are {', '.join(map(str, self._brokers))}"
+
+
+def _read_ready(broker: ManagedBroker) -> Ready | None:
+    """Return the contents of a broker's ready file, or None if the broker is stopped or not yet ready.
+
+    The result is not cached, because a restart changes the control port.
+    """
+    with suppress(StartFailed):
+        return broker.process.poll_ready() if broker.process.is_running else None
+    return None
+
+
+def _control(broker: ManagedBroker) -> Control:
+    ready = _read_ready(broker)
+    if ready is None:
+        problem = (
+            "is not ready yet" if broker.process.is_running else "is not running: start it with POST /brokers/start"
+        )
+        raise BadRequest(f"broker {broker.id} {problem}")
+    return Control(ready.control.get(str(broker.id)), f"broker {broker.id}", lambda: broker.is_paused)
+
+
+def _describe(broker: ManagedBroker) -> dict[str, Any]:
+    ready = _read_ready(broker)
+    if ready is None:
+        return {"id": broker.id, "state": "starting" if broker.process.is_running else "stopped"}
+    return {
+        **(*ready.brokers, *ready.controllers)[0].as_dict(),
+        "state": "paused" if broker.is_paused else "running",
+        "control": ready.control.get(str(broker.id)),
+    }

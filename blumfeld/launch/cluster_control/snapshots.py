@@ -1,0 +1,48 @@
+"""Reset, save and restore a cluster's state, for `Cluster` and `blumfeld snapshot`.
+
+`client/admin/snapshots.py` generates the sequence of control requests for each operation. This module sends those
+requests to the brokers' control ports.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from blumfeld.client.admin import snapshots
+from blumfeld.launch.cluster_control.client import ControlError
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from blumfeld.launch.cluster_control.client import Control
+
+
+def reset(nodes: Sequence[Control]) -> None:
+    """Delete all topics, groups, transactions, dynamic configs and quotas."""
+    _run_steps(snapshots.reset(nodes))
+
+
+def save(nodes: Sequence[Control], name: str) -> None:
+    """Save a snapshot on every broker."""
+    _run_steps(snapshots.save(nodes, name))
+
+
+def restore(nodes: Sequence[Control], name: str) -> None:
+    """Restore a snapshot on every broker."""
+    _run_steps(snapshots.restore(nodes, name))
+
+
+def _run_steps(steps: snapshots.Steps[Control]) -> None:
+    try:
+        node, endpoint, arguments = next(steps)
+        while True:
+            try:
+                response: Any = node.call(endpoint, **arguments)
+            except BaseException as error:  # noqa: BLE001  the generator cleans up and re-raises the error
+                node, endpoint, arguments = steps.throw(error)
+            else:
+                node, endpoint, arguments = steps.send(response)
+    except StopIteration:
+        return
+    except snapshots.SnapshotError as error:
+        raise ControlError(str(error)) from error

@@ -1,0 +1,1 @@
+"""Starting and supervising child processes: brokers, the web console and the schema registry."""

@@ -1,0 +1,223 @@
+"""The supervisor of `up --brokers N`, which starts, monitors and stops one child process per node.
+
+The children's output is merged into one stream, with a node prefix on each line. SIGTERM and SIGINT stop all children
+cleanly. A child that exits unexpectedly is reported, and restarted if `restart` is set. The others keep running. A
+child that was stopped through its `SupervisedBroker` handle stays stopped until that handle starts it again.
+"""
+
+from __future__ import annotations
+
+import signal
+import sys
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from blumfeld.env.platform import system
+from blumfeld.launch.processes.broker import POLL_S, BrokerProcess, StartFailed
+from blumfeld.launch.shutdown_signals import call_at_end_of_stdin
+from blumfeld.node.ready_file import Ready
+
+if TYPE_CHECKING:
+    from blumfeld.node.plan import Plan
+
+START_TIMEOUT_S = 60.0
+WATCH_INTERVAL_S = 0.2
+RESTART_BACKOFF_S = 1.0
+STOP_TIMEOUT_S = 30.0
+
+
+class Supervisor:
+    """The manager of the broker processes of one `up --brokers N`.
+
+    Args:
+        plan: The nodes' IDs, ports and directories, which must already be saved in `plan_file`.
+        plan_file: The path of the plan file.
+        temp_dir: The directory for ready files and logs.
+        restart: Whether to restart a broker that exits unexpectedly.
+        restart_command: The command that, with `--node ID` appended, restarts a broker manually, if there is one.
+    """
+
+    def __init__(
+        self, plan: Plan, plan_file: str, temp_dir: str, *, restart: bool = False, restart_command: str | None = None
+    ) -> None:
+        self._plan = plan
+        self._plan_file = plan_file
+        self._restart = restart
+        self._restart_command = restart_command
+        self._stopping = threading.Event()
+        self._children = {
+            node.id: BrokerProcess.for_node(plan_file, node.id, temp_dir, on_line=self._printer(node.id))
+            for node in plan.nodes
+        }
+        self._dead: set[int] = set()
+        self._stopped_on_request: set[int] = set()
+        self._lock = threading.Lock()
+        """The lock for starting a child or checking its state, which `SupervisedBroker` does from other threads."""
+        self.on_restarted: Callable[[Ready], object] = lambda ready: None
+        """A callback that receives a child's new ready file after the control port has restarted the child."""
+        self.ready_files = [child.ready_file for child in self._children.values()]
+        """The path of each child's ready file."""
+
+    @property
+    def brokers(self) -> list[SupervisedBroker]:
+        """The handles that stop and start individual children."""
+        return [SupervisedBroker(self, node_id, child) for node_id, child in self._children.items()]
+
+    def expect_exit(self, node_id: int) -> None:
+        """Stop monitoring a child, so that its exit is not treated as a failure.
+
+        `start_child` resumes the monitoring.
+        """
+        with self._lock:
+            self._stopped_on_request.add(node_id)
+
+    def start_child(self, node_id: int) -> None:
+        """Start a child again unless it is running or the cluster is shutting down."""
+        with self._lock:
+            if not self._stopping.is_set() and not self._children[node_id].is_running:
+                self._replace_directory_id(node_id)
+                self._children[node_id].start()
+            self._stopped_on_request.discard(node_id)
+            self._dead.discard(node_id)
+
+    def _printer(self, node_id: int) -> Callable[[str], None]:
+        return lambda line: _print_line(node_id, line)
+
+    def start(self, on_ready: Callable[[], object] = lambda: None) -> Ready | None:
+        """Start all brokers and wait until they are ready. `on_ready` is called once for each broker.
+
+        Returns None if a signal interrupts the start. Raises StartFailed if a broker exits or times out, and
+        OSError if a process cannot be started.
+        In all these cases, no broker is left running.
+        """
+        for number in (signal.SIGINT, *system.TERMINATION_SIGNALS):
+            signal.signal(number, self._on_signal)
+        ready = None
+        try:
+            for child in self._children.values():
+                child.start()
+            ready = self._wait_ready(on_ready)
+        finally:
+            if ready is None:
+                self.stop()
+        return ready
+
+    def _wait_ready(self, on_ready: Callable[[], object]) -> Ready | None:
+        deadline = time.monotonic() + START_TIMEOUT_S
+        found: dict[int, Ready] = {}
+        while len(found) < len(self._children):
+            if self._stopping.wait(POLL_S):
+                return None
+            for node_id, child in self._children.items():
+                ready = None if node_id in found else child.poll_ready()
+                if ready is not None:
+                    found[node_id] = ready
+                    on_ready()
+                elif node_id not in found and time.monotonic() > deadline:
+                    raise StartFailed(f"node {node_id} is not ready after {START_TIMEOUT_S:.0f} s:\n{child.tail()}")
+        in_order = [found[node_id] for node_id in self._children]
+        return Ready(
+            self._plan.cluster_id,
+            tuple(ready.brokers[0] for ready in in_order),
+            control={node: url for ready in in_order for node, url in ready.control.items()},
+            metrics={node: url for ready in in_order for node, url in ready.metrics.items()},
+        )
+
+    def stop_with_stdin(self) -> None:
+        """Treat the end of standard input as a shutdown request."""
+        call_at_end_of_stdin(self._stopping.set)
+
+    def is_stopping(self) -> bool:
+        """Return whether a shutdown was requested."""
+        return self._stopping.is_set()
+
+    def _on_signal(self, number: int, frame: object) -> None:
+        self._stopping.set()
+
+    def watch(self) -> None:
+        """Monitor the children until a shutdown is requested or all of them have exited."""
+        while not self._stopping.wait(WATCH_INTERVAL_S):
+            for node_id, child in self._children.items():
+                with self._lock:
+                    if node_id in self._dead or node_id in self._stopped_on_request or child.is_running:
+                        continue
+                    self._dead.add(node_id)
+                hint = f"; restart it with `{self._restart_command} --node {node_id}`" if self._restart_command else ""
+                _print_line(node_id, f"Exited with code {child.exit_code}{hint}")
+                if self._restart and not self._stopping.wait(RESTART_BACKOFF_S):
+                    self.start_child(node_id)
+            if len(self._dead) == len(self._children):
+                return
+
+    def _replace_directory_id(self, node_id: int) -> None:
+        """Assign a new log directory ID to a node that keeps its data in memory, before that node restarts.
+
+        The node needs a new ID because it lost its metadata log and its record of the Raft votes that it cast. As an
+        exception, the node keeps its ID if the running nodes are not a majority of the quorum. Its vote is then needed
+        to elect the most up-to-date node as the quorum leader.
+        """
+        if self._plan.node(node_id).directory is None and 2 * self._ready_count > len(self._children):
+            from blumfeld.env.entropy import SystemEntropy
+
+            new_id = SystemEntropy().uuid()
+            nodes = tuple(replace(n, directory_id=new_id) if n.id == node_id else n for n in self._plan.nodes)
+            self._plan = replace(self._plan, nodes=nodes)
+            self._plan.save(self._plan_file)
+
+    @property
+    def _ready_count(self) -> int:
+        """The number of broker processes that are running and have written their ready file."""
+        children = zip(self._children.values(), self.ready_files, strict=True)
+        return sum(child.is_running and Ready.read(file) is not None for child, file in children)
+
+    def stop(self) -> int:
+        """Stop all broker processes and return the first nonzero exit code, or 0.
+
+        The exit code of a broker that was stopped through the control port is ignored. The exit code of a broker that
+        had already exited unexpectedly is ignored too, unless all remaining brokers had also exited unexpectedly before
+        this call.
+        """
+        with self._lock:
+            self._stopping.set()
+        for child in self._children.values():
+            child.request_stop()
+        codes = {node_id: child.wait(STOP_TIMEOUT_S) for node_id, child in self._children.items()}
+        codes = {node_id: code for node_id, code in codes.items() if node_id not in self._stopped_on_request}
+        watched = [code for node_id, code in codes.items() if node_id not in self._dead]
+        return next((code for code in watched or codes.values() if code), 0)
+
+
+class SupervisedBroker:
+    """A handle for stopping and starting one broker process through the control port (the HTTP API for tests)."""
+
+    is_paused = False
+
+    def __init__(self, supervisor: Supervisor, node_id: int, process: BrokerProcess) -> None:
+        self._supervisor = supervisor
+        self.id = node_id
+        self.process = process
+
+    def start(self) -> None:
+        self._supervisor.start_child(self.id)
+
+    def wait_ready(self) -> None:
+        self._supervisor.on_restarted(self.process.wait_ready(START_TIMEOUT_S))
+
+    def stop(self) -> int:
+        self._supervisor.expect_exit(self.id)
+        return self.process.stop(STOP_TIMEOUT_S)
+
+    def kill(self) -> None:
+        self._supervisor.expect_exit(self.id)
+        self.process.kill()
+        _print_line(self.id, "Killed through the control port")
+
+
+def _print_line(node_id: int, line: str) -> None:
+    with suppress(OSError):  # a closed stderr must not stop the cluster
+        sys.stderr.write(f"node {node_id} | {line}\n")
+        sys.stderr.flush()

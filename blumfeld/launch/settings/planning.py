@@ -1,0 +1,115 @@
+"""The steps from a data directory and options to a saved cluster plan, shared by `blumfeld up` and `Cluster`.
+
+Invariant: nothing is written until the directory has passed its checks and none of its nodes is running.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING, NamedTuple
+
+from blumfeld.launch.settings.data_directory_check import check_cluster_directory, check_new_plan
+from blumfeld.launch.settings.saved_settings import Settings, without_names
+from blumfeld.node.plan import Plan, PlanError, is_cluster_directory
+from blumfeld.node.ports import free_port
+
+if TYPE_CHECKING:
+    from blumfeld.node.cluster_security import ClusterSecurity
+
+
+class StartOptions(NamedTuple):
+    """The command-line options that describe a broker or cluster to start. None means not given."""
+
+    brokers: int | None = None
+    port: int | None = None
+    data: str | None = None
+    profile: str | None = None
+    config_file: str | None = None
+    settings: tuple[str, ...] = ()
+    cluster_id: str | None = None
+    guard: ClusterSecurity | None = None
+    unset: tuple[str, ...] = ()
+    """The names of saved settings to remove."""
+    grow: bool = False
+    default_profile: str | None = None
+    """The profile to use if none is given or saved."""
+
+    @property
+    def changes(self) -> Settings:
+        """The changes that these options make to the saved settings."""
+        path = self.config_file and os.path.abspath(self.config_file)
+        return Settings(self.profile, path, self.settings, self.unset)
+
+
+def inherited_settings(kept: Settings, request: StartOptions, directory: str) -> Settings:
+    """Return the settings saved by earlier starts that the current command line does not replace.
+
+    Raises PlanError if the saved `--config` path no longer exists.
+    """
+    inherited = kept.without(request.changes)
+    inherited.check_config_file(directory)
+    if (request.brokers or 1) > 1:  # a single broker that grows into a cluster may have saved its ID
+        inherited = inherited._replace(values=without_names(("node.id", "broker.id"), inherited.values))
+    return inherited
+
+
+def plan_cluster(
+    request: StartOptions,
+    home: str | None,
+    inherited: Settings,
+    *,
+    node_id: int = 1,
+    pick: Callable[[str, set[int]], int] = free_port,
+) -> Plan:
+    """Check the directory `home`, and return the plan of the cluster in it with `request` and `inherited` applied.
+
+    If `home` has no cluster or is None, plan a new one whose first node is `node_id`. `pick` returns a free port.
+    Raises PlanError and OSError.
+    """
+    if home is not None:
+        check_cluster_directory(home)
+    settings = inherited.updated_with(request.changes)
+    plan = Plan.create(
+        brokers=request.brokers,
+        port=request.port or 0,
+        data=home,
+        profile=settings.profile or request.default_profile or "dev",
+        settings=settings.values,
+        grow=request.grow,
+        cluster_id=request.cluster_id,
+        node_id=node_id,
+        pick=pick,
+    )
+    if home is not None and not is_cluster_directory(home):
+        check_new_plan(plan, home)
+    security = plan.guard if request.guard is None else request.guard.directory
+    return replace(plan, config_file=settings.config_file or None, guard=security)
+
+
+@contextmanager
+def saved_plan(
+    plan: Plan, home: str | None, security: ClusterSecurity | None, *failures: type[Exception]
+) -> Iterator[None]:
+    """Save `plan` in `home` and save the security files, for a start that runs in the `with` block.
+
+    If the block raises one of `failures`, the previous `cluster.json` is restored. Otherwise a setting that made one
+    start fail would make every later start fail. The file is not restored if `plan` adds nodes or enables security,
+    because the metadata may already depend on that change.
+
+    Raises PlanError if one of the cluster's nodes is running, and OSError.
+    """
+    before = Plan.find(home)
+    if home is not None:
+        plan.save_in(home)
+    try:
+        if security is not None:
+            security.save()
+        yield
+    except failures:
+        if home and before and (len(before.nodes), bool(before.guard)) == (len(plan.nodes), bool(plan.guard)):
+            with suppress(PlanError, OSError):  # another process runs there, or the disk caused the failure
+                before.save_in(home)
+        raise

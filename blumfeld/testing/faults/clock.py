@@ -1,0 +1,102 @@
+"""Control the brokers' clock from a test, as in `cluster.clock.advance(45)`."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any
+
+from blumfeld.launch.cluster_control.client import ControlError
+from blumfeld.testing.faults.request_faults import running_brokers
+from blumfeld.testing.faults.undo import UndoHandle
+from blumfeld.testing.helpers import arguments
+
+if TYPE_CHECKING:
+    from blumfeld.testing.cluster import Cluster
+    from blumfeld.testing.helpers.arguments import Seconds
+
+READ_TIMEOUT_S = 2.0
+
+
+def adjusted_time_ms(cluster: Cluster) -> int | None:
+    """Return the brokers' time in Unix milliseconds if their clock is frozen or advanced.
+
+    Return None if the clock shows real time or no broker responds. The time is not cached, because the clock can also
+    be changed through the control port.
+    """
+    for broker in cluster.brokers.values():
+        if broker.is_running and not broker.is_paused:
+            with suppress(ControlError, RuntimeError):  # no control port, or the broker is starting or stopping
+                control = broker.control
+                control.timeout_s = READ_TIMEOUT_S
+                clock = control.call("clock")
+                return int(clock["time_ms"]) if clock["frozen"] or clock["ahead_ms"] else None
+    return None
+
+
+class Clock:
+    """The clock of all brokers in a cluster, available as `Cluster.clock`.
+
+    `freeze` and `advance` return a context manager. The clock returns to real time at the end of the `with` block.
+    Without a `with` block, the clock returns to real time at the end of the pytest test.
+    """
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+
+    def freeze(self) -> UndoHandle:
+        """Freeze the clock, so that no session, transaction or retention period expires until `advance` is called.
+
+        Returns:
+            A context manager that resets the clock to real time.
+
+        Raises:
+            ControlError: If a broker's control port is unavailable.
+        """
+        self._call_all("clock/freeze", time_ms=self._call_all("clock")["time_ms"])
+        return UndoHandle("the clock is frozen", self._reset)
+
+    def advance(self, seconds: Seconds = 0.0, *, minutes: float = 0, hours: float = 0, days: float = 0) -> UndoHandle:
+        """Advance the clock and trigger the timeouts that expire as a result. A frozen clock stays frozen.
+
+        Args:
+            seconds: The seconds to advance by, as a number or a timedelta.
+            minutes: Additional minutes.
+            hours: Additional hours.
+            days: Additional days.
+
+        Returns:
+            A context manager that resets the clock to real time.
+
+        Raises:
+            ControlError: If the total is negative or a broker's control port is unavailable.
+        """
+        total_s = arguments.seconds("seconds", seconds) + ((days * 24 + hours) * 60 + minutes) * 60
+        self._call_all("clock/advance", seconds=total_s)
+        return UndoHandle(f"the clock is advanced by {total_s:g} s", self._reset)
+
+    def resume(self) -> None:
+        """Reset the clock to real time and let it run."""
+        self._call_all("clock/resume")
+
+    @property
+    def now(self) -> datetime:
+        """The brokers' current time, in UTC."""
+        return datetime.fromtimestamp(self._call_all("clock")["time_ms"] / 1000, UTC)
+
+    def _call_all(self, endpoint: str, **keywords: Any) -> dict[str, Any]:
+        """Call a control endpoint on all running brokers, and return the first response.
+
+        A paused broker handles the request when it resumes.
+        """
+        first, *others = sorted(running_brokers(self._cluster), key=lambda broker: broker.is_paused)
+        response = first.control.call(endpoint, **keywords)
+        for broker in others:
+            broker.control.send(endpoint, **keywords)
+        return dict(response)
+
+    def _reset(self) -> None:
+        for broker in self._cluster.brokers.values():
+            if broker.is_running:
+                with suppress(ControlError):  # the broker has stopped, which resets its clock
+                    broker.control.send("clock/resume")

@@ -1,0 +1,130 @@
+"""Inject faults into client requests, as in `with cluster.fault("produce", error="NOT_LEADER_OR_FOLLOWER"):`."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from datetime import timedelta
+from typing import TYPE_CHECKING, Any
+
+from blumfeld.launch.cluster_control.client import ControlError
+from blumfeld.testing.faults.undo import UndoHandle, is_in_block
+from blumfeld.testing.helpers import arguments
+
+if TYPE_CHECKING:
+    from blumfeld.testing.cluster import BrokerHandle, Cluster
+
+_unchecked: deque[Fault] = deque(maxlen=1000)
+"""The injected faults that have not yet been checked for whether they affected any request.
+
+The pytest plugin drains this queue, so its size limit matters only when pytest is not used.
+"""
+
+
+class Fault(UndoHandle):
+    """An active request fault, as returned by `Cluster.fault`.
+
+    The fault is removed when `undo` is called, when its `with` block ends, or at the latest when the pytest test ends.
+    """
+
+    def __init__(self, what: str, cluster: Cluster, fault_ids: Mapping[BrokerHandle, str]) -> None:
+        self._cluster = cluster
+        self._fault_ids = fault_ids
+        self._counts: dict[str, int] = {}
+        self._confirmed: set[str] = set()
+        """The IDs of the per-broker faults whose count of affected requests is known to be current."""
+        super().__init__(what, self._remove)
+
+    @property
+    def times(self) -> int:
+        """The number of requests that this fault affected. It can still be read after the fault is removed.
+
+        The number is the sum over all brokers. A stopped broker cannot be queried, so the last count that was read from
+        it is used.
+        """
+        self._read_counts()
+        return sum(self._counts.values())
+
+    def _has_never_fired(self) -> bool:
+        """Return whether all brokers report that this fault affected no request.
+
+        The result is False if a broker cannot be asked because it has stopped or is paused.
+        """
+        if self._undo is not None:
+            self._read_counts()
+        return not any(self._counts.values()) and self._confirmed == set(self._fault_ids.values())
+
+    def _read_counts(self) -> None:
+        if self._undo is not None:
+            self._confirmed.clear()
+        for broker, name in self._fault_ids.items():
+            with suppress(ControlError):
+                self._update_counts([item for item in broker.control.call("faults") if item["id"] == name])
+
+    def _remove(self) -> None:
+        self._confirmed.clear()
+        for broker, name in self._fault_ids.items():
+            if broker.is_running:
+                with suppress(ControlError):  # the broker has stopped, which removes its faults
+                    self._update_counts(broker.control.send("faults/remove", id=name) or ())
+
+    def _update_counts(self, found: Sequence[Mapping[str, Any]]) -> None:
+        self._counts |= {fault["id"]: fault["done"] for fault in found}
+        self._confirmed.update(fault["id"] for fault in found)
+
+
+def add(cluster: Cluster, api: str | Sequence[str], broker: int | None, options: Mapping[str, Any]) -> Fault:
+    """Add a request fault to one broker, or to all running brokers if `broker` is None.
+
+    If any broker rejects the fault, the fault is removed from the other brokers and `ControlError` is raised.
+    """
+    settings: dict[str, Any] = {"api": join_api_names(api)}
+    for name, value in options.items():
+        if isinstance(value, timedelta) or name in ("delay", "throttle"):
+            settings[name] = arguments.seconds(name, value)
+        elif value is True and name in ("drop", "close"):
+            settings[name] = "request"
+        elif value is not None:
+            settings[name] = getattr(value, "name", value) if name == "error" else value
+    fault_ids: dict[BrokerHandle, str] = {}
+    fault = Fault(f"{settings.pop('api') or 'every request'}: {settings}", cluster, fault_ids)
+    try:
+        for item in running_brokers(cluster, broker):
+            fault_ids[item] = item.control.call("faults/add", api=join_api_names(api), **settings)["id"]
+    except BaseException:
+        fault.undo()
+        raise
+    _unchecked.append(fault)
+    return fault
+
+
+def take_unfired() -> list[Fault]:
+    """Return the injected faults that never affected a request, omitting those that an earlier call has checked.
+
+    A fault whose `with` block is still running is not checked until a later call.
+    """
+    finished = [fault for fault in _unchecked if not is_in_block(fault)]
+    for fault in finished:
+        _unchecked.remove(fault)
+    return [fault for fault in finished if fault._has_never_fired()]
+
+
+def list_faults(cluster: Cluster) -> list[dict[str, Any]]:
+    """Return the request faults of all running brokers."""
+    return [{"broker": item.id, **fault} for item in running_brokers(cluster) for fault in item.control.call("faults")]
+
+
+def join_api_names(apis: str | Sequence[str]) -> str:
+    """Join API names into the comma-separated form that control endpoints accept."""
+    return apis if isinstance(apis, str) else ",".join(apis)
+
+
+def running_brokers(cluster: Cluster, broker: int | None = None) -> list[BrokerHandle]:
+    """Return the given broker, or all running brokers if `broker` is None. Raises RuntimeError if none is running."""
+    if broker is not None:
+        return [cluster.brokers[broker]]
+    found = [item for item in cluster.brokers.values() if item.is_running]
+    if not found:
+        raise RuntimeError("no broker is running: call start() or restart() on the cluster first")
+    return found

@@ -1,0 +1,1 @@
+"""Argument validation, unique names, polling and record matching for the test API."""

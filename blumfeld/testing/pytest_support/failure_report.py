@@ -1,0 +1,120 @@
+"""Describe a cluster's records, groups, open transactions and client requests for the report of a failed test."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING, Final
+
+from blumfeld.client.consumer.consumer import EARLIEST
+from blumfeld.client.errors import ClientError
+from blumfeld.env.clock import real_time
+from blumfeld.launch.cluster_control.client import ControlError
+from blumfeld.rpc.errors import UnsupportedByPeer
+from blumfeld.testing.helpers.matching import format_record
+
+if TYPE_CHECKING:
+    from blumfeld.client.admin.transactions import Transaction
+    from blumfeld.testing.cluster import Cluster
+    from blumfeld.testing.faults.request_log import Request
+    from blumfeld.testing.kafka import Kafka
+
+TIME_LIMIT_S: Final = 3.0
+"""The time limit for collecting the report, because the cluster itself may be the cause of the failure."""
+MAX_TOPICS: Final = 10
+MAX_RECORDS: Final = 5
+MAX_GROUPS: Final = 10
+MAX_TRANSACTIONS: Final = 10
+MAX_REQUESTS: Final = 20
+_POLLING_APIS: Final = ("FETCH", "SHARE_FETCH", "GET_TELEMETRY_SUBSCRIPTIONS", "PUSH_TELEMETRY")
+
+
+def describe(kafka: Kafka, cluster: Cluster | None) -> str:
+    """Describe the cluster's state within a few seconds. `cluster` is None for an external cluster."""
+    lines = [kafka.bootstrap_servers]
+    for broker in cluster.brokers.values() if cluster else ():
+        if not broker.is_running:
+            lines += [f"broker {broker.id} is not running; its last log lines:", broker.process.tail(5)]
+    deadline = real_time.monotonic() + TIME_LIMIT_S
+    with kafka.with_timeout(timeout_s=TIME_LIMIT_S / 4) as client:
+        try:
+            names = client.topics()
+            # The test's own topics come first. The other topics of an external cluster may be unrelated.
+            topics = kafka.created_topics()
+            if cluster:
+                topics += [name for name in names if name not in topics]
+            for part in (_transactions(client), _records(client, topics), _groups(client)):
+                for line in part:
+                    lines.append(line)
+                    if real_time.monotonic() > deadline:
+                        raise TimeoutError("the report is incomplete because collecting it timed out")
+        except (ClientError, TimeoutError) as error:
+            lines.append(f"… {error}")
+    if cluster is not None and cluster._logs_requests:
+        lines += _requests(cluster)
+    return "\n".join(lines)
+
+
+def _records(kafka: Kafka, topics: list[str]) -> Iterator[str]:
+    for topic in topics[:MAX_TOPICS]:
+        ends = kafka.offsets(topic)
+        yield f"{topic}: end offsets {ends}"
+        for partition, end in ends.items():
+            if end:
+                start = max(end - MAX_RECORDS, kafka.offsets(topic, EARLIEST)[partition])
+                yield from (
+                    f"  {format_record(record)}" for record in kafka.consume(topic, partition=partition, offset=start)
+                )
+    if len(topics) > MAX_TOPICS:
+        yield f"and {len(topics) - MAX_TOPICS} more topics"
+
+
+def _transactions(kafka: Kafka) -> Iterator[str]:
+    try:
+        found = [transaction for transaction in kafka.transactions() if transaction.is_open]
+    except (ClientError, UnsupportedByPeer):  # the rest of the report is still useful
+        return
+    yield from map(format_transaction, found[:MAX_TRANSACTIONS])
+    if len(found) > MAX_TRANSACTIONS:
+        yield f"and {len(found) - MAX_TRANSACTIONS} more open transactions"
+
+
+def format_transaction(transaction: Transaction) -> str:
+    """Format an open transaction as one line."""
+    partitions = ", ".join(f"{topic}-{index}" for topic, index in transaction.partitions) or "no partition"
+    return f"open transaction {transaction.name} ({transaction.state}) blocks read_committed consumers of {partitions}"
+
+
+def _groups(kafka: Kafka) -> Iterator[str]:
+    found = sorted(kafka.groups(), key=lambda group: -group.members)
+    for group in found[:MAX_GROUPS]:
+        yield f"group {group.group_id}: {group.state}, {group.members} member(s), lag {group.lag}"
+    if len(found) > MAX_GROUPS:
+        yield f"and {len(found) - MAX_GROUPS} more groups"
+
+
+def _requests(cluster: Cluster) -> Iterable[str]:
+    try:
+        found = cluster.requests()
+    except (ControlError, RuntimeError) as error:
+        return [f"requests: {error}"]
+    if not found:
+        return ["no client requests were logged (requests from blumfeld.testing are not shown)"]
+    routine = Counter(f"{request.api} by {request.client_id}" for request in found if _is_routine(request))
+    found = [request for request in found if not _is_routine(request)]
+    lines = []
+    for request in found[-MAX_REQUESTS:]:
+        summary = f"{request.api} {request.topics or ''}".rstrip()
+        outcome = ", ".join(request.errors) or ("no response yet" if request.took_ms is None else "ok")
+        lines.append(f"  {request.at:%H:%M:%S.%f} {request.client_id} → {request.broker}: {summary}: {outcome}")
+    if lines:
+        lines.insert(0, f"the last {len(lines)} of {len(found)} requests:")
+    if routine:
+        counts = ", ".join(f"{count} {name}" for name, count in routine.most_common(MAX_REQUESTS))
+        lines.append(f"routine requests without errors, not listed: {counts}")
+    return lines
+
+
+def _is_routine(request: Request) -> bool:
+    """Return whether a request is a fetch, heartbeat or telemetry request that had no errors."""
+    return not request.errors and (request.api in _POLLING_APIS or request.api.endswith("HEARTBEAT"))

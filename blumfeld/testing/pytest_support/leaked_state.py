@@ -1,0 +1,85 @@
+"""Find the state that earlier tests left in a shared cluster: group members, offsets, transactions and records.
+
+This runs before every test, so it sends few requests, has a time limit, and ignores a cluster that does not respond.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine, Mapping
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
+
+from blumfeld.client.admin.transactions import Transactions
+from blumfeld.client.consumer.consumer import LATEST, Consumer
+from blumfeld.client.errors import ClientError
+from blumfeld.client.groups import Groups
+from blumfeld.testing.pytest_support.failure_report import format_transaction
+
+if TYPE_CHECKING:
+    from blumfeld.client.cluster import ClusterClient
+    from blumfeld.testing.cluster import Cluster
+
+EndOffsets: TypeAlias = Mapping[str, Mapping[int, int]]
+
+TIME_LIMIT_S: Final = 2.0
+MAX_TOPICS: Final = 50
+MAX_LINES: Final = 20
+
+
+def end_offsets(cluster: Cluster) -> EndOffsets:
+    """Return the end offsets of a cluster's non-internal topics, by topic and partition.
+
+    At most `MAX_TOPICS` topics are included. The result is empty if the cluster does not respond.
+    """
+    found: dict[str, Mapping[int, int]] = {}
+
+    async def collect(client: ClusterClient) -> None:
+        found.update(await _end_offsets(client))
+
+    _run(cluster, collect)
+    return found
+
+
+def find_leftovers(cluster: Cluster, initial: EndOffsets) -> list[str]:
+    """Describe the state that earlier tests left in a cluster, with one line for each finding.
+
+    `initial` holds the end offsets that the cluster's topics had before the first test.
+    """
+    lines: list[str] = []
+
+    async def collect(client: ClusterClient) -> None:
+        groups = Groups(client)
+        active = [group for group in await groups.listed() if group.group_state not in ("Empty", "Dead")]
+        lines.extend(f"group {group.group_id} still had members ({group.group_state})" for group in active)
+        lines.extend(format_transaction(found) for found in await Transactions(client).list_all() if found.is_open)
+        topics = await _end_offsets(client)
+        for topic, ends in topics.items():
+            if topic not in initial:
+                lines.append(f"topic {topic} already existed, with end offsets {ends}")
+            elif ends != initial[topic]:
+                lines.append(f"topic {topic} had extra records: end offsets {ends} instead of {initial[topic]}")
+        if topics:  # deleting a topic deletes its committed offsets
+            for group, offsets in (await groups.all_committed()).items():
+                if names := ", ".join(sorted({topic for topic, _ in offsets})):
+                    lines.append(f"group {group} had committed offsets of {names}")
+
+    _run(cluster, collect)
+    return lines if len(lines) <= MAX_LINES else [*lines[:MAX_LINES], f"and {len(lines) - MAX_LINES} more"]
+
+
+async def _end_offsets(client: ClusterClient) -> dict[str, dict[int, int]]:
+    names = sorted(topic.name for topic in (await client.metadata()).topics if topic.name and not topic.is_internal)
+    return {name: await Consumer(client).offsets(name, None, LATEST) for name in names[:MAX_TOPICS]}
+
+
+def _run(cluster: Cluster, collect: Callable[[ClusterClient], Coroutine[Any, Any, None]]) -> None:
+    if cluster.is_running and not any(broker.is_paused for broker in cluster.brokers.values()):
+        with suppress(ClientError, TimeoutError, RuntimeError):  # RuntimeError: a test has closed the client
+            kafka = cluster.kafka
+
+            async def collect_in_time() -> None:
+                async with asyncio.timeout(TIME_LIMIT_S):
+                    await collect(kafka._cluster)
+
+            kafka._run(collect_in_time())

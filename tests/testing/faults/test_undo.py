@@ -1,0 +1,30 @@
+"""Tests that each action is undone once: at the end of its block, or in reverse order after the test."""
+
+from __future__ import annotations
+
+import pytest
+
+from blumfeld.testing.faults.undo import UndoHandle, undo_all
+
+
+def test_undo_all_undoes_actions_outside_blocks_in_reverse_order() -> None:
+    done: list[str] = []
+    with UndoHandle("of a block", lambda: done.append("block")) as block:
+        UndoHandle("first", lambda: done.append("first"))
+        second = UndoHandle("second", lambda: done.append("second"))
+        undo_all()
+        assert done == ["second", "first"]
+        second.undo()
+        assert "undone" in repr(second)
+        assert "undone" not in repr(block)
+    assert done == ["second", "first", "block"]
+
+
+def test_failing_undo_does_not_prevent_the_others() -> None:
+    done: list[str] = []
+    UndoHandle("first", lambda: done.append("first"))
+    UndoHandle("second", lambda: done.index("second"))
+    with pytest.raises(ValueError, match="second"):
+        undo_all()
+    assert done == ["first"]
+    undo_all()

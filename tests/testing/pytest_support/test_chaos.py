@@ -1,0 +1,141 @@
+"""Tests of `pytest --kafka-chaos`, and of the example services that it finds bugs in."""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+from textwrap import dedent
+
+import pytest
+
+from blumfeld.testing.pytest_support.chaos import separate_paths
+
+EXAMPLES = Path(__file__).parents[3] / "examples" / "chaos"
+PYTEST = [sys.executable, "-m", "pytest", "-p", "no:hypothesispytest", "-p", "no:cacheprovider", "-p", "no:asyncio"]
+BUGGY_TESTS = {
+    f"test_{name}[buggy]"
+    for name in ("each_order_is_placed_once", "payments_add_up", "the_latest_stock_level_is_stored")
+}
+SUITE = """
+    import pytest
+    from confluent_kafka import Producer
+    from blumfeld.testing import Cluster
+
+    def write(servers):
+        producer = Producer({"bootstrap.servers": servers, "client.id": "waiter"})
+        for topic in "abcde":  # the first requests of five topics get all five effects
+            producer.produce(topic, b"two coffees")
+            assert producer.flush(60) == 0
+
+    def test_own_cluster():
+        with Cluster() as cluster:
+            write(cluster.bootstrap_servers)
+            cluster.brokers[1].kill()
+        assert False
+
+    @pytest.mark.no_kafka_chaos
+    def test_opted_out(kafka):
+        assert kafka.cluster.control().call("chaos") is None
+
+    @pytest.fixture
+    def calm(kafka):
+        assert kafka.cluster.control().call("chaos") is None
+        yield
+        assert kafka.cluster.control().call("chaos") is None
+
+    def test_only_the_body_runs_under_chaos(kafka, calm):
+        assert kafka.cluster.control().call("chaos") is not None
+        kafka.cluster.restart()
+        assert kafka.cluster.control().call("chaos") is not None
+"""
+
+
+def run(directory: Path, *arguments: str) -> str:
+    environment = {**os.environ, "PYTHONDONTWRITEBYTECODE": "1"}
+    done = subprocess.run(
+        [*PYTEST, *arguments], cwd=directory, env=environment, capture_output=True, text=True, timeout=200
+    )
+    return done.stdout + done.stderr
+
+
+def failed_examples(*arguments: str) -> set[str]:
+    output = run(EXAMPLES, "-rA", *arguments)
+    assert re.search(r"^(?:PASSED|FAILED) ", output, re.MULTILINE), output
+    return set(re.findall(r"^(?:FAILED|ERROR) test_services.py::(\S+)", output, re.MULTILINE))
+
+
+@pytest.mark.parametrize(
+    ("given", "expected"),
+    [
+        ("--kafka-chaos tests/", "--kafka-chaos=random tests/"),
+        ("--blumfeld-chaos test_a.py::test_b", "--blumfeld-chaos=random test_a.py::test_b"),
+        ("--kafka-chaos 2024", "--kafka-chaos=random 2024"),
+        ("--kafka-chaos 7 tests/", "--kafka-chaos 7 tests/"),
+        ("-q --kafka-chaos", "-q --kafka-chaos=random"),
+    ],
+)
+def test_a_path_is_not_taken_as_the_seed(
+    given: str, expected: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "2024").mkdir()
+    monkeypatch.chdir(tmp_path)
+    args = given.split()
+    assert separate_paths(args)
+    assert args == expected.split()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("workers", ["0", pytest.param("2", marks=pytest.mark.full)])
+def test_a_failure_shows_the_faults_and_the_seed(tmp_path: Path, workers: str) -> None:
+    (tmp_path / "chosen").mkdir()
+    (tmp_path / "chosen" / "test_suite.py").write_text(dedent(SUITE))
+    (tmp_path / "test_not_chosen.py").write_text("def test_other(): pass")
+    output = run(tmp_path, "-n", workers, "--strict-markers", "--kafka-chaos", "chosen")
+    assert "1 failed, 2 passed" in output, output
+    (seed,) = re.findall(r"Kafka chaos seed: (\d+)", output)
+    assert "broker 1: lost response: PRODUCE for " in output
+    assert f"To repeat: pytest --kafka-chaos={seed} chosen/test_suite.py::test_own_cluster" in output
+    assert re.search(rf"injected \d+ fault\(s\) into 1 test\(s\) with --kafka-chaos={seed}", output)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        (["--kafka-chaos=tests/"], "the seed must be a non-negative integer, got 'tests/'"),
+        (["--kafka-chaos", "--kafka=127.0.0.1:1"], "cannot inject faults into the external cluster"),
+    ],
+)
+def test_invalid_options_are_usage_errors(tmp_path: Path, arguments: list[str], message: str) -> None:
+    assert message in run(tmp_path, *arguments)
+
+
+@pytest.mark.slow
+def test_the_buggy_services_pass_without_chaos() -> None:
+    assert failed_examples("-k", "buggy") == set()
+
+
+@pytest.mark.slow
+def test_two_seeds_fail_the_buggy_services_and_not_the_fixed_ones() -> None:
+    first = failed_examples("--kafka-chaos=1", "-k", "not payments")
+    assert first | failed_examples("--kafka-chaos=2", "-k", "payments") == BUGGY_TESTS
+
+
+@pytest.mark.full
+def test_buggy_services_fail_within_five_seeds() -> None:
+    assert {
+        test for seed in range(5) for test in failed_examples(f"--kafka-chaos={seed}", "-k", "buggy")
+    } == BUGGY_TESTS
+
+
+@pytest.mark.full
+def test_fixed_services_pass_without_chaos() -> None:
+    assert failed_examples("-k", "fixed") == set()
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("seed", range(50))
+def test_fixed_services_pass_fifty_seeds(seed: int) -> None:
+    assert failed_examples(f"--kafka-chaos={seed}", "-k", "fixed") == set()

@@ -1,0 +1,42 @@
+"""Tests the description of a cluster in the report of a failed test."""
+
+from __future__ import annotations
+
+from kafka import KafkaConsumer
+
+from blumfeld.testing import Kafka
+from blumfeld.testing.pytest_support.failure_report import MAX_TOPICS, describe
+
+
+def test_report_shows_headers_and_open_transactions_but_no_idle_fetches(
+    kafka: Kafka, kafka_topic: str, kafka_group: str
+) -> None:
+    kafka.produce(kafka_topic, "tea", headers={"waiter": "Ada"})
+    consumer = KafkaConsumer(
+        kafka_topic,
+        bootstrap_servers=kafka.bootstrap_servers,
+        group_id=kafka_group,
+        client_id="cook",
+        fetch_max_wait_ms=1,
+        enable_auto_commit=False,
+    )
+    with kafka.cluster.fault("fetch", error="NOT_LEADER_OR_FOLLOWER", client_id="cook", times=1):
+        kafka.wait_until(lambda: not consumer.poll(50) and len(kafka.cluster.requests(api="fetch")) > 25)
+    with kafka.transaction(kafka_group) as transaction:
+        transaction.produce(kafka_topic, "cake")
+        report = describe(kafka, kafka.cluster)
+    consumer.close()
+    assert "value b'tea'  headers waiter=b'Ada'" in report
+    assert f"open transaction {kafka_group} (Ongoing) blocks read_committed consumers of {kafka_topic}-0" in report
+    assert "JOIN_GROUP" in report
+    assert report.count(": FETCH ") == 1
+    assert "FETCH by cook" in report
+
+
+def test_report_shows_the_tests_own_topics_before_others(kafka: Kafka, kafka_topic: str) -> None:
+    with Kafka(kafka.bootstrap_servers) as other:
+        earlier = [other.topic(f"a-{number}-{kafka_topic}") for number in range(MAX_TOPICS)]
+        report = describe(kafka, kafka.cluster)
+        for name in earlier:
+            other.delete_topic(name)
+    assert f"\n{kafka_topic}: end offsets" in report
