@@ -25,7 +25,7 @@ from blumfeld.env.environment import Env
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 from blumfeld.protocol.messages.metadata import MetadataResponse
-from blumfeld.rpc.node_client import LinkError
+from blumfeld.rpc.node_client import NodeConnectionError
 
 T = TypeVar("T")
 
@@ -149,7 +149,7 @@ async def _active_controller(client: ClusterClient) -> int:
     while True:
         try:
             response = (await client.any_broker(request)).topics[0].partitions[0]
-        except (LinkError, ClientError):
+        except (NodeConnectionError, ClientError):
             response = None
         if response is not None and response.error_code == ErrorCode.NONE and response.leader_id > 0:
             return int(response.leader_id)

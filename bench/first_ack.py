@@ -20,7 +20,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.metadata import MetadataResponse
 from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.records import Record, build_batch
-from blumfeld.rpc.node_client import LinkError
+from blumfeld.rpc.node_client import NodeConnectionError
 
 T = TypeVar("T")
 
@@ -61,7 +61,7 @@ async def wait_for_metadata(
     while True:
         try:
             found = is_enough(await client.metadata(topics, create=True))
-        except (LinkError, NoBroker):
+        except (NodeConnectionError, NoBroker):
             if time.monotonic() > deadline:
                 raise
         else:
@@ -89,7 +89,7 @@ async def _try_to_produce(client: ClusterClient, topic: str, acks: int) -> bool:
     request = ProduceRequest(transactional_id=None, acks=acks, timeout_ms=PRODUCE_TIMEOUT_MS, topic_data=[data])
     try:
         response = await client.broker(leader, request)
-    except (LinkError, ClientError):
+    except (NodeConnectionError, ClientError):
         return False
     return bool(response.responses[0].partition_responses[0].error_code == ErrorCode.NONE)
 

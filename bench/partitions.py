@@ -16,7 +16,7 @@ from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 from blumfeld.protocol.messages.elect_leaders import ElectLeadersRequest
 from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest
 from blumfeld.protocol.messages.produce import ProduceRequest
-from blumfeld.rpc.node_client import LinkError
+from blumfeld.rpc.node_client import NodeConnectionError
 
 T = TypeVar("T")
 TopicPartition = tuple[str, int]
@@ -75,7 +75,7 @@ class Partitions:
         """Return the state of the partitions of `topics` or of all topics, or an empty dict if no broker responds."""
         try:
             metadata = await self._client.metadata(topics)
-        except (LinkError, ClientError):
+        except (NodeConnectionError, ClientError):
             return {}
         return {
             (topic.name, partition.partition_index): PartitionState(
@@ -150,7 +150,7 @@ class Partitions:
         wanted = [ListOffsetsRequest.Topic(name=name, partitions=partitions) for name, partitions in topics.items()]
         try:
             response = await self._client.broker(leader, ListOffsetsRequest(replica_id=-1, topics=wanted))
-        except (LinkError, ClientError):
+        except (NodeConnectionError, ClientError):
             return set()
         return {
             (topic.name, response.partition_index)
@@ -228,7 +228,7 @@ class Partitions:
         )
         try:
             response = await self._client.broker(leader, request)
-        except (LinkError, ClientError):
+        except (NodeConnectionError, ClientError):
             return set()
         names = {topic.topic_id: topic.name for topic in topics.values()}
         return {

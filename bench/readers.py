@@ -20,7 +20,7 @@ from blumfeld.env.environment import Env
 from blumfeld.launch.node_process.open_files import raise_open_files
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.fetch import FetchRequest, FetchResponse
-from blumfeld.rpc.node_client import LinkError
+from blumfeld.rpc.node_client import NodeConnectionError
 
 if TYPE_CHECKING:
     from multiprocessing.synchronize import Event
@@ -85,7 +85,7 @@ class Reader:
                 (leader,) = [p.leader_id for p in topic.partitions if p.partition_index == self._index]
                 while await self._read(leader, topic.topic_id):
                     pass
-            except (LinkError, ClientError):
+            except (NodeConnectionError, ClientError):
                 pass
             await asyncio.sleep(RETRY_BACKOFF_S)
 

@@ -76,12 +76,12 @@ class NodeContext:
     cluster_id: str
     image: MetadataImage
     controller: ControllerChannel
-    computing: ThreadPool = field(init=False)
+    worker_pool: ThreadPool = field(init=False)
     meter: Meter | None = field(default=None, kw_only=True)
     """The metrics recorder, or None if metrics are disabled."""
 
     def __post_init__(self) -> None:
-        self.computing = ThreadPool(self.env.threads, "computing")
+        self.worker_pool = ThreadPool(self.env.threads, "worker")
 
 
 def _without_transactions() -> TransactionCoordinator:
@@ -98,7 +98,7 @@ class Broker(NodeContext):
     fetch_sessions: FetchSessionCache
     recently_fenced: RecentlyFenced
     response_cache: ResponseCache = field(init=False)
-    pace: TimeSlicer = field(init=False)
+    time_slicer: TimeSlicer = field(init=False)
     """The helper that splits the work of large requests into time slices, so that other requests can run."""
     validation: ThreadPool = field(init=False)
     """The thread that validates large record batches."""
@@ -114,7 +114,7 @@ class Broker(NodeContext):
     def __post_init__(self) -> None:
         NodeContext.__post_init__(self)  # super() does not work in a dataclass with slots
         self.response_cache = ResponseCache(self.env.threads)
-        self.pace = TimeSlicer(self.env.clock.monotonic)
+        self.time_slicer = TimeSlicer(self.env.clock.monotonic)
         self.validation = ThreadPool(self.env.threads, "validation")
 
     @property

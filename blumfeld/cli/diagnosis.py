@@ -31,8 +31,8 @@ from blumfeld.protocol.messages.sasl_handshake import PROBE_MECHANISM, SaslHands
 from blumfeld.rpc.node_client import (
     Closed,
     HandshakeFailed,
-    LinkError,
     NodeClient,
+    NodeConnectionError,
     Refused,
     TimedOut,
     UnsupportedByPeer,
@@ -189,7 +189,7 @@ class Diagnosis:
                         "--command-config FILE"
                     )
                     return Finding(address, "protocol", "uses TLS and requires a client certificate", cure)
-            except (LinkError, ProtocolError) as error:
+            except (NodeConnectionError, ProtocolError) as error:
                 failure = failure or error
             finally:
                 link.close()
@@ -210,7 +210,7 @@ class Diagnosis:
             await link.connect()
             if protocol.startswith("SASL_") and self._access.login is None:
                 raise Closed("the client properties have no SASL credentials")
-        except (LinkError, ProtocolError) as error:
+        except (NodeConnectionError, ProtocolError) as error:
             has_tls, has_credentials = self._access.tls is not None, self._access.login is not None
             if (has_tls, has_credentials) == ("SSL" in protocol, protocol.startswith("SASL_")):
                 cure = (
@@ -242,7 +242,7 @@ class Diagnosis:
             )
             self._report(Finding(address, "cluster", "is a controller, not a broker", cure))
             return None
-        except (LinkError, ProtocolError) as error:
+        except (NodeConnectionError, ProtocolError) as error:
             self._report(
                 Finding(address, "cluster", f"does not return cluster metadata: {error}", "check the broker log")
             )
@@ -284,7 +284,7 @@ class Diagnosis:
         link = self._create_client(broker.host, broker.port, access)
         try:
             response: MetadataResponse = await link.send(MetadataRequest(topics=[], allow_auto_topic_creation=False))
-        except (LinkError, ProtocolError) as error:
+        except (NodeConnectionError, ProtocolError) as error:
             if address != bootstrap_address and isinstance(error, Refused | TimedOut):
                 cure = f"start or restart {name} if it has stopped; otherwise {cure}"
             return Finding(
@@ -325,7 +325,7 @@ class Diagnosis:
                     break
                 await asyncio.sleep(RECHECK_INTERVAL_S)
             problems += found
-        except (ClientError, LinkError, ProtocolError) as error:
+        except (ClientError, NodeConnectionError, ProtocolError) as error:
             cure = "check the log of this broker, or allow more time with --timeout"
             problems = [Problem("replication", f"could not read the state of the partitions: {error}", cure)]
         finally:
@@ -351,7 +351,7 @@ async def _quorum_problems(cluster: ClusterClient) -> list[Problem]:
         return []
     try:
         await quorum(cluster)
-    except (ClientError, LinkError) as error:
+    except (ClientError, NodeConnectionError) as error:
         if isinstance(error, RequestFailed) and not error.code.retriable:
             return []  # for example, the client is not authorized to describe the cluster
         found = "the controller quorum has no leader, so the cluster cannot elect partition leaders or change metadata"
@@ -367,7 +367,7 @@ async def _replication_problems(cluster: ClusterClient, options: str, *, has_quo
     brokers, partitions = await describe_brokers(cluster), await describe_partitions(cluster)
     problems = ReplicationChecks(brokers, partitions, {}, options).problems()
     if problems and has_quorum:
-        with suppress(ClientError, LinkError):
+        with suppress(ClientError, NodeConnectionError):
             problems = ReplicationChecks(brokers, partitions, await list_reassignments(cluster), options).problems()
     return problems
 

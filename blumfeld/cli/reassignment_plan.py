@@ -23,7 +23,7 @@ from blumfeld.client.admin.rebalancing import (
     wait_for_reassignments,
 )
 from blumfeld.client.admin.throttles import Removed, remove_throttle, set_throttle
-from blumfeld.client.errors import ClientError, LinkError
+from blumfeld.client.errors import ClientError, NodeConnectionError
 
 if TYPE_CHECKING:
     from blumfeld.client.admin.topology import TopicPartition
@@ -214,7 +214,7 @@ class ReassignmentPlan:
                     " reassign --wait` to wait for it and then remove them.",
                     err=True,
                 )
-        except (ClientError, LinkError) as error:
+        except (ClientError, NodeConnectionError) as error:
             if is_required or has_removed:
                 raise
             click.echo(f"Warning: could not remove the throttles of earlier reassignments: {error}", err=True)

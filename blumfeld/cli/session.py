@@ -22,7 +22,7 @@ from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError, NoBroker, NoKafka, OutOfReach, RequestFailed
 from blumfeld.env.environment import Env
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
-from blumfeld.rpc.node_client import Closed, HandshakeFailed, LinkError, LoginFailed
+from blumfeld.rpc.node_client import Closed, HandshakeFailed, LoginFailed, NodeConnectionError
 from blumfeld.security.client_security import ClientSecurity
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -168,7 +168,7 @@ def client_command(function: Callable[..., Awaitable[None]]) -> Callable[..., No
             )
             try:
                 await function(cluster, **arguments)
-            except (ClientError, LinkError) as error:
+            except (ClientError, NodeConnectionError) as error:
                 raise click.ClickException(await explain_client_error(cluster, error)) from error
             except ProtocolError as error:
                 raise click.ClickException(f"Cannot parse the broker's response: {error}") from error
@@ -215,7 +215,7 @@ async def _until_sigterm(session: Awaitable[None]) -> None:
             signal.signal(signal.SIGTERM, previous_handler)
 
 
-async def explain_client_error(cluster: ClusterClient, error: ClientError | LinkError) -> str:
+async def explain_client_error(cluster: ClusterClient, error: ClientError | NodeConnectionError) -> str:
     """Return the message of a client error, with a suggested fix if there is one."""
     if isinstance(error, OutOfReach):
         return (
@@ -227,7 +227,7 @@ async def explain_client_error(cluster: ClusterClient, error: ClientError | Link
         return f"{cause}\nCheck the TLS settings in the --command-config file."
     if isinstance(cause, LoginFailed):
         return f"{cause}\nCheck the credentials and the SASL mechanism in the --command-config file."
-    if isinstance(error, LinkError | NoBroker | NoKafka):
+    if isinstance(error, NodeConnectionError | NoBroker | NoKafka):
         servers = cluster.bootstrap_servers
         if isinstance(error.__cause__, Closed):
             return (

@@ -25,9 +25,9 @@ from blumfeld.rpc.connection_pool import ConnectionPool
 from blumfeld.rpc.node_client import (
     CONNECT_TIMEOUT_MS,
     HandshakeFailed,
-    LinkError,
     LoginFailed,
     NodeClient,
+    NodeConnectionError,
     Unreachable,
 )
 from blumfeld.security.client_security import PLAINTEXT_SECURITY
@@ -166,12 +166,12 @@ class ClusterClient:
         while True:
             try:
                 return await attempt()
-            except (RequestFailed, NoBroker, LinkError) as error:
-                if self._env.clock.monotonic() + backoff.next_delay_s() > started + self.patience_s(error):
+            except (RequestFailed, NoBroker, NodeConnectionError) as error:
+                if self._env.clock.monotonic() + backoff.next_delay_s() > started + self.retry_timeout_s(error):
                     raise
             await asyncio.sleep(backoff.delay_s)
 
-    def patience_s(self, error: ClientError | LinkError) -> float:
+    def retry_timeout_s(self, error: ClientError | NodeConnectionError) -> float:
         """Return how many seconds a call may keep retrying on `error`, or 0 if the error is not retriable.
 
         The time is measured from the call's first attempt.
@@ -184,6 +184,8 @@ class ClusterClient:
             return self._unknown_topic_s
         return self.timeout_s if error.code.retriable else 0.0
 
+    patience_s = retry_timeout_s  # Earlier name, kept for compatibility.
+
     async def any_broker(self, request: Request) -> Any:
         """Send a request to any reachable broker and return the response.
 
@@ -193,7 +195,7 @@ class ClusterClient:
             NoBroker: No broker could be reached.
             NoKafka: The last server that was tried does not speak the Kafka protocol.
         """
-        last_error: LinkError | None = None
+        last_error: NodeConnectionError | None = None
         connections = sorted(
             [*self._pool, *self._bootstrap], key=lambda connection: connection not in self._last_responder
         )
@@ -202,7 +204,7 @@ class ClusterClient:
                 response = await connection.send(request, timeout_ms=self.request_timeout_ms)
                 self._last_responder[:] = [connection]
                 return response
-            except LinkError as error:
+            except NodeConnectionError as error:
                 last_error = error
             except ProtocolError as error:
                 if connection is connections[-1]:

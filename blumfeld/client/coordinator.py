@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from blumfeld.client.errors import NoBroker
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.rpc.node_client import LinkError, NodeClient
+from blumfeld.rpc.node_client import NodeClient, NodeConnectionError
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
@@ -37,7 +37,7 @@ class GroupCoordinator:
             connection = self._connection = self._cluster.connection_to(await self._cluster.coordinator(self._group_id))
         try:
             return await connection.send(request, timeout_ms=timeout_ms, max_version=max_version)
-        except LinkError as error:
+        except NodeConnectionError as error:
             if self._connection is connection:
                 self.invalidate()
             raise NoBroker(f"the coordinator of group {self._group_id} did not respond: {error}") from error

@@ -7,7 +7,7 @@
 - NoKafka: the server does not speak the Kafka protocol.
 - NoBroker: no suitable broker could be reached. Its subclass OutOfReach reports an unreachable advertised address.
 
-`LinkError` and its subclasses, which report failures of a single connection, are re-exported here.
+`NodeConnectionError` and its subclasses, which report failures of a single connection, are re-exported here.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.rpc.errors import (
     Closed,
     HandshakeFailed,
-    LinkError,
     LoginFailed,
+    NodeConnectionError,
     TimedOut,
     Unreachable,
     UnsupportedByPeer,
@@ -30,10 +30,10 @@ __all__ = [
     "Closed",
     "CorruptRecords",
     "HandshakeFailed",
-    "LinkError",
     "LoginFailed",
     "NoBroker",
     "NoKafka",
+    "NodeConnectionError",
     "OutOfReach",
     "Rebalanced",
     "RequestFailed",
@@ -98,3 +98,6 @@ def check(code: int, subject: str, message: str | None = None) -> None:
     """Raise RequestFailed unless `code` is NONE."""
     if code != ErrorCode.NONE:
         raise RequestFailed(code, subject, message)
+
+
+LinkError = NodeConnectionError  # Earlier name, kept for compatibility.

@@ -10,9 +10,9 @@ from blumfeld.client.errors import (
     ClientError,
     Closed,
     HandshakeFailed,
-    LinkError,
     LoginFailed,
     NoBroker,
+    NodeConnectionError,
     NoKafka,
     OutOfReach,
     RequestFailed,
@@ -20,7 +20,7 @@ from blumfeld.client.errors import (
 )
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 
-CLUSTER_ERRORS: Final = (ClientError, LinkError, ProtocolError)
+CLUSTER_ERRORS: Final = (ClientError, NodeConnectionError, ProtocolError)
 """The exceptions that the client raises when the cluster is unreachable or rejects a request."""
 _MISSING: Final = {
     ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,

@@ -371,7 +371,7 @@ async def run_search(visit: Visit, search: Search) -> Result:
     """Run a record search and return one page of results.
 
     A scan stops after `SCAN_TIME_S` seconds. A live tail may first wait for new records. Raises `ClientError`,
-    `LinkError` or ValueError.
+    `NodeConnectionError` or ValueError.
     """
     decoder = await visit.console.schemas.decoder(search.topic)
     matcher = build_matcher(search.filter, decoder, search.topic)
@@ -476,7 +476,7 @@ def keep_whole(record: Scanned) -> Scanned:
 async def fetch_record(visit: Visit, name: str, partition: int, offset: int) -> Scanned:
     """Fetch the record at a partition and offset, without truncating it.
 
-    Raises ValueError if the record does not exist, and `ClientError` or `LinkError` if a request fails.
+    Raises ValueError if the record does not exist, and `ClientError` or `NodeConnectionError` if a request fails.
     """
 
     async def attempt() -> Scanned | None:

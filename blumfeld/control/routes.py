@@ -148,7 +148,7 @@ def node(node: Node) -> dict[str, Any]:
 
 def openapi(node: Node) -> Awaitable[dict[str, Any]]:
     """Return this OpenAPI description of the control port."""
-    return node.member.computing.do(
+    return node.member.worker_pool.do(
         lambda: _openapi_document(node)
     )  # on the worker thread, because it imports every endpoint
 

@@ -40,7 +40,7 @@ class BrokerPool:
     async def send(self, broker_id: int, request: Request, timeout_ms: float, max_version: int | None = None) -> Any:
         """Send a request to a broker and return the response.
 
-        `max_version` limits the API version. A failed request raises LinkError or ProtocolError.
+        `max_version` limits the API version. A failed request raises NodeConnectionError or ProtocolError.
         """
         connection = self._pool.get(broker_id)
         if connection is None:

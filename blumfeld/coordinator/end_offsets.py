@@ -14,7 +14,7 @@ from blumfeld.concurrency.time_slicing import yield_every
 from blumfeld.coordinator.broker_pool import BrokerPool
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.offsets import list_offsets_request
-from blumfeld.rpc.errors import LinkError
+from blumfeld.rpc.errors import NodeConnectionError
 
 if TYPE_CHECKING:
     from blumfeld.cluster.replica.partition import Partition
@@ -99,7 +99,7 @@ class PartitionOffsets:
                         timeout_ms,
                         offsets,
                     )
-        except (LinkError, ProtocolError, TimeoutError):
+        except (NodeConnectionError, ProtocolError, TimeoutError):
             return
 
     async def _query_batch(

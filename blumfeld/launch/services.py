@@ -62,7 +62,7 @@ class Services(NamedTuple):
         return ready
 
 
-def print_banner(head: Sequence[str], ready: Ready, kept: SavedSettings | None, notes: Sequence[str] = ()) -> None:
+def print_banner(head: Sequence[str], ready: Ready, saved: SavedSettings | None, notes: Sequence[str] = ()) -> None:
     """Print the lines in `head`, the saved settings, the addresses in `ready`, and the lines in `notes`.
 
     Call this before writing the ready file, so that the output is complete when the file appears.
@@ -79,6 +79,6 @@ def print_banner(head: Sequence[str], ready: Ready, kept: SavedSettings | None, 
     }
     lines = [f"  {name}  {value}" for name, value in addresses.items() if value]
     try:  # print also works if sys.stdout is None
-        print("\n".join([*head, *(kept.describe() if kept else ()), *lines, *notes]), flush=True)  # noqa: T201
+        print("\n".join([*head, *(saved.describe() if saved else ()), *lines, *notes]), flush=True)  # noqa: T201
     except OSError:  # A closed stdout must not stop the broker or fail the flush at exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())

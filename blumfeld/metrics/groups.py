@@ -28,7 +28,7 @@ from blumfeld.protocol.messages.list_groups import ListGroupsRequest
 from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
 from blumfeld.protocol.messages.share_group_describe import ShareGroupDescribeRequest
 from blumfeld.protocol.messages.streams_group_describe import StreamsGroupDescribeRequest
-from blumfeld.rpc.errors import LinkError
+from blumfeld.rpc.errors import NodeConnectionError
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker
@@ -101,7 +101,7 @@ class GroupCollector:
                 for kind, group_ids in by_kind.items():
                     for batch in _batches(group_ids):
                         await self._collect_batch(broker_id, kind, batch, found)
-        except (LinkError, ProtocolError, TimeoutError):
+        except (NodeConnectionError, ProtocolError, TimeoutError):
             return
 
     async def _collect_batch(self, broker_id: int, kind: str, group_ids: list[str], found: dict[str, Group]) -> None:
@@ -158,7 +158,7 @@ class GroupCollector:
         key = type(request).KEY
         handler = self._handlers.get(key)
         if handler is None:  # import on the worker thread, so clients are not delayed
-            handler = self._handlers[key] = await broker.computing.do(SERVED[key].load)
+            handler = self._handlers[key] = await broker.worker_pool.do(SERVED[key].load)
         header = RequestHeader(request_api_key=key, request_api_version=version, correlation_id=0, client_id="metrics")
         context = Context(header, Peer(0, "", _THIS_HOST, _THIS_HOST, 0))
         response = await maybe_await(handler(broker, context, request))

@@ -70,7 +70,7 @@ class Port(HttpServer):
 
         Its module is imported in a thread, so that the import does not delay Kafka clients.
         """
-        pages = await self._node.member.computing.do(_import_pages)
+        pages = await self._node.member.worker_pool.do(_import_pages)
         return pages(self._node)
 
 

@@ -67,7 +67,7 @@ def _replica_selector(config: Config) -> ReplicaSelector | None:
     return select_replica_in_rack
 
 
-class BrokerRole:
+class BrokerServer:
     """The components of a node that has the broker role.
 
     Args:
@@ -93,7 +93,7 @@ class BrokerRole:
         assert inter_broker is not None, "a broker must have an inter-broker listener"
         self._listeners = listeners
         self._inter_broker = inter_broker
-        self.inside = inter_broker, access
+        self.inter_broker = inter_broker, access
         """The name of the inter-broker listener, and the security settings for connecting to it."""
         self._host = host
         self._logs = logs
@@ -105,7 +105,7 @@ class BrokerRole:
         self._throttling: QuotaEnforcement | None = None
         self._middleware: dict[Layer, Middleware | None] = {}
         """The request middleware that is installed at run time, by layer. New listeners get it too."""
-        self._pace = TimeSlicer(env.clock.monotonic, budgets.METADATA_SLICE_S)
+        self._time_slicer = TimeSlicer(env.clock.monotonic, budgets.METADATA_SLICE_S)
         purgatory = Purgatory(env.clock)
         self.admission = ConnectionLimits(config, protected=inter_broker if len(listeners.broker) > 1 else None)
         self.data_plane = DataPlane(env, config, member.node_id, logs, purgatory, channel, inter_broker, access)
@@ -234,7 +234,7 @@ class BrokerRole:
 
     def apply(self, delta: MetadataDelta, image: MetadataImage) -> None:
         """Apply a metadata update to the replicas, coordinators and handlers. The metadata loader calls this."""
-        self._pace.do(self._applying(delta, image))
+        self._time_slicer.do(self._applying(delta, image))
 
     def _applying(self, delta: MetadataDelta, image: MetadataImage) -> Iterator[None]:
         if self._lifecycle.check_superseded(image.cluster):
@@ -333,8 +333,14 @@ class BrokerRole:
         self._lifecycle.start(self._registered_endpoints())
         await self._lifecycle.caught_up()
         await self._open.follow()
-        undo += [self.data_plane.stop, self._groups.stop, self._stop_transactions, self._shares.stop, self._pace.stop]
-        await self._pace.done(self.data_plane.start_steps())
+        undo += [
+            self.data_plane.stop,
+            self._groups.stop,
+            self._stop_transactions,
+            self._shares.stop,
+            self._time_slicer.stop,
+        ]
+        await self._time_slicer.done(self.data_plane.start_steps())
         self.data_plane.replicas.remove_strays()
         await self.data_plane.wait_for_lost_replica_reports()
         self._lifecycle.ready()

@@ -95,9 +95,9 @@ def format_directory(plan: Plan, node_id: int, config: Config, env: Env) -> None
     record.
     """
     disk, directory, own_id = env.disk, config.log_dirs[0], plan.node(node_id).directory_id
-    home = parent(directory)
-    marker = join(home, f"{node_id}{FORMATTED_MARKER_SUFFIX}")
-    is_planned = directory == plan.node(node_id).directory and disk.exists(join(home, PLAN_FILE))
+    cluster_directory = parent(directory)
+    marker = join(cluster_directory, f"{node_id}{FORMATTED_MARKER_SUFFIX}")
+    is_planned = directory == plan.node(node_id).directory and disk.exists(join(cluster_directory, PLAN_FILE))
     if not disk.exists(join(directory, META_PROPERTIES)):
         is_lost = is_planned and disk.exists(marker)
         votes_as = own_id if is_lost and len(plan.nodes) == 2 and not any(n.joins for n in plan.nodes) else None

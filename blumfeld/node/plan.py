@@ -80,7 +80,7 @@ class Plan:
     nodes: tuple[NodePlan, ...]
     config_file: str | None = None
     """The path of the properties file for all nodes."""
-    guard: str | None = None
+    security_directory: str | None = None
     """The directory of the cluster's security files (see `ClusterSecurity`), or None if the cluster is not secured."""
     is_temporary: bool = False
     """Whether the data is temporary and is therefore not fsynced. It survives a killed process but not a power failure.
@@ -173,7 +173,7 @@ class Plan:
         raise PlanError(message)
 
     @classmethod
-    def _read(cls, found: dict[str, Any], home: str) -> Plan:
+    def _read(cls, found: dict[str, Any], cluster_directory: str) -> Plan:
         nodes = tuple(
             NodePlan(
                 id=int(node["id"]),
@@ -181,7 +181,7 @@ class Plan:
                 port=int(node["port"]),
                 controller_port=int(node["controller_port"]),
                 directory_id=uuid_from_text(node["directory_id"]),
-                directory=os.path.join(home, str(node["id"])) if found["durable"] else None,
+                directory=os.path.join(cluster_directory, str(node["id"])) if found["durable"] else None,
                 addresses={str(name): str(value) for name, value in node.get("addresses", {}).items()},
                 joins=bool(node.get("joins")),
             )
@@ -196,7 +196,7 @@ class Plan:
             tuple(map(str, found["settings"])),
             nodes,
             None if config_file is None else str(config_file),
-            os.path.join(home, found["guard"]) if found.get("guard") else None,
+            os.path.join(cluster_directory, found["guard"]) if found.get("guard") else None,
             bool(found.get("temporary")),
             tuple(map(str, found.get("address_settings", ()))),
             bool(found.get("control", True)),
@@ -240,7 +240,7 @@ class Plan:
             "profile": self.profile,
             "settings": list(self.settings),
             **({"config_file": self.config_file} if self.config_file else {}),
-            **({"guard": self._relative_security_path(path)} if self.guard else {}),
+            **({"guard": self._relative_security_path(path)} if self.security_directory else {}),
             **({"temporary": True} if self.is_temporary else {}),
             **({"address_settings": list(self.address_settings)} if self.address_settings else {}),
             **({} if self.allows_control else {"control": False}),
@@ -283,9 +283,13 @@ class Plan:
 
         A path inside the data directory is made relative, so that the data directory can be moved.
         """
-        assert self.guard is not None
-        home = os.path.dirname(os.path.abspath(path))
-        return os.path.relpath(self.guard, home) if self.guard.startswith(home + os.sep) else self.guard
+        assert self.security_directory is not None
+        cluster_directory = os.path.dirname(os.path.abspath(path))
+        return (
+            os.path.relpath(self.security_directory, cluster_directory)
+            if self.security_directory.startswith(cluster_directory + os.sep)
+            else self.security_directory
+        )
 
     def save_in(self, data: str) -> None:
         """Save the cluster layout to `cluster.json` in the directory `data`.
@@ -328,7 +332,7 @@ class Plan:
             "transaction.state.log.replication.factor": factor,
             "default.replication.factor": factor,
         }
-        if self.guard is not None:
+        if self.security_directory is not None:
             from blumfeld.node.cluster_security import secured_listeners
 
             properties |= secured_listeners(host, node.port, controller, alone=len(self.nodes) == 1)

@@ -1,7 +1,7 @@
 """Assembly, startup and shutdown of one node: log directories, Raft replica, and controller and broker roles.
 
 A single broker is a one-node cluster and starts like any other node: it becomes the leader of its own metadata quorum
-and registers with its own controller. A controller-only node has no `BrokerRole`, and a broker-only node observes the
+and registers with its own controller. A controller-only node has no `BrokerServer`, and a broker-only node observes the
 quorum.
 
 The startup order is: lock the directories, open the metadata log (a quorum of one leads immediately), bind the
@@ -39,7 +39,7 @@ from blumfeld.node.advertised_addresses import (
     own_host,
     with_advertised_host,
 )
-from blumfeld.node.broker_server import BrokerRole, ShutdownActions
+from blumfeld.node.broker_server import BrokerServer, ShutdownActions
 from blumfeld.node.errors import StartError, explain_bind_error
 from blumfeld.node.formatting import bootstrap_records, format_directory, separate_metadata_root
 from blumfeld.node.listener_setup import add_request_metrics, check_encryption, listen, with_controller_ports
@@ -96,7 +96,7 @@ class Node:
                 env = replace(env, clock=AdjustableClock(), network=WatchedNetwork())
         self._env = env
         self._listeners = with_controller_ports(parse_listeners(config))
-        self.broker: BrokerRole | None = None
+        self.broker: BrokerServer | None = None
         self._authorizer: Authorizer | None = None
         self._controller: QuorumController | None = None
         self._controller_listeners: list[Listener] = []
@@ -207,7 +207,7 @@ class Node:
         if metrics is not None:
             self._member.meter = self._make_meter()
         if self.is_broker:
-            self.broker = BrokerRole(
+            self.broker = BrokerServer(
                 self._member, self._listeners, self._own_host, self._logs, to_brokers, self._authorizer
             )
             self.broker.on_fault = self._on_fault
@@ -252,7 +252,7 @@ class Node:
             access_to_controllers(config, listeners, env, is_alone=is_alone),
         )
 
-    async def _serve_clients(self, broker: BrokerRole) -> None:
+    async def _serve_clients(self, broker: BrokerServer) -> None:
         try:
             await broker.start(self._shutdown_actions)
         except ControllerUnavailable as error:
@@ -346,7 +346,7 @@ class Node:
             set_middleware=None if self.broker is None else self.broker.set_middleware,
             add_publisher=self._loader.add_publisher,
             clock_moved=None if self.broker is None else self.broker.clock_moved,
-            inter_broker=None if self.broker is None else self.broker.inside,
+            inter_broker=None if self.broker is None else self.broker.inter_broker,
         )
 
     def _on_directory_failure(self, loop: asyncio.AbstractEventLoop) -> Callable[[bytes], None]:

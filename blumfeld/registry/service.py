@@ -16,7 +16,7 @@ from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 from weakref import WeakValueDictionary
 
-from blumfeld.client.errors import ClientError, LinkError
+from blumfeld.client.errors import ClientError, NodeConnectionError
 from blumfeld.concurrency.executor import ThreadPool
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.registry.analysis import Job, Parser, Pending, Results
@@ -46,7 +46,7 @@ result of such a lookup.
 CACHED_MAX_AGE_S: Final = 1.0
 """The maximum age of the in-memory state with which a lookup by schema ID or GUID is served directly."""
 LARGE_JOB_CHARS: Final = 64 << 10
-_STORE_ERRORS: Final = (ClientError, LinkError, ProtocolError)
+_STORE_ERRORS: Final = (ClientError, NodeConnectionError, ProtocolError)
 
 
 class Registry:

@@ -28,7 +28,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from blumfeld.client.admin.configs import ConfigResourceType, Configs
 from blumfeld.client.cluster import MAX_RETRY_S, RETRY_S
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consumer
-from blumfeld.client.errors import LinkError, NoBroker, RequestFailed, check
+from blumfeld.client.errors import NoBroker, NodeConnectionError, RequestFailed, check
 from blumfeld.concurrency.backoff import Backoff
 from blumfeld.config.replication_targets import TARGET_FACTOR, TARGET_MIN_ISR
 from blumfeld.protocol import records as batches
@@ -133,7 +133,7 @@ class Store:
         """Apply every record that was committed before this call. Concurrent callers share one read.
 
         Raises:
-            ClientError, LinkError, ProtocolError: The topic cannot be read.
+            ClientError, NodeConnectionError, ProtocolError: The topic cannot be read.
             RegistryError: The topic is not suitable for schemas.
         """
         needed = self._reads_started + 1
@@ -196,7 +196,7 @@ class Store:
         )
         try:
             response = await self._cluster.broker(leader.node_id, request)
-        except (NoBroker, LinkError):
+        except (NoBroker, NodeConnectionError):
             return
         result = response.responses[0].partition_responses[0]
         code = ErrorCode(result.error_code)

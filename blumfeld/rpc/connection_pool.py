@@ -69,7 +69,7 @@ class AddressPool(ConnectionPool[Address]):
         super().__init__(lambda address: address, partial(NodeClient, env, client_id=client_id, access=access))
 
     async def send(self, host: str, port: int, request: Request, *, timeout_ms: float) -> Any:
-        """Send a request to an address and return the response. Raises LinkError or ProtocolError."""
+        """Send a request to an address and return the response. Raises NodeConnectionError or ProtocolError."""
         connection = self.get((host, port))
         assert connection is not None
         return await connection.send(request, timeout_ms=timeout_ms)

@@ -3,7 +3,7 @@
 The client connects on first use, negotiates API versions, and pipelines requests, each with a timeout. It reports how a
 request failed and leaves retries to the caller. Only `Refused` is evidence that the other process is dead.
 
-    LinkError
+    NodeConnectionError
     ├── Unreachable          no connection could be established
     │   └── Refused          nothing listens on the port
     ├── Closed               the connection was lost or closed with the request in flight
@@ -34,8 +34,8 @@ from blumfeld.rpc.connection import ClientConnection
 from blumfeld.rpc.errors import (
     Closed,
     HandshakeFailed,
-    LinkError,
     LoginFailed,
+    NodeConnectionError,
     Refused,
     TimedOut,
     Unreachable,
@@ -52,9 +52,9 @@ if TYPE_CHECKING:
 __all__ = [
     "Closed",
     "HandshakeFailed",
-    "LinkError",
     "LoginFailed",
     "NodeClient",
+    "NodeConnectionError",
     "Refused",
     "TimedOut",
     "Unreachable",
@@ -141,7 +141,7 @@ class NodeClient:
         Connect first if necessary. A failed connection attempt is not retried.
 
         Raises:
-            LinkError: No response was received.
+            NodeConnectionError: No response was received.
             ProtocolError: The response could not be decoded. The connection is closed.
         """
         connection = self._ready or await self._connect()
@@ -152,8 +152,8 @@ class NodeClient:
         """Send a Produce request with acks=0 and wait until the node has handled it.
 
         The Produce request has no response, so this method sends an ApiVersions request right after it and waits for
-        the ApiVersions response. Raise LinkError on failure; `Closed` can mean that the node rejected the Produce
-        request.
+        the ApiVersions response. Raise NodeConnectionError on failure; `Closed` can mean that the node rejected the
+        Produce request.
         """
         connection = self._ready or await self._connect()
         connection.write_request(request, connection.version_of(type(request)))
@@ -165,7 +165,7 @@ class NodeClient:
         return connection.version_of(request_class, max_version)
 
     async def connect(self) -> None:
-        """Connect and negotiate API versions unless already connected. Raise LinkError on failure."""
+        """Connect and negotiate API versions unless already connected. Raise NodeConnectionError on failure."""
         if self._connection is None:
             await self._connect()
 
@@ -230,7 +230,7 @@ class NodeClient:
             try:
                 await self._authenticate(existing, access.login, deadline)
                 return existing
-            except (LinkError, ProtocolError):  # fall back to a new connection
+            except (NodeConnectionError, ProtocolError):  # fall back to a new connection
                 existing.close()
         try:
             _, connection = await self._env.network.connect(
@@ -282,7 +282,7 @@ class NodeClient:
                 self._on_lost(self)
 
 
-async def probe(env: Env, host: str, port: int, *, timeout_ms: float = PROBE_TIMEOUT_MS) -> LinkError | None:
+async def probe(env: Env, host: str, port: int, *, timeout_ms: float = PROBE_TIMEOUT_MS) -> NodeConnectionError | None:
     """Test whether a host and port accept TCP connections.
 
     Return None on success and the error on failure.

@@ -30,7 +30,7 @@ class Clients:
 
     def __init__(self, bootstrap_servers: str, guard: ClusterSecurity | None = None) -> None:
         self.bootstrap_servers = bootstrap_servers
-        self._guard = guard
+        self._security = guard
         self._files = {} if guard is None else guard.client_files
 
     def __repr__(self) -> str:
@@ -84,7 +84,7 @@ class Clients:
         """
         from blumfeld.launch.security.token_issuer import KEY_FILE, sign
 
-        key = None if self._guard is None else self._guard.read_saved(KEY_FILE)
+        key = None if self._security is None else self._security.read_saved(KEY_FILE)
         if key is None:
             raise RuntimeError('this cluster does not accept tokens: start it with sasl="OAUTHBEARER"')
         return sign(key, name, lifetime_s=arguments.seconds("expires", expires), scopes=scopes)

@@ -70,11 +70,11 @@ def _plan_for_tests(request: StartOptions) -> Plan:
 
     Brokers of a test listen on the plan's ports. The addresses stay saved for `up --brokers N`.
     """
-    home, inherited, addresses = request.data, NO_SETTINGS, tuple[str, ...]()
-    if home is not None and (before := Plan.find(home)) is not None:
+    cluster_directory, inherited, addresses = request.data, NO_SETTINGS, tuple[str, ...]()
+    if cluster_directory is not None and (before := Plan.find(cluster_directory)) is not None:
         addresses = before.address_settings
-        inherited = inherited_settings(of_cluster(replace(before, address_settings=())), request, home)
-    plan = plan_cluster(request, home, inherited)
+        inherited = inherited_settings(of_cluster(replace(before, address_settings=())), request, cluster_directory)
+    plan = plan_cluster(request, cluster_directory, inherited)
     control = () if inherited.profile in (None, "test") else (f"{CONTROL_PORT}=0",)  # for faults and the clock
     return replace(plan, settings=(*control, *plan.settings), address_settings=addresses)
 
@@ -312,7 +312,7 @@ class Cluster:
                 "seed: ACLs require authenticated clients: add users to the seed, or pass user='alice:secret'"
             )
         if self._security_setup is not None:
-            self._plan = replace(self._plan, guard=self._security_setup.directory)
+            self._plan = replace(self._plan, security_directory=self._security_setup.directory)
         self._plan_file = os.path.join(directory or self._scratch, PLAN_FILE)
         self.brokers: dict[int, BrokerHandle] = Brokers()
         self._kafka: Kafka | None = None
@@ -349,8 +349,8 @@ class Cluster:
             self._issuer.__enter__()
             self._is_issuing = True
         is_saved = self._has_started and os.path.exists(self._plan_file)
-        home = None if is_saved else os.path.dirname(self._plan_file)
-        undo.enter_context(saved_plan(self._plan, home, self._security_setup, Exception))
+        cluster_directory = None if is_saved else os.path.dirname(self._plan_file)
+        undo.enter_context(saved_plan(self._plan, cluster_directory, self._security_setup, Exception))
         if not is_saved:
             SavedSettings(self._changes, remaining_overrides(self._plan, self._changes)).save()
 
@@ -386,11 +386,11 @@ class Cluster:
         from blumfeld.launch.security.users import read_users
         from blumfeld.node.cluster_security import ClusterSecurity
 
-        guard = ClusterSecurity.for_data(data or self._scratch)
+        security = ClusterSecurity.for_data(data or self._scratch)
         has_tokens = str(sasl).upper() == arguments.BEARER
         uses_passwords = not has_tokens and (user is not None or sasl is not None)
         self._issuer = set_up_security(
-            guard,
+            security,
             data,
             users=read_users(arguments.users(user, sasl), lambda name: "") if uses_passwords else {},
             mechanism=None if has_tokens or sasl is None else sasl.upper(),
@@ -401,11 +401,11 @@ class Cluster:
             acls=() if seed is None else seed.acls,
             seed=seed,
         )
-        if guard.is_encrypted:
+        if security.is_encrypted:
             from blumfeld.testing.mutual_tls import set_up_mutual_tls
 
-            set_up_mutual_tls(guard, self._plan)
-        return guard
+            set_up_mutual_tls(security, self._plan)
+        return security
 
     def _apply_seed(self, seed: Seed) -> None:
         """Create the schemas, topics and records of the `seed` argument, skipping existing subjects and topics."""

@@ -25,7 +25,7 @@ from blumfeld.env.environment import Env
 from blumfeld.env.event_loop import RealTimeEventLoop
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.registry import SCHEMAS_TOPIC
-from blumfeld.rpc.node_client import LinkError
+from blumfeld.rpc.node_client import NodeConnectionError
 from blumfeld.security.client_security import PLAINTEXT_SECURITY, client_security_from_properties
 from blumfeld.testing.helpers import arguments
 from blumfeld.testing.helpers.arguments import Configs, Headers, Key, Message, Seconds, Timestamp, Value
@@ -835,7 +835,7 @@ class Kafka:
         limit = self._timeout_s * 4
         try:
             return future.result(limit)
-        except LinkError as error:
+        except NodeConnectionError as error:
             raise NoBroker(str(error)) from error
         except TimeoutError:
             if future.done():

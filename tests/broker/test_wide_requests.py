@@ -59,7 +59,7 @@ def world() -> FakeCluster:
         return looks.monotonic()
 
     for member in world.members.values():
-        member.broker.pace = TimeSlicer(look)
+        member.broker.time_slicer = TimeSlicer(look)
     return world
 
 
@@ -235,7 +235,7 @@ async def test_produce_with_few_large_batches_is_also_sliced(world: FakeCluster)
 
 async def test_wide_produce_allows_pipelining_if_it_is_appended_within_one_slice(world: FakeCluster) -> None:
     request = producing(*range(PARTITIONS))
-    broker = SimpleNamespace(pace=TimeSlicer(lambda: 0.0, 1.0))
+    broker = SimpleNamespace(time_slicer=TimeSlicer(lambda: 0.0, 1.0))
     answer = produce_in_parts(broker, request, lambda part: call_produce(world, part))
     assert not isinstance(answer, OrderedResponse)
     assert world[1].partition(PARTITIONS - 1).log_end_offset == 1
@@ -275,7 +275,7 @@ async def test_rejected_request_is_freed_without_the_garbage_collector(world: Fa
         raise ProtocolError("no")
 
     scene = ListenerHarness()
-    broker = SimpleNamespace(pace=world[1].broker.pace)
+    broker = SimpleNamespace(time_slicer=world[1].broker.time_slicer)
     scene._later = lambda _: lambda _, __, request: produce_in_parts(broker, request, refuse)
     await scene.open()
     reader, writer = await scene.connect()

@@ -13,7 +13,7 @@ from blumfeld.protocol.messages.describe_configs import DescribeConfigsRequest
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
 from blumfeld.protocol.messages.elect_leaders import ElectLeadersRequest
 from blumfeld.protocol.messages.metadata import MetadataRequest
-from blumfeld.rpc.node_client import LinkError, NodeClient
+from blumfeld.rpc.node_client import NodeClient, NodeConnectionError
 from blumfeld.testing import Cluster, Kafka
 from tests.raw import Raw
 from tests.waiting import wait_until
@@ -36,7 +36,7 @@ async def _quorum(cluster: Cluster) -> DescribeQuorumResponse:
         link = NodeClient(Env.real(), broker.host, broker.port, client_id="story")
         try:
             response: DescribeQuorumResponse = await link.send(request, timeout_ms=10_000)
-        except LinkError as error:
+        except NodeConnectionError as error:
             last = error
         else:
             return response
@@ -53,7 +53,7 @@ def active_controller(cluster: Cluster) -> int:
         nonlocal found
         try:
             partition = asyncio.run(_quorum(cluster)).topics[0].partitions[0]
-        except LinkError:
+        except NodeConnectionError:
             return False
         found = partition.leader_id if not partition.error_code else -1
         return found >= 0

@@ -28,7 +28,7 @@ from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.protocol.messages.remove_raft_voter import RemoveRaftVoterRequest
 from blumfeld.protocol.primitives import uuid_from_text, uuid_to_text
 from blumfeld.protocol.schema import Request
-from blumfeld.rpc.node_client import LinkError, NodeClient
+from blumfeld.rpc.node_client import NodeClient, NodeConnectionError
 from blumfeld.storage.directories.checkpoint import META_PROPERTIES, decode_properties
 from tests.crash.history import Fault, History
 from tests.crash.links import HOST
@@ -324,7 +324,7 @@ class Nemesis:
             try:
                 async with asyncio.timeout(REQUEST_TIMEOUT_S):
                     return await link.send(request)
-            except (LinkError, ProtocolError, TimeoutError):
+            except (NodeConnectionError, ProtocolError, TimeoutError):
                 return None
             finally:
                 link.close()

@@ -37,7 +37,7 @@ from blumfeld.protocol.messages.metadata_log import (
 )
 from blumfeld.protocol.primitives import uuid_from_text
 from blumfeld.rpc.connection_pool import AddressPool
-from blumfeld.rpc.node_client import LinkError, NodeClient
+from blumfeld.rpc.node_client import NodeClient, NodeConnectionError
 from tests.cluster.raft.drivers import Recorder
 from tests.interop.java_tools import DUMP, tool
 from tests.interop.kafka_controller import CLUSTER_ID, HOST, NAME, kafka_controller
@@ -66,7 +66,7 @@ async def wait_for_port(env: Env, port: int) -> None:
     async def connects() -> bool:
         try:
             await link.connect()
-        except LinkError:
+        except NodeConnectionError:
             return False
         return True
 

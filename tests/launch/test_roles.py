@@ -22,7 +22,7 @@ from blumfeld.protocol.messages.describe_configs import DescribeConfigsRequest
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 from blumfeld.protocol.primitives import uuid_to_text
 from blumfeld.protocol.schema import Request
-from blumfeld.rpc.node_client import LinkError, NodeClient
+from blumfeld.rpc.node_client import NodeClient, NodeConnectionError
 from blumfeld.storage.directories.checkpoint import decode_properties
 from blumfeld.testing import Kafka
 from tests.launch.brokers import contents, failed_start_output
@@ -103,7 +103,7 @@ class SplitCluster:
             nonlocal found
             try:
                 response = self.ask(BROKERS[0], DescribeQuorumRequest(topics=[requested]))
-            except LinkError:
+            except NodeConnectionError:
                 return False
             if response.error_code or not response.topics or response.topics[0].partitions[0].error_code:
                 return False

@@ -12,7 +12,7 @@ from blumfeld.env.environment import Env
 from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.node.ports import free_port
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
-from blumfeld.rpc.node_client import LinkError, NodeClient
+from blumfeld.rpc.node_client import NodeClient, NodeConnectionError
 from tests.cluster_e2e.helpers import METADATA_TOPIC
 from tests.secured_broker import jaas
 from tests.waiting import wait_until
@@ -45,7 +45,7 @@ def voters_known_at(port: int) -> dict[int, set[str]]:
 
     try:
         nodes = asyncio.run(ask()).nodes
-    except LinkError:
+    except NodeConnectionError:
         return {}
     return {node.node_id: {f"{end.name}://{end.host}:{end.port}" for end in node.listeners} for node in nodes}
 

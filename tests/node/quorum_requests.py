@@ -8,7 +8,7 @@ from typing import Any
 from blumfeld.env.environment import Env
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 from blumfeld.protocol.schema import Request
-from blumfeld.rpc.node_client import LinkError, NodeClient
+from blumfeld.rpc.node_client import NodeClient, NodeConnectionError
 from tests.cluster_e2e.helpers import METADATA_TOPIC
 
 HOST = "127.0.0.1"
@@ -31,6 +31,6 @@ def voters(port: int) -> dict[int, bytes]:
     requested = topic(topic_name=METADATA_TOPIC, partitions=[topic.Partition(partition_index=0)])
     try:
         found = ask(port, DescribeQuorumRequest(topics=[requested])).topics
-    except LinkError:
+    except NodeConnectionError:
         return {}
     return {v.replica_id: v.replica_directory_id for v in found[0].partitions[0].current_voters} if found else {}

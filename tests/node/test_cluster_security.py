@@ -21,15 +21,15 @@ from blumfeld.security.oauth.key_sets import FileKeySet, verify_token
 def test_all_planned_nodes_stay_secured_after_restart(tmp_path: Path) -> None:
     data = str(tmp_path / "data")
     for again in (False, True):
-        guard = ClusterSecurity.for_data(data)
-        with Issuer(guard) as issuer:
-            requested = StartOptions(brokers=3, data=data, guard=guard)
+        security = ClusterSecurity.for_data(data)
+        with Issuer(security) as issuer:
+            requested = StartOptions(brokers=3, data=data, security=security)
             resolved = resolve(requested, {})
             resolved.plan.save_in(data)
-            guard.save()
+            security.save()
         if not again:
-            first, key = issuer.url, guard.read_saved(KEY_FILE)
-    assert (issuer.url, guard.read_saved(KEY_FILE)) == (first, key)
+            first, key = issuer.url, security.read_saved(KEY_FILE)
+    assert (issuer.url, security.read_saved(KEY_FILE)) == (first, key)
     plan = Plan.load(os.path.join(data, PLAN_FILE))
     for node in plan.nodes:
         config = resolve_planned(plan, node.id, StartOptions(), {}).config
@@ -40,31 +40,31 @@ def test_all_planned_nodes_stay_secured_after_restart(tmp_path: Path) -> None:
 
 
 def test_security_files_are_readable_only_by_the_owner(tmp_path: Path) -> None:
-    guard = ClusterSecurity.for_data(str(tmp_path))
-    with Issuer(guard):
-        guard.save()
-    directory = Path(guard.directory)
+    security = ClusterSecurity.for_data(str(tmp_path))
+    with Issuer(security):
+        security.save()
+    directory = Path(security.directory)
     assert directory.stat().st_mode & 0o077 == 0
     assert not [path.name for path in directory.iterdir() if path.stat().st_mode & 0o077]
     assert '"d"' not in (directory / PUBLIC_FILE).read_text()
-    assert set(json.loads((directory / "nodes.json").read_text()).values()).isdisjoint(guard.files.values())
+    assert set(json.loads((directory / "nodes.json").read_text()).values()).isdisjoint(security.files.values())
 
 
 def test_temporary_security_files_are_removed_and_custom_listeners_rejected() -> None:
-    with ClusterSecurity.for_data(None) as guard, Issuer(guard):
+    with ClusterSecurity.for_data(None) as security, Issuer(security):
         with pytest.raises(ConfigError, match="--user, --oauth and --tls set up their own listeners"):
-            resolve(StartOptions(settings=("listeners=PLAINTEXT://127.0.0.1:9999",), guard=guard), {})
-        guard.save()
-        assert Path(guard.directory).exists()
-    assert not Path(guard.directory).exists()
+            resolve(StartOptions(settings=("listeners=PLAINTEXT://127.0.0.1:9999",), security=security), {})
+        security.save()
+        assert Path(security.directory).exists()
+    assert not Path(security.directory).exists()
 
 
 async def test_signed_token_verifies_against_the_issuer_key(tmp_path: Path) -> None:
-    guard = ClusterSecurity.for_data(str(tmp_path))
-    with Issuer(guard):
-        guard.save()
-    token = sign(guard.files[KEY_FILE], "alice", lifetime_s=5, scopes=("a", "b"))
-    claims = await verify_token(token, FileKeySet(guard.path(PUBLIC_FILE)))
+    security = ClusterSecurity.for_data(str(tmp_path))
+    with Issuer(security):
+        security.save()
+    token = sign(security.files[KEY_FILE], "alice", lifetime_s=5, scopes=("a", "b"))
+    claims = await verify_token(token, FileKeySet(security.path(PUBLIC_FILE)))
     assert claims["scope"] == ["a", "b"]
     assert validate_claims(claims, ClaimRules((AUDIENCE,), "blumfeld"), claims["iat"] * 1000).name == "alice"
 

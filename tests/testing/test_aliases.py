@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 
 from blumfeld import testing
+from blumfeld.client import errors
+from blumfeld.client.cluster import ClusterClient
 from blumfeld.console import texts
 from blumfeld.console.tables import Table
 from blumfeld.console.visit import Visit
@@ -15,6 +17,8 @@ from blumfeld.testing.simulation.network import Network
 
 ALIASES: list[tuple[object, str, str]] = [
     (testing, "ControlRefused", "ControlError"),
+    (errors, "LinkError", "NodeConnectionError"),
+    (ClusterClient, "patience_s", "retry_timeout_s"),
     (Control, "ask", "call"),
     (Control, "tell", "send"),
     (Kafka, "another", "with_timeout"),

@@ -32,7 +32,7 @@ def alter_replica_log_dirs(
 
     If a replica is listed for several directories, the last one is used.
     """
-    return broker.pace.result_of(_move_all(broker, request))
+    return broker.time_slicer.result_of(_move_all(broker, request))
 
 
 def _move_all(

@@ -41,7 +41,7 @@ async def create_topics(
         wait_ms = min(forward_timeout_ms(broker, request.timeout_ms), MAX_METADATA_WAIT_MS)
         await wait_for_metadata(broker, lambda image: have_leaders(image, created), wait_ms)
     if len(created) > MAX_INLINE_TOPICS:  # each result has about thirty configs, so encode in a thread
-        return await broker.computing.do(lambda: EncodedResponse(response, context.api_version))
+        return await broker.worker_pool.do(lambda: EncodedResponse(response, context.api_version))
     return response
 
 

@@ -30,7 +30,7 @@ def delete_records(
 ) -> DeleteRecordsResponse | Awaitable[DeleteRecordsResponse]:
     """Advance the partitions' log start offsets, and wait for the followers to do the same."""
     waiting: list[tuple[Partition, int, _PartitionResponse]] = []
-    response = broker.pace.result_of(_delete_all(broker, request, waiting))
+    response = broker.time_slicer.result_of(_delete_all(broker, request, waiting))
     if isinstance(response, DeleteRecordsResponse):
         return _wait(broker, request.timeout_ms, response, waiting) if waiting else response
     return _wait_later(broker, request.timeout_ms, response, waiting)

@@ -31,7 +31,7 @@ def describe_acls(
     acl_filter = to_acl_filter(request)
     acls, version = node.image.security.acls, context.api_version
     if len(acls) > MAX_INLINE_ACLS:
-        return node.computing.do(lambda: EncodedResponse(_matching_acls(acls.values(), acl_filter), version))
+        return node.worker_pool.do(lambda: EncodedResponse(_matching_acls(acls.values(), acl_filter), version))
     return _matching_acls(acls.values(), acl_filter)
 
 

@@ -45,7 +45,7 @@ def describe_configs(
     ):
         results = lazy_list(request.resources, partial(_result, node, config, request))
         version = context.api_version
-        return node.computing.do(lambda: EncodedResponse(DescribeConfigsResponse(results=results), version))
+        return node.worker_pool.do(lambda: EncodedResponse(DescribeConfigsResponse(results=results), version))
     return DescribeConfigsResponse(
         results=[_result(node, config, request, requested) for requested in request.resources]
     )

@@ -49,7 +49,7 @@ def describe_delegation_token(
         described = [_describe_one(token, secret, context.api_version) for token in tokens]
         return DescribeDelegationTokenResponse(error_code=ErrorCode.NONE, tokens=described)
 
-    return node.computing.do(describe) if len(tokens) > MAX_INLINE_TOKENS else describe()
+    return node.worker_pool.do(describe) if len(tokens) > MAX_INLINE_TOKENS else describe()
 
 
 def _error_response(error: ErrorCode) -> DescribeDelegationTokenResponse:

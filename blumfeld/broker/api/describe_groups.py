@@ -24,7 +24,7 @@ def describe_groups(
     """Return the state and members of each requested classic group."""
     version = context.api_version
     return broker.response_cache.encode_if_deferred(
-        broker.pace.result_of(_describe_all(broker, context, request)), version
+        broker.time_slicer.result_of(_describe_all(broker, context, request)), version
     )
 
 

@@ -25,7 +25,7 @@ def describe_log_dirs(
     broker: Broker, context: Context, request: DescribeLogDirsRequest
 ) -> Reply[DescribeLogDirsResponse]:
     """Return one result per log directory, limited to the requested partitions if any are given."""
-    return broker.pace.result_of(_describe_all(broker, request))
+    return broker.time_slicer.result_of(_describe_all(broker, request))
 
 
 def _describe_all(broker: Broker, request: DescribeLogDirsRequest) -> Generator[None, None, DescribeLogDirsResponse]:

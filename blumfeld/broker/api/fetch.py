@@ -83,7 +83,7 @@ def fetch(
         operation.read_all(now)
     else:
         # The first slice runs here, so that the scheduler charges it to this connection.
-        pending = broker.pace.result_of(_read_steps(operation, now))
+        pending = broker.time_slicer.result_of(_read_steps(operation, now))
         if pending is not None or count > budgets.REQUEST_PARTITIONS:
             return _fetch_in_slices(broker, request, context.api_version, operation, pending)
     if not operation.bytes and operation.has_changed:
@@ -107,7 +107,7 @@ async def _fetch_in_slices(
     deadline = monotonic() + request.max_wait_ms / 1000
     await maybe_await(pending)
     if not operation.bytes and not operation.cold and operation.has_changed:
-        await maybe_await(broker.pace.result_of(_read_steps(operation, None)))
+        await maybe_await(broker.time_slicer.result_of(_read_steps(operation, None)))
     while not (operation.cold or operation.is_ready or operation.is_superseded or operation.has_nothing_to_wait_for):
         remaining_ms = (deadline - monotonic()) * 1000
         if remaining_ms <= 0:
@@ -118,9 +118,9 @@ async def _fetch_in_slices(
             and await broker.purgatory.wait(operation.keys(), remaining_ms, operation.wake) is EXPIRED
         ):
             deadline = monotonic()  # the control port can expire a fetch early
-        await maybe_await(broker.pace.result_of(_read_steps(operation, None)))
+        await maybe_await(broker.time_slicer.result_of(_read_steps(operation, None)))
     await read_cold(operation)
-    response = await maybe_await(broker.pace.result_of(_response_steps(operation)))
+    response = await maybe_await(broker.time_slicer.result_of(_response_steps(operation)))
     partitions = len(operation.readings)
     is_small = partitions <= INLINE_ENCODE_PARTITIONS and operation.bytes <= INLINE_ENCODE_BYTES
     return (

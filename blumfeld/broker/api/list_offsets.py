@@ -57,7 +57,7 @@ def list_offsets(broker: Broker, context: Context, request: ListOffsetsRequest) 
     A lookup that needs disk I/O or decompression runs in a worker thread.
     """
     work = _ListOffsets(broker, context, request)
-    response = broker.pace.result_of(work.look_up())
+    response = broker.time_slicer.result_of(work.look_up())
     return response if isinstance(response, ListOffsetsResponse) and not work.cold else work.look_up_cold(response)
 
 
@@ -108,7 +108,7 @@ class _ListOffsets:
         """Run the deferred lookups in a worker thread and fill in their results."""
         response = await maybe_await(reply)
         for cold in self.cold:
-            result = await self._broker.computing.do(cold.work)
+            result = await self._broker.worker_pool.do(cold.work)
             cold.topic_response.partitions[cold.position] = self._partition_response(
                 cold.topic_response, cold.data, cold, result
             )

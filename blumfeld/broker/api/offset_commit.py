@@ -33,7 +33,9 @@ def offset_commit(broker: Broker, context: Context, request: OffsetCommitRequest
     if rejected and not request.topics:
         return OffsetCommitResponse(topics=rejected)
     if has_many_partitions(request.topics, "partitions"):
-        return _merge_async(broker.pace.result_of(_commit_in_parts(broker, request, context.api_version)), rejected)
+        return _merge_async(
+            broker.time_slicer.result_of(_commit_in_parts(broker, request, context.api_version)), rejected
+        )
     reply = broker.groups.commit_offsets(request, context.api_version)
     if not rejected:
         return reply

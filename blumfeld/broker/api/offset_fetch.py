@@ -39,7 +39,7 @@ def offset_fetch(broker: Broker, context: Context, request: OffsetFetchRequest) 
     unknown: list[list[_GroupResponse.Topic]] = []
     for group in request.groups:
         unknown.append(_resolve_topic_names(topics, group) if version >= FIRST_VERSION_WITH_TOPIC_IDS else [])
-        replies.append(broker.pace.result_of(_fetch(broker, group, require_stable=request.require_stable)))
+        replies.append(broker.time_slicer.result_of(_fetch(broker, group, require_stable=request.require_stable)))
 
     def respond(results: list[OffsetFetchResponse]) -> OffsetFetchResponse:
         groups = [result.groups[0] for result in results]

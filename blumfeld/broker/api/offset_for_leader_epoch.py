@@ -25,7 +25,7 @@ def offset_for_leader_epoch(
 
     A partition gets an error if this broker is not its leader or the client's current leader epoch does not match.
     """
-    return broker.pace.result_of(_look_up(broker, request))
+    return broker.time_slicer.result_of(_look_up(broker, request))
 
 
 def _look_up(

@@ -55,7 +55,7 @@ def share_acknowledge(
         may_renew=request.is_renew_ack,
         may_read=topic_read_check(broker, context),
     )
-    results = broker.pace.result_of(acknowledging)
+    results = broker.time_slicer.result_of(acknowledging)
     is_last = request.share_session_epoch == FINAL_EPOCH
     if isinstance(results, dict) and not any(isinstance(result, asyncio.Future) for result in results.values()):
         if is_last:
@@ -75,7 +75,7 @@ async def _respond_later(
     applied = await results if isinstance(results, Awaitable) else results
     if is_last:
         broker.share_partitions.end_session(member)
-    building = broker.pace.result_of(_respond(broker, context, member, await await_results(applied)))
+    building = broker.time_slicer.result_of(_respond(broker, context, member, await await_results(applied)))
     if isinstance(building, Awaitable):
         return await broker.response_cache.encode(await building, context.api_version)
     return building

@@ -50,7 +50,7 @@ async def validate_certificates(broker: Broker, configs: Mapping[str, str]) -> A
     before = broker.config.with_dynamic(images.cluster_defaults, images.of_broker(broker.node_id))
     after = broker.config.with_dynamic(images.cluster_defaults, configs)
     try:
-        reason = await broker.computing.do(lambda: _check_replacement(before, after))
+        reason = await broker.worker_pool.do(lambda: _check_replacement(before, after))
     except ConfigError as error:
         reason = str(error)
     if reason is None:

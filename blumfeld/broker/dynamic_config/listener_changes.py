@@ -105,7 +105,7 @@ async def _try_listener(broker: Broker, endpoint: Endpoint, config: Config, *, i
     The check loads the listener's security settings and briefly binds its port. Binding is skipped if `is_bound` is
     true, which means that this broker already listens on that port.
     """
-    await broker.computing.do(lambda: _check_security(broker, endpoint, config))
+    await broker.worker_pool.do(lambda: _check_security(broker, endpoint, config))
     if is_bound:
         return
     try:

@@ -44,7 +44,7 @@ def _cost(data: ProduceRequest.Topic.Partition) -> int:
 
 def produce_in_parts(broker: Broker, request: ProduceRequest, produce: Callable[[ProduceRequest], Reply]) -> Reply:
     """Append a large Produce request in parts, and return a pending response that merges their results."""
-    replies = broker.pace.result_of(_produce_all(request, produce))
+    replies = broker.time_slicer.result_of(_produce_all(request, produce))
     if isinstance(replies, list) and request.transactional_id is None and request.acks:
         return _await_parts(replies)  # only replication is pending, so later requests may start
     return OrderedResponse(_await_parts(replies))

@@ -56,7 +56,7 @@ class SharePartitionManager:
         self._by_group: dict[str, dict[SharePartition, None]] = {}
         self._by_partition: dict[tuple[str, int], dict[SharePartition, None]] = {}
         self._locks = DeadlineQueue()
-        self._pace = TimeSlicer(clock.monotonic)
+        self._time_slicer = TimeSlicer(clock.monotonic)
         self._timer: asyncio.TimerHandle | None = None
         self._timer_due_ms = 0
         self._is_stopped = False
@@ -69,7 +69,7 @@ class SharePartitionManager:
             share_partition.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         if self._timer is not None:
             self._timer.cancel()
-        await self._pace.stop()
+        await self._time_slicer.stop()
 
     def limits(self, group_id: str) -> ShareGroupLimits:
         """Return a group's current settings."""
@@ -156,7 +156,7 @@ class SharePartitionManager:
         session = self.sessions.close(key)
         if session is None:
             return
-        self._pace.do(self._release(key))
+        self._time_slicer.do(self._release(key))
 
     def _release(self, key: MemberKey) -> Iterator[None]:
         for share_partition in self.of_group(key.group_id):
@@ -186,7 +186,7 @@ class SharePartitionManager:
 
     def expire(self) -> None:
         """Release the records whose acquisition locks have expired, in all share-partitions."""
-        self._pace.do(self._expire())
+        self._time_slicer.do(self._expire())
 
     def _expire(self) -> Iterator[None]:
         now_ms = self._now_ms()

@@ -32,7 +32,7 @@ async def sliced_share_fetch(
 
     The acknowledgements are applied first. If the request asks for records, it then waits up to `max_wait_ms` for them.
     """
-    acknowledged = await maybe_await(broker.pace.result_of(acknowledging))
+    acknowledged = await maybe_await(broker.time_slicer.result_of(acknowledging))
     if request.share_session_epoch == FINAL_EPOCH:
         operation.end_session()
     fetched = await _fetch(broker, request, operation) if operation.wants_records else {}
@@ -42,14 +42,14 @@ async def sliced_share_fetch(
 async def _fetch(broker: Broker, request: ShareFetchRequest, operation: ShareFetchOperation) -> FetchedPartitions:
     monotonic = broker.env.clock.monotonic
     deadline = monotonic() + request.max_wait_ms / 1000
-    fetched = await maybe_await(broker.pace.result_of(operation.acquire_records()))
+    fetched = await maybe_await(broker.time_slicer.result_of(operation.acquire_records()))
     while not fetched and not operation.is_superseded:
         changed = broker.purgatory.wait(operation.keys(), max(deadline - monotonic(), 0) * 1000, _any)
-        fetched = await maybe_await(broker.pace.result_of(operation.acquire_records()))
+        fetched = await maybe_await(broker.time_slicer.result_of(operation.acquire_records()))
         if fetched:
             changed.cancel()
         elif await changed is EXPIRED:
-            return await maybe_await(broker.pace.result_of(operation.acquire_records(is_last=True))) or {}
+            return await maybe_await(broker.time_slicer.result_of(operation.acquire_records(is_last=True))) or {}
     return fetched or {}
 
 

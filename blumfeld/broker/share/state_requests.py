@@ -45,7 +45,7 @@ def handle_each_partition(
             topics.append(response_topic(topic_id=topic.topic_id, partitions=results))
         return response(results=topics)
 
-    reply = broker.pace.result_of(work())
+    reply = broker.time_slicer.result_of(work())
     if isinstance(reply, Awaitable) or _has_pending_results(reply):
         return _await_results(reply)
     return reply

@@ -14,7 +14,7 @@ from blumfeld.cli.session import DEFAULT_BOOTSTRAP, read_client_security
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError
 from blumfeld.env.environment import Env
-from blumfeld.rpc.node_client import LinkError
+from blumfeld.rpc.node_client import NodeConnectionError
 
 TIMEOUT_S = 1.0
 VARIABLE = "_BLUMFELD_COMPLETE"
@@ -88,6 +88,6 @@ def _complete(
 
     try:
         found = asyncio.run(fetch_names())
-    except (ClientError, LinkError, ValueError, TimeoutError):
+    except (ClientError, NodeConnectionError, ValueError, TimeoutError):
         return []
     return sorted(name for name in found if name.startswith(incomplete))

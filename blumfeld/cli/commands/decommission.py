@@ -25,7 +25,7 @@ from blumfeld.client.admin.reassignments import alter_reassignments
 from blumfeld.client.admin.rebalancing import Layout, read_layout
 from blumfeld.client.admin.topology import describe_brokers, unregister_broker
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.errors import ClientError, LinkError, RequestFailed
+from blumfeld.client.errors import ClientError, NodeConnectionError, RequestFailed
 from blumfeld.cluster.metadata.features import KRAFT_VERSION
 from blumfeld.launch.recovery.node_removal import check_node, remove_node
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
@@ -177,7 +177,7 @@ async def _wait_until_fenced_if_stopped(cluster: ClusterClient, broker: int) -> 
         registration = (await describe_brokers(cluster)).get(broker)
         if registration is None or registration.is_fenced:
             return
-        with suppress(ClientError, LinkError):
+        with suppress(ClientError, NodeConnectionError):
             await cluster.broker(broker, MetadataRequest(topics=[]), timeout_ms=3000)
             return
         await asyncio.sleep(POLL_INTERVAL_S)

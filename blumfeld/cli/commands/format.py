@@ -165,10 +165,10 @@ def command(
             )
         if credentials or resolved.config.has_secrets:
             os.umask(0o077)  # make the files private, as `up` does
-        if resolved.home is not None:
+        if resolved.cluster_directory is not None:
             if not ignore_formatted:  # check first, because saving the plan changes the saved settings
                 require_unformatted(env.disk, [node.directory for node in plan.nodes if node.directory])
-            plan.save_in(resolved.home)
+            plan.save_in(resolved.cluster_directory)
         for node in plan.nodes:
             config = resolved.config
             if len(plan.nodes) > 1:
@@ -189,5 +189,5 @@ def command(
             for path in formatted:
                 click.echo(f"Formatted {path} for node {node.id} of cluster {plan.cluster_id}")
         # Start scripts often format a node with a temporary file, which a later start must not depend on.
-        if resolved.kept is not None and (config_file is None or resolved.home is not None):
-            resolved.kept.save()
+        if resolved.saved is not None and (config_file is None or resolved.cluster_directory is not None):
+            resolved.saved.save()

@@ -29,7 +29,7 @@ from blumfeld.client.producing import Message, Producer
 from blumfeld.env.clock import SystemClock
 from blumfeld.env.threads import run_in_daemon_thread
 from blumfeld.protocol.compression import Codec
-from blumfeld.rpc.node_client import LinkError
+from blumfeld.rpc.node_client import NodeConnectionError
 
 if TYPE_CHECKING:
     from blumfeld.cli.record_encoding import RecordEncoder
@@ -263,7 +263,7 @@ async def command(
         click.echo(
             f"Stopped at the first error{f'; {later} later record(s) had already been sent' if later else ''}", err=True
         )
-    except (ClientError, LinkError):
+    except (ClientError, NodeConnectionError):
         if sender.sent:
             click.echo(f"The first {input_kind} that was not sent is {min(sender.unsent)}", err=True)
         raise

@@ -40,7 +40,7 @@ def _common_options(command: Callable[..., None]) -> Callable[..., None]:
 class _Target(NamedTuple):
     nodes: list[StoppedNode]
     plan: Plan
-    home: str | None
+    cluster_directory: str | None
 
 
 @contextmanager
@@ -62,21 +62,25 @@ def _locked(execute: bool, data: str | None, config_file: str | None, settings: 
     with report_startup_errors():
         resolved = resolve(request, os.environ, dry=True)
         plan, configs = resolved.plan, {resolved.node_id: resolved.config}
-        home = resolved.home if resolved.home is not None and is_cluster_directory(resolved.home) else None
+        cluster_directory = (
+            resolved.cluster_directory
+            if resolved.cluster_directory is not None and is_cluster_directory(resolved.cluster_directory)
+            else None
+        )
         if not resolved.config.keeps_data:
             raise click.UsageError(
                 "No data directory is configured. Select the stopped node with --data, --config or the KAFKA_* "
                 "variables, as for `blumfeld up`."
             )
-        if home is not None:
-            plan = Plan.load(os.path.join(home, PLAN_FILE))
+        if cluster_directory is not None:
+            plan = Plan.load(os.path.join(cluster_directory, PLAN_FILE))
             configs = {node.id: resolve_planned(plan, node.id, request, os.environ).config for node in plan.nodes}
         try:
             with stopped_nodes(Env.real(), configs, is_dry_run=not execute) as nodes:
                 is_private = any(not os.stat(path).st_mode & 0o077 for node in nodes for path in node.log_dirs)
-                if is_private or resolved.config.has_secrets or has_security_files(home):
+                if is_private or resolved.config.has_secrets or has_security_files(cluster_directory):
                     context.call_on_close(partial(os.umask, os.umask(0o077)))  # the metadata holds credentials
-                yield _Target(nodes, plan, home)
+                yield _Target(nodes, plan, cluster_directory)
         except StorageError as error:
             raise click.ClickException(str(error)) from error
 
@@ -176,7 +180,7 @@ def rejoin(node: int | None, cluster_id: str | None, execute: bool, **where: Any
                 "Use --node to select the node that should rejoin the quorum. The node IDs are "
                 f"{[stopped_node.id for stopped_node in target.nodes]}."
             )
-        if cluster_id is not None and target.home is not None:
+        if cluster_id is not None and target.cluster_directory is not None:
             raise click.UsageError(
                 "--cluster-id cannot be used with a --data directory that contains cluster.json. To change the "
                 "cluster ID of that directory, use `blumfeld recover copy`."
@@ -221,12 +225,14 @@ def copy(port: int | None, cluster_id: str | None, execute: bool, **where: Any) 
     from blumfeld.launch.recovery.cluster_copy import plan_copy, require_inside
 
     with _locked(execute, **where) as target:
-        if port is not None and target.home is None:
+        if port is not None and target.cluster_directory is None:
             raise click.UsageError(
                 "--port requires a --data directory that contains cluster.json. "
                 "To change the port of this node, set its `listeners` property."
             )
-        if directory := target.home or where["data"]:
+        if directory := target.cluster_directory or where["data"]:
             require_inside(directory, target.nodes)
-        repair = plan_copy(target.nodes, target.plan, target.home, os.environ, port=port or 0, cluster_id=cluster_id)
+        repair = plan_copy(
+            target.nodes, target.plan, target.cluster_directory, os.environ, port=port or 0, cluster_id=cluster_id
+        )
         _finish(repair, execute)

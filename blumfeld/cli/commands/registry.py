@@ -27,7 +27,7 @@ from blumfeld.cli.session import (
     read_bootstrap_servers,
 )
 from blumfeld.client.cluster import ClusterClient, parse_servers
-from blumfeld.client.errors import ClientError, LinkError, NoBroker, RequestFailed
+from blumfeld.client.errors import ClientError, NoBroker, NodeConnectionError, RequestFailed
 from blumfeld.env.environment import Env
 from blumfeld.env.platform import system
 from blumfeld.launch.healthcheck import READY_FILE
@@ -314,8 +314,10 @@ async def _load(cluster: ClusterClient, store: Store, timeout_s: float) -> None:
     while True:
         try:
             return await store.catch_up()
-        except (ClientError, LinkError) as error:
-            is_retriable = isinstance(error, RequestFailed | NoBroker | LinkError) and cluster.patience_s(error) > 0
+        except (ClientError, NodeConnectionError) as error:
+            is_retriable = (
+                isinstance(error, RequestFailed | NoBroker | NodeConnectionError) and cluster.retry_timeout_s(error) > 0
+            )
             if not is_retriable or cluster.env.clock.monotonic() > deadline:
                 raise StartError(await explain_client_error(cluster, error)) from error
         except ProtocolError as error:

@@ -224,7 +224,7 @@ def command(
             )
         if acls and not (security and security.mechanisms):
             raise click.UsageError("ACLs require authentication. Add --user alice:secret or --oauth.")
-        request = request._replace(guard=security)
+        request = request._replace(security=security)
         if plan_file is not None:
             plan = Plan.load(plan_file)
             resolved = resolve_planned(plan, plan.nodes[0].id if node is None else node, request, os.environ)
@@ -233,10 +233,12 @@ def command(
         if resolved.config.has_secrets:
             os.umask(0o077)  # dynamic configs may add secrets to the metadata log
         if plan_file is None:
-            undo.enter_context(saved_plan(resolved.plan, resolved.home, security, StartError, click.ClickException))
+            undo.enter_context(
+                saved_plan(resolved.plan, resolved.cluster_directory, security, StartError, click.ClickException)
+            )
             if security is not None:
                 _register_ports(security, resolved)
-        for warning in resolved.kept.warnings if resolved.kept else ():
+        for warning in resolved.saved.warnings if resolved.saved else ():
             click.echo(f"Warning: {warning}", err=True)
         registry = None if registry_at is None else _registry(registry_at, security)
         console = None if console_at is None else _console(console_at, security, registry)
@@ -373,9 +375,9 @@ def _run_cluster(
     from blumfeld.node.plan import PLAN_FILE
 
     interpreter.resume()
-    plan, data = resolved.plan, resolved.home
-    if resolved.kept is not None:
-        resolved.kept.save()  # the nodes read these files
+    plan, data = resolved.plan, resolved.cluster_directory
+    if resolved.saved is not None:
+        resolved.saved.save()  # the nodes read these files
     with tempfile.TemporaryDirectory(prefix="blumfeld-", ignore_cleanup_errors=True) as temp_dir:
         plan_file = os.path.join(data or temp_dir, PLAN_FILE)
         if data is None:
@@ -408,7 +410,7 @@ def _run_cluster(
                 ready = replace(ready, cluster_control=control_port.url)
             ready = asyncio.run(services.start(ready, supervisor.is_stopping, supervisor.ready_files))
             head = [f"blumfeld  {len(ready.brokers)} brokers ready", f"  bootstrap  {ready.bootstrap_servers}"]
-            print_banner([*head, f"  data  {data or IN_MEMORY}"], ready, resolved.kept)
+            print_banner([*head, f"  data  {data or IN_MEMORY}"], ready, resolved.saved)
             if ready_file is not None:
                 ready.write(ready_file)
             supervisor.watch()

@@ -117,7 +117,7 @@ def run_with_client(
     """Run `work` with a client for the cluster that the options name, and return the exit code."""
     import asyncio
 
-    from blumfeld.client.errors import ClientError, LinkError
+    from blumfeld.client.errors import ClientError, NodeConnectionError
     from blumfeld.protocol.errors import ProtocolError
 
     async def session() -> int:
@@ -129,7 +129,7 @@ def run_with_client(
 
     try:
         return asyncio.run(session())
-    except (ClientError, LinkError, ProtocolError, ValueError) as error:
+    except (ClientError, NodeConnectionError, ProtocolError, ValueError) as error:
         print(f"Error while executing the command: {error}")
         return 1
 

@@ -20,7 +20,7 @@ from blumfeld.client.admin.topology import (
     describe_partitions,
     partition_states,
 )
-from blumfeld.client.errors import ClientError, LinkError, RequestFailed
+from blumfeld.client.errors import ClientError, NodeConnectionError, RequestFailed
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.metadata import MetadataRequest
 
@@ -96,7 +96,9 @@ async def read_layout(
         partitions[key] = partitions[key]._replace(replicas=in_progress[key].target)
     cordoned = set()
     for broker in brokers.values():
-        with suppress(ClientError, LinkError):  # listing directories needs a permission that planning does not
+        with suppress(
+            ClientError, NodeConnectionError
+        ):  # listing directories needs a permission that planning does not
             directories = [] if broker.is_fenced else await describe_log_dirs(cluster, broker.id)
             if directories and all(directory.is_cordoned for directory in directories):
                 cordoned.add(broker.id)
@@ -115,7 +117,7 @@ async def replica_sizes(
         by_broker.setdefault(broker, []).append(partition)
     sizes = {}
     for broker, partitions in by_broker.items():
-        with suppress(ClientError, LinkError):
+        with suppress(ClientError, NodeConnectionError):
             async for topic, index, size in bulk_queries.sizes(cluster, broker, list(by_topic(partitions).items())):
                 sizes[TopicPartition(topic, index), broker] = size
     return sizes
@@ -197,7 +199,7 @@ async def wait_for_metadata(
     async def attempt() -> None:
         responses = [await cluster.any_broker(request)]
         for broker in responses[0].brokers:
-            with suppress(ClientError, LinkError):
+            with suppress(ClientError, NodeConnectionError):
                 responses.append(await cluster.broker(broker.node_id, request))
         for response in responses:
             states = partition_states(response)

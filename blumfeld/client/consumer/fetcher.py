@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 from blumfeld.client.consumer.consumer import Consumed, Consumer
 from blumfeld.client.errors import ClientError, NoBroker, RequestFailed
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
-from blumfeld.rpc.node_client import LinkError, NodeClient
+from blumfeld.rpc.node_client import NodeClient, NodeConnectionError
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
@@ -165,7 +165,7 @@ class Fetcher:
     ) -> None:
         try:
             await work()
-        except (NoBroker, LinkError):
+        except (NoBroker, NodeConnectionError):
             self._invalidate_leaders(partitions)
             await asyncio.sleep(RETRY_S)
         except RequestFailed as error:
@@ -231,7 +231,7 @@ class Fetcher:
             connection = self._connections[leader] = self._cluster.connection_to(leader)
         try:
             results = await self._consumer.fetch(leader, topic_ids, positions, connection, epochs)
-        except LinkError:
+        except NodeConnectionError:
             self._disconnect(leader)  # The broker may come back at another address.
             raise
         for result in results:

@@ -97,8 +97,8 @@ async def describe_topic(cluster: ClusterClient, name: str) -> Topic:
     """Return a topic with the current offset range of each partition.
 
     A partition whose offsets are unavailable, for example just after a leader election, is omitted from the result's
-    `extents` instead of being reported as empty. Raise ClientError or LinkError if the topic does not exist or no
-    leader responds.
+    `extents` instead of being reported as empty. Raise ClientError or NodeConnectionError if the topic does not exist
+    or no leader responds.
     """
     metadata = await cluster.topic(name, leading=())
     by_leader: dict[int, list[int]] = {}
@@ -282,7 +282,7 @@ class Scan(Generic[T]):
         """Return up to `limit` results, starting at the offsets in `positions`.
 
         `seconds` is the approximate time limit of the search. If it is 0, the search reads as little as possible. Raise
-        ClientError or LinkError if a fetch fails.
+        ClientError or NodeConnectionError if a fetch fails.
         """
         deadline = self._clock.monotonic() + seconds
         self._damage = []

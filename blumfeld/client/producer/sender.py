@@ -27,7 +27,7 @@ from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.records import build_batch
-from blumfeld.rpc.node_client import LinkError
+from blumfeld.rpc.node_client import NodeConnectionError
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
@@ -263,7 +263,9 @@ class Sender:
         except Exception as error:  # noqa: BLE001  - any error is passed to the waiting futures
             self._back_off(state)
             retry_timeout_s = (
-                self._cluster.patience_s(error) if isinstance(error, RequestFailed | NoBroker | LinkError) else 0
+                self._cluster.retry_timeout_s(error)
+                if isinstance(error, RequestFailed | NoBroker | NodeConnectionError)
+                else 0
             )
             for batch in [*state.queue.in_flight, *state.queue.waiting]:
                 if not batch.on_wire and self._is_past_deadline(state, batch, retry_timeout_s):
@@ -298,15 +300,17 @@ class Sender:
             status = queue.on_response(batch, code)
             if code not in WRITTEN:
                 error = RequestFailed(code, f"producing to {_name(state)}", message)
-                retry_timeout_s = self._cluster.patience_s(error) or self._cluster.timeout_s
+                retry_timeout_s = self._cluster.retry_timeout_s(error) or self._cluster.timeout_s
                 if code not in SEQUENCE_ERRORS or batch.was_oldest:
                     self._back_off(state)
         except Exception as failure:  # noqa: BLE001  - any error, such as an encoding error, goes to the futures
             if batch.done.done():
                 return
             error = failure
-            queue.on_no_response(batch, never_sent=not isinstance(error, LinkError | ProtocolError))
-            retry_timeout_s = self._cluster.patience_s(error) if isinstance(error, NoBroker | LinkError) else 0.0
+            queue.on_no_response(batch, never_sent=not isinstance(error, NodeConnectionError | ProtocolError))
+            retry_timeout_s = (
+                self._cluster.retry_timeout_s(error) if isinstance(error, NoBroker | NodeConnectionError) else 0.0
+            )
             self._back_off(state)
         batch.error = error
         if status is None and self._is_past_deadline(state, batch, retry_timeout_s):

@@ -30,7 +30,7 @@ from blumfeld.concurrency.backoff import Backoff
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.allocate_producer_ids import AllocateProducerIdsRequest
 from blumfeld.protocol.messages.envelope import EnvelopeResponse
-from blumfeld.rpc.node_client import LinkError, NodeClient, TimedOut, UnsupportedByPeer
+from blumfeld.rpc.node_client import NodeClient, NodeConnectionError, TimedOut, UnsupportedByPeer
 from blumfeld.security.client_security import PLAINTEXT_SECURITY
 from blumfeld.security.principal import ANONYMOUS, Principal
 
@@ -222,7 +222,7 @@ class ControllerChannel:
                 reason = "the contacted node is not the active controller"
             except UnsupportedByPeer as error:
                 raise ControllerUnavailable(str(error)) from error
-            except (LinkError, ProtocolError, NoLeader) as error:
+            except (NodeConnectionError, ProtocolError, NoLeader) as error:
                 reason = str(error)
                 if fail_fast and self._quorum.majority_is_gone:
                     raise NoController(reason) from error

@@ -25,7 +25,7 @@ from blumfeld.cluster.raft.io.marks import START
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.errors import ProtocolError
-from blumfeld.rpc.node_client import LinkError
+from blumfeld.rpc.node_client import NodeConnectionError
 
 if TYPE_CHECKING:
     from blumfeld.cluster.raft.core.log_outline import LogOutline
@@ -70,7 +70,7 @@ class HistoryChecker:
 
     Args:
         read_batch: returns this replica's batch at an offset.
-        fetch: sends a request. It raises LinkError or ProtocolError.
+        fetch: sends a request. It raises NodeConnectionError or ProtocolError.
     """
 
     def __init__(self, log: LogOutline, read_batch: Callable[[int], RecordBatch], fetch: Fetch) -> None:
@@ -127,7 +127,7 @@ class HistoryChecker:
     async def _check_peer(self, peer: Endpoint) -> Verdict | None:
         try:
             response = await self._fetch(peer, leader_query())
-        except (LinkError, ProtocolError, ValueError):
+        except (NodeConnectionError, ProtocolError, ValueError):
             return None
         if is_rebuilt_since(self._log.last_epoch, response.epoch):
             return Verdict.REBUILT
@@ -147,7 +147,7 @@ class HistoryChecker:
             local_batch = self._read_batch(position.offset) if position.offset < self._log.end_offset else None
             try:
                 response = await self._fetch(leader, FetchRequest(epoch, _ANONYMOUS, *position, 0, 1))
-            except (LinkError, ProtocolError, ValueError):
+            except (NodeConnectionError, ProtocolError, ValueError):
                 return None
             if response.error:
                 return None

@@ -23,7 +23,7 @@ from blumfeld.concurrency.backoff import Backoff
 from blumfeld.concurrency.time_slicing import TimeSlicer
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
-from blumfeld.rpc.node_client import LinkError, NodeClient
+from blumfeld.rpc.node_client import NodeClient, NodeConnectionError
 
 if TYPE_CHECKING:
     from concurrent.futures import Future
@@ -262,7 +262,7 @@ class ReplicaFetcher:
         now = self._env.clock.monotonic()
         try:
             yield from self._apply_response(client, request_number, done.result(), now)
-        except (LinkError, ProtocolError) as error:
+        except (NodeConnectionError, ProtocolError) as error:
             self._back_off(error, now)
         except Exception as error:  # noqa: BLE001  A bug must not stop replication from this leader.
             _log.exception("Failed to process a fetch response from broker %d", self._leader_id)
@@ -320,7 +320,7 @@ class ReplicaFetcher:
             out_of_range = self._fetch_state.out_of_range_partitions()
             ends = await self._list_offsets(client, out_of_range, LATEST)
             starts = await self._list_offsets(client, out_of_range, EARLIEST)
-        except (LinkError, ProtocolError) as error:
+        except (NodeConnectionError, ProtocolError) as error:
             _log.debug("Failed to list offsets on broker %d: %s", self._leader_id, error)
             ends = starts = {}
         finally:

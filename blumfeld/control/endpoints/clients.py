@@ -28,7 +28,7 @@ def list_clients(node: Node, *, topic: str | None = None) -> Awaitable[list[dict
     log = node.component(FaultInjector).log(RequestLog)
     known, peers = list(log.connections.values()), [peer for listener in node.listeners for peer in listener.peers]
     # on the worker thread, because there may be thousands
-    return node.member.computing.do(lambda: _describe(known, peers, topic))
+    return node.member.worker_pool.do(lambda: _describe(known, peers, topic))
 
 
 def _describe(

@@ -43,4 +43,4 @@ def list_requests(
         )
         return [entry.to_json() for entry in islice(found, last)][::-1]
 
-    return node.member.computing.do(describe)  # on the worker thread, because there may be thousands
+    return node.member.worker_pool.do(describe)  # on the worker thread, because there may be thousands

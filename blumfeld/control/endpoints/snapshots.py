@@ -107,7 +107,7 @@ async def save(node: Node, *, name: str, offset: int = -1) -> int:
     await wait_for_offset(node, offset)
     image, now_ms = node.member.image, node.member.env.clock.time_ms()
     views = [_LogView(log) for log in node.logs.logs() if log.topic_id in image.topics.by_id]
-    logs = await node.member.computing.do(lambda: {view.partition: view.read() for view in views})
+    logs = await node.member.worker_pool.do(lambda: {view.partition: view.read() for view in views})
     snapshots[name] = _Snapshot(now_ms, image, logs)
     return image.offset
 

@@ -19,7 +19,7 @@ from blumfeld.client.waiting import assigned as is_assigned
 from blumfeld.client.waiting import consumed as is_consumed
 from blumfeld.control.node import BadRequest
 from blumfeld.env.environment import Env
-from blumfeld.rpc.node_client import LinkError
+from blumfeld.rpc.node_client import NodeConnectionError
 
 if TYPE_CHECKING:
     from blumfeld.control.node import Node
@@ -89,7 +89,7 @@ async def cluster_client(node: Node, timeout_s: float) -> AsyncIterator[ClusterC
             yield cluster
         finally:
             await cluster.close()
-    except (ClientError, LinkError, ValueError) as error:
+    except (ClientError, NodeConnectionError, ValueError) as error:
         raise BadRequest(str(error)) from error
 
 

@@ -191,7 +191,7 @@ class Shard(Generic[M]):
         self._waiting: deque[_PendingResponses] = deque()
         self._commit_callbacks: deque[tuple[int, Callable[[], None]]] = deque()
         self._tickets: dict[RequestTicket[Any], None] = {}
-        self._pace: TimeSlicer | None = None
+        self._time_slicer: TimeSlicer | None = None
 
     def activate(self) -> None:
         """Start handling requests after the whole log has been replayed."""
@@ -319,7 +319,7 @@ class Shard(Generic[M]):
         self._timers.cancel_all()
         self._commit_callbacks.clear()
         self._waiting.clear()
-        self._pace = None
+        self._time_slicer = None
         for ticket in list(self._tickets):
             ticket.reject(error)
         self._tickets.clear()
@@ -352,16 +352,16 @@ class Shard(Generic[M]):
             for completion in responses:
                 _ticket_of(completion).respond(completion.response)
             return
-        if self._pace is None:
-            self._pace = TimeSlicer(self._clock.monotonic)
-        self._pace.do(self._deliver_in_slices(responses, self._pace))
+        if self._time_slicer is None:
+            self._time_slicer = TimeSlicer(self._clock.monotonic)
+        self._time_slicer.do(self._deliver_in_slices(responses, self._time_slicer))
 
-    def _deliver_in_slices(self, responses: Iterable[Completion], pace: TimeSlicer) -> Iterator[None]:
+    def _deliver_in_slices(self, responses: Iterable[Completion], time_slicer: TimeSlicer) -> Iterator[None]:
         for number, completion in enumerate(responses):
             _ticket_of(completion).respond(completion.response)
             if number % RESPONSES_PER_SLICE == 0:
                 yield
-                if self._pace is not pace:
+                if self._time_slicer is not time_slicer:
                     return  # The shard was closed, which failed all pending requests.
 
     def _respond_when_committed(self, responses: Iterable[Completion]) -> None:

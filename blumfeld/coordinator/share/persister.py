@@ -33,7 +33,7 @@ from blumfeld.protocol.messages.initialize_share_group_state import InitializeSh
 from blumfeld.protocol.messages.read_share_group_state import ReadShareGroupStateRequest
 from blumfeld.protocol.messages.read_share_group_state_summary import ReadShareGroupStateSummaryRequest
 from blumfeld.protocol.messages.write_share_group_state import WriteShareGroupStateRequest
-from blumfeld.rpc.errors import LinkError
+from blumfeld.rpc.errors import NodeConnectionError
 
 if TYPE_CHECKING:
     from blumfeld.cluster.metadata.delta import MetadataDelta
@@ -230,7 +230,7 @@ class SharePersister:
             )
             try:
                 response = await self._brokers.send(broker, request, self._timeout_ms)
-            except (LinkError, ProtocolError) as failure:
+            except (NodeConnectionError, ProtocolError) as failure:
                 _log.debug(
                     "Share state request to broker %d for %d share partition(s) failed: %s", broker, len(parts), failure
                 )

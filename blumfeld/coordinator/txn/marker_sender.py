@@ -30,7 +30,7 @@ from blumfeld.concurrency.backoff import Backoff
 from blumfeld.coordinator.broker_pool import BrokerPool
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.write_txn_markers import WriteTxnMarkersRequest, WriteTxnMarkersResponse
-from blumfeld.rpc.errors import LinkError
+from blumfeld.rpc.errors import NodeConnectionError
 
 if TYPE_CHECKING:
     from blumfeld.cluster.metadata.delta import MetadataDelta
@@ -237,7 +237,7 @@ class MarkerSender:
         try:
             self._on_response(batch, await self._brokers.send(broker_id, _request(batch), self._timeout_ms))
         except Exception as error:  # noqa: BLE001  - a bug must not leave a transaction open forever
-            is_bug = not isinstance(error, LinkError | ProtocolError)
+            is_bug = not isinstance(error, NodeConnectionError | ProtocolError)
             level = logging.ERROR if is_bug else logging.DEBUG
             text = "Failed to send markers to broker %d for %d transaction(s): %s"
             _log.log(level, text, broker_id, len(batch), error, exc_info=is_bug)

@@ -25,7 +25,7 @@ from blumfeld.protocol.messages.add_partitions_to_txn import (
     AddPartitionsToTxnResponse,
     AddPartitionsToTxnTopic,
 )
-from blumfeld.rpc.errors import LinkError
+from blumfeld.rpc.errors import NodeConnectionError
 
 if TYPE_CHECKING:
     from blumfeld.cluster.metadata.delta import MetadataDelta
@@ -209,7 +209,7 @@ class TransactionVerifier:
                 broker_id, _request(batch), self._timeout_ms
             )
             error = ErrorCode(response.error_code)
-        except (LinkError, ProtocolError) as failure:
+        except (NodeConnectionError, ProtocolError) as failure:
             _log.debug(
                 "AddPartitionsToTxn request to broker %d failed while verifying %d transaction(s): %s",
                 broker_id,

@@ -78,7 +78,7 @@ async def _serve(
     from blumfeld.node.formatting import metadata_directory
     from blumfeld.node.server import Node
 
-    config, kept = resolved.config, resolved.kept
+    config, saved = resolved.config, resolved.saved
     stopping = asyncio.Event()
     faults: list[str] = []
 
@@ -101,10 +101,10 @@ async def _serve(
         return 0
     ready, ready_files = _describe(node), [ready_file] if ready_file else []
     try:
-        if kept is not None:
-            kept.save()  # only now does the node hold its directory locks
+        if saved is not None:
+            saved.save()  # only now does the node hold its directory locks
         ready = await services.start(ready, stopping.is_set)
-        print_banner(_banner_head(node, config, ready, time.monotonic() - started), ready, kept, _notes(node, config))
+        print_banner(_banner_head(node, config, ready, time.monotonic() - started), ready, saved, _notes(node, config))
         if config.keeps_data:
             with contextlib.suppress(OSError):  # the directory may be offline, which must not fail the start
                 Ready.remove_stale(data_ready_file := os.path.join(config.log_dirs[0], DATA_READY_FILE))

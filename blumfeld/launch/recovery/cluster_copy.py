@@ -50,7 +50,7 @@ _NEVER_MS = 2**63 - 1
 def plan_copy(
     nodes: Sequence[StoppedNode],
     plan: Plan,
-    home: str | None,
+    cluster_directory: str | None,
     environment: Mapping[str, str],
     *,
     port: int = 0,
@@ -61,7 +61,7 @@ def plan_copy(
     If the copy has a `cluster.json`, its nodes also get new ports. Raises StartError.
 
     Args:
-        home: The directory that contains `cluster.json`, or None for a node whose ports are set by its properties.
+        cluster_directory: The directory of `cluster.json`, or None for a node whose properties set its ports.
         port: The first broker's new port; 0 picks free ports.
     """
     repair = Repair()
@@ -71,11 +71,16 @@ def plan_copy(
     if cluster_id == survivor.cluster_id:
         raise StartError(f"{cluster_id} is the original cluster's id. Choose another id, or leave out --cluster-id")
     cluster_id = cluster_id or uuid_to_text(survivor.env.entropy.uuid())
-    add_backups(repair, found.nodes, "before-copy", [] if home is None else [os.path.join(home, PLAN_FILE)])
+    add_backups(
+        repair,
+        found.nodes,
+        "before-copy",
+        [] if cluster_directory is None else [os.path.join(cluster_directory, PLAN_FILE)],
+    )
     repair.changes.append(f"Change the cluster id from {survivor.cluster_id} to {cluster_id}")
     repair.steps += [partial(node.set_cluster_id, cluster_id) for node in found.nodes]
     voters = [node.as_voter(NO_VOTERS) for node in found.nodes]
-    if home is None:
+    if cluster_directory is None:
         repair.next_steps.append(
             "Start the copied node on ports that the original node does not use. If CLUSTER_ID is set, change it to "
             f"{cluster_id}. Add copies of other nodes with `blumfeld recover rejoin --cluster-id {cluster_id}`."
@@ -87,9 +92,9 @@ def plan_copy(
             for voter in voters
         ]
         repair.changes.append(f"Use the port(s) {', '.join(str(node.port) for node in plan.nodes)}")
-        repair.steps.append(partial(_save, plan, home, environment))
-        repair.next_steps.append(f"Start the copy with `blumfeld up --data {shlex.quote(home)}`.")
-    _warn_of_retention(repair, found.nodes, home)
+        repair.steps.append(partial(_save, plan, cluster_directory, environment))
+        repair.next_steps.append(f"Start the copy with `blumfeld up --data {shlex.quote(cluster_directory)}`.")
+    _warn_of_retention(repair, found.nodes, cluster_directory)
     if not found.is_intact:
         compensate_for_lost_metadata(repair, draft, found.nodes)
     for resource, configs in draft.configs.items():
@@ -100,7 +105,7 @@ def plan_copy(
     return repair
 
 
-def _warn_of_retention(repair: Repair, nodes: Sequence[StoppedNode], home: str | None) -> None:
+def _warn_of_retention(repair: Repair, nodes: Sequence[StoppedNode], cluster_directory: str | None) -> None:
     """Warn that retention empties an old backup, and show how to start the copy without retention.
 
     Postponing the checks covers topics that set their own `retention.ms`, which `log.retention.ms=-1` would not.
@@ -108,10 +113,10 @@ def _warn_of_retention(repair: Repair, nodes: Sequence[StoppedNode], home: str |
     if all(node.config.int(name) == _NEVER_MS for node in nodes for name in _RETENTION_CHECKS):
         return
     settings = [f"{name}={_NEVER_MS}" for name in _RETENTION_CHECKS]
-    if home is None:
+    if cluster_directory is None:
         how = f"set {' and '.join(settings)} on every node before its first start"
     else:
-        how = f"start it with `blumfeld up --data {shlex.quote(home)} --set {' --set '.join(settings)}`"
+        how = f"start it with `blumfeld up --data {shlex.quote(cluster_directory)} --set {' --set '.join(settings)}`"
     repair.findings.append(
         "Warning: once the copy runs, retention deletes the records and committed offsets that are older than their "
         "retention time. A backup that is older than that time will be emptied."
@@ -119,14 +124,15 @@ def _warn_of_retention(repair: Repair, nodes: Sequence[StoppedNode], home: str |
     repair.next_steps.append(f"To keep the records of an old backup, turn retention off: {how}.")
 
 
-def require_inside(home: str, nodes: Sequence[StoppedNode]) -> None:
-    """Raise StartError if a node uses a directory outside the copy in `home`."""
-    root = os.path.realpath(home) + os.sep
+def require_inside(cluster_directory: str, nodes: Sequence[StoppedNode]) -> None:
+    """Raise StartError if a node uses a directory outside the copy in `cluster_directory`."""
+    root = os.path.realpath(cluster_directory) + os.sep
     for node in nodes:
         for path in (*node.log_dirs, node.metadata_directory):
             if not (os.path.realpath(path) + os.sep).startswith(root):
                 raise StartError(
-                    f"node {node.id} uses {os.path.realpath(path)}, which is outside {home} and may belong to the "
+                    f"node {node.id} uses {os.path.realpath(path)}, which is outside {cluster_directory} "
+                    "and may belong to the "
                     "original cluster. Copy that directory into the node's directory, and remove the setting or "
                     "symbolic link that points to the outside path"
                 )
@@ -183,14 +189,16 @@ def _with_new_ports(plan: Plan, config: Config, port: int) -> Plan:
         settings["advertised.listeners"] = moved(list(listeners.advertised.values()))
     if (metrics := metrics_address(config)) is not None:
         settings[_METRICS] = f"{f'[{metrics[0]}]' if ':' in metrics[0] else metrics[0]}:0"
-    kept = saved_settings.without_names(_ADDRESSES, (*plan.settings, *plan.address_settings))
-    values = (*kept, *(f"{name}={value}" for name, value in settings.items()))
+    saved = saved_settings.without_names(_ADDRESSES, (*plan.settings, *plan.address_settings))
+    values = (*saved, *(f"{name}={value}" for name, value in settings.items()))
     return replace(plan, nodes=tuple(nodes), settings=values, address_settings=())
 
 
-def _save(plan: Plan, home: str, environment: Mapping[str, str]) -> None:
+def _save(plan: Plan, cluster_directory: str, environment: Mapping[str, str]) -> None:
     overrides = saved_settings.remaining_overrides(plan, saved_settings.Settings(unset=_ADDRESSES))
     saved_settings.SavedSettings(saved_settings.NO_SETTINGS, overrides).save()
-    path = os.path.join(home, PLAN_FILE)
+    path = os.path.join(cluster_directory, PLAN_FILE)
     plan.save(path)
-    resolve(StartOptions(data=home), environment, dry=True).plan.save(path)  # derives each node's addresses
+    resolve(StartOptions(data=cluster_directory), environment, dry=True).plan.save(
+        path
+    )  # derives each node's addresses

@@ -17,7 +17,7 @@ from blumfeld.node.inter_broker_security import access_to_controllers
 from blumfeld.node.plan import LOOPBACK
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.rpc.connection_pool import AddressPool
-from blumfeld.rpc.node_client import LinkError, probe
+from blumfeld.rpc.node_client import NodeConnectionError, probe
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -44,7 +44,7 @@ async def require_quorum_down(nodes: Sequence[StoppedNode]) -> None:
         try:
             request = apis.write_request(leader_query(), node.cluster_id)
             response = await links.send(host, port, request, timeout_ms=TIMEOUT_MS)
-        except (LinkError, ProtocolError) as error:
+        except (NodeConnectionError, ProtocolError) as error:
             return f"{host}:{port} accepts connections and may be a controller of this cluster ({error})"
         is_foreign = response.error_code == ErrorCode.INCONSISTENT_CLUSTER_ID
         return None if is_foreign else f"the controller at {host}:{port} still responds"

@@ -44,7 +44,7 @@ class Authority:
         self._certificate = builder.sign(self._key, SHA256())
 
     @classmethod
-    def kept(cls, key: str, certificate: str) -> Authority:
+    def from_saved(cls, key: str, certificate: str) -> Authority:
         """Load an existing authority from its PEM key and certificate. Raises ValueError."""
         authority = cls.__new__(cls)
         authority._key = load_pem_private_key(key.encode(), None)

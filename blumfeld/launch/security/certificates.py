@@ -37,7 +37,7 @@ def enable_tls(security: ClusterSecurity, advertised: Iterable[str] = (), fault:
     except ImportError as error:
         raise StartError(f"--tls needs the package cryptography: {INSTALL}") from error
     key, certificate = security.read_saved(CA_KEY), security.read_saved(CA)
-    authority = Authority.kept(key, certificate) if key and certificate else Authority()
+    authority = Authority.from_saved(key, certificate) if key and certificate else Authority()
     hosts = [
         host for host in dict.fromkeys((*_LOCAL_HOSTS, *_names(), *map(_host, advertised))) if host and host.isascii()
     ]
@@ -55,7 +55,7 @@ def enable_client_certificate(security: ClusterSecurity) -> None:
     """Issue a certificate for `CN=client` and add it to the client settings. Call `enable_tls` first."""
     from blumfeld.launch.security.certificate_authority import Authority
 
-    issued = Authority.kept(security.files[CA_KEY], security.files[CA]).issue(CLIENT_NAME)
+    issued = Authority.from_saved(security.files[CA_KEY], security.files[CA]).issue(CLIENT_NAME)
     security.files[CLIENT] = issued.key + issued.chain
     path = security.path(CLIENT)
     security.java |= {"ssl.keystore.type": "PEM", "ssl.keystore.location": path.replace("\\", "\\\\")}

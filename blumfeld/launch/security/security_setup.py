@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 def set_up_security(
-    guard: ClusterSecurity,
+    security: ClusterSecurity,
     data: str | None,
     *,
     users: Mapping[str, str],
@@ -35,7 +35,7 @@ def set_up_security(
     """Enable the requested and the previously saved security features in a cluster's security settings.
 
     Args:
-        guard: The security settings of the cluster in `data`.
+        security: The security settings of the cluster in `data`.
         data: The cluster's data directory, or None if its data is in memory.
         users: Passwords by user name.
         mechanism: The SASL mechanism for `users`, or None for the saved or default one.
@@ -58,25 +58,25 @@ def set_up_security(
 
     is_new = data is None or not holds_data(data)
     issuer = None
-    if users or (seed and seed.users) or guard.read_saved("users.json"):
+    if users or (seed and seed.users) or security.read_saved("users.json"):
         from blumfeld.launch.security.users import enable_users
 
-        named = dict(users) if seed is None else seed.users_with(guard, dict(users), is_new=is_new)
+        named = dict(users) if seed is None else seed.users_with(security, dict(users), is_new=is_new)
         if needs_superuser and is_new:
-            named[NODES] = guard.files[NODES_SECRET]
-        enable_users(guard, named, mechanism, is_new=is_new)
-    if oauth or guard.read_saved("issuer-key.pem"):
+            named[NODES] = security.files[NODES_SECRET]
+        enable_users(security, named, mechanism, is_new=is_new)
+    if oauth or security.read_saved("issuer-key.pem"):
         from blumfeld.launch.security.token_issuer import Issuer
 
-        issuer = Issuer(guard, client)
-    if tls or guard.read_saved("ca-key.pem"):
+        issuer = Issuer(security, client)
+    if tls or security.read_saved("ca-key.pem"):
         from blumfeld.launch.security.certificates import enable_tls
 
-        enable_tls(guard, advertised(), fault)
-    if guard.mechanisms and (acls or guard.read_saved(initial_acls.FILE) is not None):
+        enable_tls(security, advertised(), fault)
+    if security.mechanisms and (acls or security.read_saved(initial_acls.FILE) is not None):
         from blumfeld.launch.security.acl_options import parse_rules
 
         initial_acls.enable_acls(
-            guard, dict.fromkeys(rule for text in acls for rule in parse_rules(text)), is_new=is_new
+            security, dict.fromkeys(rule for text in acls for rule in parse_rules(text)), is_new=is_new
         )
     return issuer

@@ -43,7 +43,7 @@ async def export_seed(cluster: ClusterClient, topics: Collection[str], records: 
     If no topics are given, all topics are exported. The seed has up to `records` of the latest records per partition.
 
     Return the seed and an error message, which is None unless reading the ACLs failed. Raises ClientError and
-    LinkError.
+    NodeConnectionError.
     """
     metadata = await cluster.metadata(topics or None)
     for topic in metadata.topics:

@@ -400,7 +400,7 @@ async def apply_seed_at(
     from blumfeld.client.cluster import ClusterClient
     from blumfeld.client.errors import ClientError
     from blumfeld.env.environment import Env
-    from blumfeld.rpc.node_client import LinkError
+    from blumfeld.rpc.node_client import NodeConnectionError
     from blumfeld.security.client_security import PLAINTEXT_SECURITY, client_security_from_properties
 
     env = Env.real()
@@ -415,7 +415,7 @@ async def apply_seed_at(
             client = registry.client()
             await asyncio.to_thread(register_schemas, client, seed.schemas)  # this loop may also run the broker
             await apply_seed(cluster, seed, registry=client)
-    except (ClientError, LinkError, ValueError) as error:
+    except (ClientError, NodeConnectionError, ValueError) as error:
         raise StartError(f"Cannot load the seed: {error}") from error
     finally:
         await cluster.close()
@@ -427,7 +427,7 @@ async def apply_seed(
     """Create the seed's missing topics, produce their initial records, and return the names of the created topics.
 
     `now_ms` is the brokers' time, if it differs from the local time. `registry` must already have the seed's schemas,
-    and a record that does not match its schema raises ValueError. Also raises ClientError and LinkError.
+    and a record that does not match its schema raises ValueError. Also raises ClientError and NodeConnectionError.
     """
     from blumfeld.client.producing import IdempotentProducer
 

@@ -47,10 +47,10 @@ def check_data_directory(data: str) -> None:
                 f"{parent_directory} to start all brokers, and add --node {node} to start only this one"
             )
     elif is_log_directory(parent_directory):
-        home = os.path.dirname(parent_directory)
+        cluster_directory = os.path.dirname(parent_directory)
         raise PlanError(
             f"{data} is inside a broker's log directory. Use --data "
-            f"{home if is_cluster_directory(home) else parent_directory}"
+            f"{cluster_directory if is_cluster_directory(cluster_directory) else parent_directory}"
         )
     elif _is_partition(path):
         raise PlanError(f"{data} is the log of one partition, not a broker's data directory. Choose another --data")
@@ -60,8 +60,12 @@ def check_cluster_directory(data: str) -> None:
     """Raise PlanError unless `data` holds a cluster or is a suitable place for a new one."""
     check_data_directory(data)
     if is_log_directory(data) and not is_cluster_directory(data):
-        home = os.path.dirname(os.path.abspath(data))
-        fix = f"Use {home}" if is_cluster_directory(home) else f"Start it with `blumfeld up --data {data}`"
+        cluster_directory = os.path.dirname(os.path.abspath(data))
+        fix = (
+            f"Use {cluster_directory}"
+            if is_cluster_directory(cluster_directory)
+            else f"Start it with `blumfeld up --data {data}`"
+        )
         raise PlanError(
             f"{data} holds the logs of one broker, so it cannot be the directory of a cluster. {fix}, or choose "
             "another directory"

@@ -30,7 +30,7 @@ class StartOptions(NamedTuple):
     config_file: str | None = None
     settings: tuple[str, ...] = ()
     cluster_id: str | None = None
-    guard: ClusterSecurity | None = None
+    security: ClusterSecurity | None = None
     unset: tuple[str, ...] = ()
     """The names of saved settings to remove."""
     grow: bool = False
@@ -44,12 +44,12 @@ class StartOptions(NamedTuple):
         return Settings(self.profile, path, self.settings, self.unset)
 
 
-def inherited_settings(kept: Settings, request: StartOptions, directory: str) -> Settings:
+def inherited_settings(saved: Settings, request: StartOptions, directory: str) -> Settings:
     """Return the settings saved by earlier starts that the current command line does not replace.
 
     Raises PlanError if the saved `--config` path no longer exists.
     """
-    inherited = kept.without(request.changes)
+    inherited = saved.without(request.changes)
     inherited.check_config_file(directory)
     if (request.brokers or 1) > 1:  # a single broker that grows into a cluster may have saved its ID
         inherited = inherited._replace(values=without_names(("node.id", "broker.id"), inherited.values))
@@ -58,24 +58,24 @@ def inherited_settings(kept: Settings, request: StartOptions, directory: str) ->
 
 def plan_cluster(
     request: StartOptions,
-    home: str | None,
+    cluster_directory: str | None,
     inherited: Settings,
     *,
     node_id: int = 1,
     pick: Callable[[str, set[int]], int] = free_port,
 ) -> Plan:
-    """Check the directory `home`, and return the plan of the cluster in it with `request` and `inherited` applied.
+    """Check `cluster_directory`, and return the plan of its cluster with `request` and `inherited` applied.
 
-    If `home` has no cluster or is None, plan a new one whose first node is `node_id`. `pick` returns a free port.
-    Raises PlanError and OSError.
+    If `cluster_directory` has no cluster or is None, plan a new one whose first node is `node_id`. `pick` returns a
+    free port. Raises PlanError and OSError.
     """
-    if home is not None:
-        check_cluster_directory(home)
+    if cluster_directory is not None:
+        check_cluster_directory(cluster_directory)
     settings = inherited.updated_with(request.changes)
     plan = Plan.create(
         brokers=request.brokers,
         port=request.port or 0,
-        data=home,
+        data=cluster_directory,
         profile=settings.profile or request.default_profile or "dev",
         settings=settings.values,
         grow=request.grow,
@@ -83,17 +83,17 @@ def plan_cluster(
         node_id=node_id,
         pick=pick,
     )
-    if home is not None and not is_cluster_directory(home):
-        check_new_plan(plan, home)
-    security = plan.guard if request.guard is None else request.guard.directory
-    return replace(plan, config_file=settings.config_file or None, guard=security)
+    if cluster_directory is not None and not is_cluster_directory(cluster_directory):
+        check_new_plan(plan, cluster_directory)
+    directory = plan.security_directory if request.security is None else request.security.directory
+    return replace(plan, config_file=settings.config_file or None, security_directory=directory)
 
 
 @contextmanager
 def saved_plan(
-    plan: Plan, home: str | None, security: ClusterSecurity | None, *failures: type[Exception]
+    plan: Plan, cluster_directory: str | None, security: ClusterSecurity | None, *failures: type[Exception]
 ) -> Iterator[None]:
-    """Save `plan` in `home` and save the security files, for a start that runs in the `with` block.
+    """Save `plan` in `cluster_directory` and save the security files, for a start that runs in the `with` block.
 
     If the block raises one of `failures`, the previous `cluster.json` is restored. Otherwise a setting that made one
     start fail would make every later start fail. The file is not restored if `plan` adds nodes or enables security,
@@ -101,15 +101,19 @@ def saved_plan(
 
     Raises PlanError if one of the cluster's nodes is running, and OSError.
     """
-    before = Plan.find(home)
-    if home is not None:
-        plan.save_in(home)
+    before = Plan.find(cluster_directory)
+    if cluster_directory is not None:
+        plan.save_in(cluster_directory)
     try:
         if security is not None:
             security.save()
         yield
     except failures:
-        if home and before and (len(before.nodes), bool(before.guard)) == (len(plan.nodes), bool(plan.guard)):
+        if (
+            cluster_directory
+            and before
+            and (len(before.nodes), bool(before.security_directory)) == (len(plan.nodes), bool(plan.security_directory))
+        ):
             with suppress(PlanError, OSError):  # another process runs there, or the disk caused the failure
-                before.save_in(home)
+                before.save_in(cluster_directory)
         raise

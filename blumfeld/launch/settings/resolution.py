@@ -61,7 +61,7 @@ _FACTORS = (
 )
 _DIRECTORIES = ("log.dirs", "log.dir")
 _METADATA = "metadata.log.dir"
-_KEPT = "--set of an earlier start"
+_SAVED = "--set of an earlier start"
 _QUORUM = ("controller.quorum.voters", "controller.quorum.bootstrap.servers")
 
 
@@ -74,9 +74,9 @@ class Resolved(NamedTuple):
     plan: Plan
     node_id: int
     config: Config
-    home: str | None
+    cluster_directory: str | None
     """The directory in which the plan is saved, or None."""
-    kept: SavedSettings | None = None
+    saved: SavedSettings | None = None
     """The settings to save for the next start, or None if there is no data directory."""
 
 
@@ -113,7 +113,7 @@ class _Sources(NamedTuple):
         volume = Layer(IMAGE, {"log.dirs" if holds_data(directory) else "log.dir": [directory]})
         return sources._replace(image=[*layers, volume, *inputs.layers])
 
-    def inheriting(self, kept: Settings, directory: str) -> _Sources:
+    def inheriting(self, saved: Settings, directory: str) -> _Sources:
         """Return these configuration sources combined with the settings that are saved in `directory`.
 
         Raises the same errors as `resolve`.
@@ -121,7 +121,7 @@ class _Sources(NamedTuple):
         request = self.request
         if request.data is not None:  # `resolve` has read them already
             return self
-        inherited = inherited_settings(kept, request, directory)
+        inherited = inherited_settings(saved, request, directory)
         is_pipe = request.config_file and not os.path.isfile(request.config_file)  # can be read only once
         if is_pipe or not (inherited.config_file or inherited.values):
             return self._replace(inherited=inherited)
@@ -144,7 +144,7 @@ class _Sources(NamedTuple):
         planned: Mapping[str, str | list[str]] | None = None,
         command: list[Layer] | None = None,
     ) -> Config:
-        kept = [Layer(_KEPT, parse_settings(self.inherited.values))] if self.inherited.values else []
+        saved = [Layer(_SAVED, parse_settings(self.inherited.values))] if self.inherited.values else []
         return load(
             profile=profile,
             brokers=brokers,
@@ -152,7 +152,7 @@ class _Sources(NamedTuple):
             defaults=self.image,
             file=self.inputs.file,
             environment=self.environment,
-            command=[*kept, *(command or [])],
+            command=[*saved, *(command or [])],
             settings=self.request.settings,
             expand=self.inputs.expand,
         )
@@ -187,17 +187,17 @@ def resolve(
     inherited = inherited_settings(saved_settings.of_data(request.data), request, request.data or "")
     sources = _Sources.read(request, environment, inherited)
     given = sources.config()
-    home = _cluster_directory(request, given)
-    existing = Plan.find(home)
+    cluster_directory = _cluster_directory(request, given)
+    existing = Plan.find(cluster_directory)
     count = request.brokers or (len(existing.nodes) if existing else 1)
     if count == 1 and request.data is None and given.keeps_data and not given.has_log_dirs:
         _check_metadata_directory(given)
-    if home is None and count == 1:
+    if cluster_directory is None and count == 1:
         resolved = _resolve_single_with_saved(sources, given, dry=dry)
     else:
-        resolved = _resolve_cluster(sources, given, home, existing, count, node_id, dry=dry)
-    if resolved.kept is not None:
-        config = _without_inherited_control(resolved.config, request, resolved.kept.settings)
+        resolved = _resolve_cluster(sources, given, cluster_directory, existing, count, node_id, dry=dry)
+    if resolved.saved is not None:
+        config = _without_inherited_control(resolved.config, request, resolved.saved.settings)
         plan = replace(resolved.plan, allows_control=config.int(CONTROL_PORT) >= 0)
         resolved = resolved._replace(plan=plan, config=config)
     _check(resolved.config, resolved.node_id, alone=count == 1)
@@ -208,7 +208,7 @@ def resolve(
 def _resolve_cluster(
     sources: _Sources,
     given: Config,
-    home: str | None,
+    cluster_directory: str | None,
     existing: Plan | None,
     count: int,
     node: int | None,
@@ -217,27 +217,27 @@ def _resolve_cluster(
 ) -> Resolved:
     """Determine the IDs, ports and directories of a cluster's nodes, and the configuration of one node.
 
-    This is used if there are several brokers, or if `home` names a directory for `cluster.json`. `existing` is the
-    content of that file, if it already exists.
+    This is used if there are several brokers, or if `cluster_directory` names a directory for `cluster.json`.
+    `existing` is the content of that file, if it already exists.
     """
     request = sources.request
     before = NO_SETTINGS if existing is None else saved_settings.of_cluster(existing)
-    if home is not None and existing is not None:
-        sources = sources.inheriting(before, home)
+    if cluster_directory is not None and existing is not None:
+        sources = sources.inheriting(before, cluster_directory)
         given = sources.config()
-    plan = _plan(sources, given, home, count, dry=dry)
+    plan = _plan(sources, given, cluster_directory, count, dry=dry)
     wanted = plan.nodes[0].id if node is None else node
     if count > 1:
         sources = sources._replace(request=request._replace(settings=plan.settings), inherited=NO_SETTINGS)
     config = _planned_config(sources, plan, wanted)
-    kept = None
-    if home is not None:
+    saved = None
+    if cluster_directory is not None:
         overrides = saved_settings.remaining_overrides(plan, request.changes)
         settings = Settings(plan.profile, plan.config_file, (*plan.settings, *plan.address_settings))
         own = (value for planned_node in plan.nodes for value in saved_settings.of_node(planned_node).values)
         warnings = [*_unset_warnings(request, (*before.values, *own)), *_override_warnings(given)]
-        kept = SavedSettings(settings, overrides, warnings, lists_nodes=count > 1)
-    return Resolved(_with_port(plan, config) if count == 1 else plan, wanted, config, home, kept)
+        saved = SavedSettings(settings, overrides, warnings, lists_nodes=count > 1)
+    return Resolved(_with_port(plan, config) if count == 1 else plan, wanted, config, cluster_directory, saved)
 
 
 def _resolve_single_with_saved(sources: _Sources, given: Config, *, dry: bool) -> Resolved:
@@ -261,7 +261,7 @@ def _resolve_single_with_saved(sources: _Sources, given: Config, *, dry: bool) -
     changes = request.changes._replace(values=without_names(unsaved, request.settings))
     files = saved_settings.files_of_log_directories(resolved.config.log_dirs, settings, changes)
     warnings = [*_unset_warnings(request, before.values), *_override_warnings(given)]
-    return resolved._replace(kept=SavedSettings(settings, files, warnings, are_copies=True))
+    return resolved._replace(saved=SavedSettings(settings, files, warnings, are_copies=True))
 
 
 def _unset_warnings(request: StartOptions, values: tuple[str, ...]) -> list[str]:
@@ -276,13 +276,13 @@ def _unset_warnings(request: StartOptions, values: tuple[str, ...]) -> list[str]
 
 def _override_warnings(given: Config) -> list[str]:
     """Return a warning for each saved setting that overrides a value from the environment or the properties file."""
-    kept = next((layer.properties for layer in given.layers if layer.origin == _KEPT), {})
+    saved = next((layer.properties for layer in given.layers if layer.origin == _SAVED), {})
     return [
         f"{name} from {layer.origin} is overridden by a kept setting from an earlier start: remove that setting with "
         f"--unset {name}"
         for layer in given.layers
         for name, value in layer.properties.items()
-        if layer.origin != IMAGE and kept.get(name, value) != value
+        if layer.origin != IMAGE and saved.get(name, value) != value
     ]
 
 
@@ -386,17 +386,17 @@ def _resolve_single(sources: _Sources, given: Config, directories: list[str] | N
     is_bare = described and (request.brokers, request.port, request.data) == (None, None, None)
     profile = sources.profile or ("durable" if sources.image or is_bare else "dev")
     planned = None if described else _default_properties(given.node_id, profile)
-    if planned is not None and request.guard is not None:
+    if planned is not None and request.security is not None:
         from blumfeld.node.cluster_security import secured_listeners
 
-        planned |= {**secured_listeners(LOOPBACK, DEFAULT_PORT, "", alone=True), **request.guard.node_properties}
+        planned |= {**secured_listeners(LOOPBACK, DEFAULT_PORT, "", alone=True), **request.security.node_properties}
     command = [] if request.data is None else [Layer("--data", {"log.dirs": [os.path.abspath(request.data)]})]
     if directories is not None:
         command.append(Layer("data directory", {"log.dirs": directories}))
     port = free_port(LOOPBACK) if request.port == 0 and not dry else request.port
     config = derive_addresses(sources.config(profile, planned=planned, command=command), port)
     environment = sources.environment
-    if request.guard is not None:
+    if request.security is not None:
         _check_secured_listeners(config)
     new_id = _first(environment, CLUSTER_ID_SYNONYMS)
     if new_id is None and (parse_voters(config) or parse_bootstrap(config)):
@@ -423,25 +423,26 @@ def _default_properties(node_id: int | None, profile: str) -> dict[str, str | li
     return proposed
 
 
-def _plan(sources: _Sources, given: Config, home: str | None, count: int, *, dry: bool) -> Plan:
-    """Assign IDs, ports and directories to `count` brokers, reusing those saved in the `cluster.json` in `home`."""
+def _plan(sources: _Sources, given: Config, cluster_directory: str | None, count: int, *, dry: bool) -> Plan:
+    """Assign IDs, ports and directories to `count` brokers, reusing those saved in `cluster_directory`."""
     request = sources.request
-    kept = home is not None and is_cluster_directory(home)
+    is_saved = cluster_directory is not None and is_cluster_directory(cluster_directory)
     first = 1 if count > 1 or given.node_id is None else given.node_id
-    new_id = None if kept else _first(sources.environment, (CLUSTER_ID, *CLUSTER_ID_SYNONYMS))
+    new_id = None if is_saved else _first(sources.environment, (CLUSTER_ID, *CLUSTER_ID_SYNONYMS))
     if new_id is not None and not is_cluster_id(new_id):
         new_id = None  # the variable is probably meant for another program
     with_defaults = request._replace(
-        port=DEFAULT_PORT if request.port is None and not kept else request.port,
+        port=DEFAULT_PORT if request.port is None and not is_saved else request.port,
         default_profile=request.default_profile or ("durable" if sources.image else "dev"),
         cluster_id=request.cluster_id or new_id,
     )
     pick = (lambda host, taken: 0) if dry else free_port
-    plan = plan_cluster(with_defaults, home, sources.inherited, node_id=first, pick=pick)
+    plan = plan_cluster(with_defaults, cluster_directory, sources.inherited, node_id=first, pick=pick)
     if count == 1:
         if given.node_id not in (None, plan.nodes[0].id):
             raise PlanError(
-                f"{home} holds node {plan.nodes[0].id}, not node {given.node_id} ({given.origin('node.id')}):"
+                f"{cluster_directory} holds node {plan.nodes[0].id}, not node {given.node_id} "
+                f"({given.origin('node.id')}):"
                 " choose another --data"
             )
         return plan
@@ -450,7 +451,7 @@ def _plan(sources: _Sources, given: Config, home: str | None, count: int, *, dry
     if not any(given.is_given(name) for name in ("listeners", "advertised.listeners")):
         return replace(plan, settings=without_names(unsaved, plan.settings))
     one = {"process.roles": "broker,controller", "node.id": "1"}
-    keeps_ports = request.port is None or (request.port == 0 and given.origin("listeners") == _KEPT)
+    keeps_ports = request.port is None or (request.port == 0 and given.origin("listeners") == _SAVED)
     port = None if keeps_ports else plan.nodes[0].port
     planned = {"listeners": f"PLAINTEXT://{LOOPBACK}:{DEFAULT_PORT}"}
     described = derive_addresses(sources.config(planned=planned, command=[Layer("--brokers", one)]), port)
@@ -486,14 +487,14 @@ def _planned_config(sources: _Sources, plan: Plan, node_id: int) -> Config:
             directories[_METADATA] = node.directory
         command.append(Layer("--brokers" if sources.request.data is None else "--data", directories))
     planned = plan.properties(node_id)
-    if plan.guard is not None:
+    if plan.security_directory is not None:
         from blumfeld.node.cluster_security import read_node_properties
 
-        guard = sources.request.guard
-        planned |= read_node_properties(plan.guard) if guard is None else guard.node_properties
+        security = sources.request.security
+        planned |= read_node_properties(plan.security_directory) if security is None else security.node_properties
     config = sources.config(plan.profile, brokers=len(plan.nodes), planned=planned, command=command)
     config = shift_metrics(derive_addresses(config, port), plan.nodes.index(node))
-    if plan.guard is not None:
+    if plan.security_directory is not None:
         _check_secured_listeners(config)
     return config
 

@@ -254,8 +254,8 @@ async def test_large_response_is_built_in_time_slices(world: FakeCluster) -> Non
     for index in range(budgets.FETCH_PARTITIONS + 5):
         world[1].produce("x" * 100_000, index=index)
     fetch_request = request(*((index, 0) for index in range(budgets.FETCH_PARTITIONS + 5)), max_bytes=50 << 20)
-    usual_pace = world[1].broker.pace
-    world[1].broker.pace = TimeSlicer(count().__next__)  # every step uses up a time slice
+    usual_time_slicer = world[1].broker.time_slicer
+    world[1].broker.time_slicer = TimeSlicer(count().__next__)  # every step uses up a time slice
     response = call_fetch(world, fetch_request)
     assert isinstance(response, Awaitable)
     turns: list[None] = []
@@ -271,7 +271,7 @@ async def test_large_response_is_built_in_time_slices(world: FakeCluster) -> Non
     assert len(turns) > 2
     assert [len(data.records or b"") for data in found] == [world[1].partition(n).log.size for n in range(len(found))]
     assert len(found) == budgets.FETCH_PARTITIONS + 5
-    world[1].broker.pace = usual_pace
+    world[1].broker.time_slicer = usual_time_slicer
     few = call_fetch(world, request(*((index, 0) for index in range(budgets.FETCH_PARTITIONS + 5)), max_bytes=1000))
     assert len(parts(few)) == budgets.FETCH_PARTITIONS + 5, "a small response is synchronous"
 
@@ -280,7 +280,7 @@ async def test_large_response_is_built_in_time_slices(world: FakeCluster) -> Non
 async def test_the_control_port_can_expire_a_waiting_fetch_of_any_size(world: FakeCluster, partitions: int) -> None:
     world.create_topic([1], partitions=partitions)
     purgatory = world[1].with_purgatory()
-    world[1].broker.pace = TimeSlicer(count().__next__)
+    world[1].broker.time_slicer = TimeSlicer(count().__next__)
     waiting = asyncio.ensure_future(
         call_fetch(world, request(*((index, 0) for index in range(partitions)), max_wait_ms=600_000))
     )

@@ -33,7 +33,7 @@ from blumfeld.protocol.messages.list_groups import ListGroupsRequest, ListGroups
 from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.protocol.messages.sasl_authenticate import SaslAuthenticateRequest
 from blumfeld.protocol.messages.sasl_handshake import SaslHandshakeRequest
-from blumfeld.rpc.node_client import LinkError, NodeClient
+from blumfeld.rpc.node_client import NodeClient, NodeConnectionError
 from blumfeld.security.client_security import client_security_from_properties
 from tests.raw import decoded, framed
 from tests.waiting import until
@@ -323,7 +323,7 @@ async def test_node_client_authenticates_and_reauthenticates(server: SaslServer)
             assert link._connection is conversation
             assert (link._reauthenticate_at or 0) > (until or 0)
         else:
-            with pytest.raises(LinkError, match=says):
+            with pytest.raises(NodeConnectionError, match=says):
                 await link.send(GROUPS)
         link.close()
 

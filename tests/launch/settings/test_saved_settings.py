@@ -27,10 +27,10 @@ MONTH_MS = 30 * 86_400_000
 def start(data: Path, node: int | None = None, **options: Any) -> Config:
     """Resolve and save as `up` does, without running a broker. Return the configuration of one node."""
     resolved = resolve(StartOptions(data=str(data), **options), {}, node_id=node)
-    if resolved.home is not None:
-        resolved.plan.save_in(resolved.home)
-    assert resolved.kept is not None
-    resolved.kept.save()
+    if resolved.cluster_directory is not None:
+        resolved.plan.save_in(resolved.cluster_directory)
+    assert resolved.saved is not None
+    resolved.saved.save()
     return child(data, 1) if node is None and len(resolved.plan.nodes) > 1 else resolved.config
 
 
@@ -196,9 +196,9 @@ def test_test_cluster_does_not_save_a_setting_that_failed_its_start(tmp_path: Pa
 
 def test_variable_overridden_by_a_saved_setting_is_reported(data: Path) -> None:
     start(data, settings=("log.retention.ms=5000", "num.partitions=4"))
-    kept = resolve(StartOptions(data=str(data)), {"KAFKA_LOG_RETENTION_MS": "-1", "KAFKA_NUM_PARTITIONS": "4"}).kept
-    assert kept is not None
-    (warning,) = kept.warnings
+    saved = resolve(StartOptions(data=str(data)), {"KAFKA_LOG_RETENTION_MS": "-1", "KAFKA_NUM_PARTITIONS": "4"}).saved
+    assert saved is not None
+    (warning,) = saved.warnings
     assert "log.retention.ms from environment" in warning
     assert "--unset log.retention.ms" in warning
 

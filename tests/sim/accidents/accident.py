@@ -17,7 +17,7 @@ from blumfeld.client.consumer.consumer import Consumer
 from blumfeld.client.errors import ClientError
 from blumfeld.client.producing import Message, Producer
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
-from blumfeld.rpc.node_client import LinkError
+from blumfeld.rpc.node_client import NodeConnectionError
 from tests.sim.accidents import cases
 from tests.sim.accidents.bit_flips import flip_bit
 from tests.sim.accidents.deployment import NODES, Deployment
@@ -32,7 +32,7 @@ HEAD_START_S = 7.0
 REPAIR_AFTER_S = 10.0
 """How long a problem lasts before the operator runs a command."""
 POLL_S = 0.2
-CLIENT_ERRORS = (ClientError, LinkError, ProtocolError, TimeoutError, OSError)
+CLIENT_ERRORS = (ClientError, NodeConnectionError, ProtocolError, TimeoutError, OSError)
 
 
 class AccidentFailed(AssertionError):

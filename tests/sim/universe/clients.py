@@ -21,7 +21,7 @@ from blumfeld.client.producer.sender import Outcome
 from blumfeld.client.producer.transactional import TransactionalProducer
 from blumfeld.client.producing import IdempotentProducer, Message
 from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
-from blumfeld.rpc.node_client import LinkError
+from blumfeld.rpc.node_client import NodeConnectionError
 from tests.sim.universe.history import Partition, Sent, Violation
 from tests.sim.universe.memberships import ConsumerMembership, StreamsMembership
 
@@ -32,7 +32,7 @@ ORDERS, COPIES = "orders", "copies"
 EVENTS, PAYMENTS = "events", "payments"
 PAYMENT_PARTITIONS = 2
 READERS, COPIERS = "readers", "copiers"
-TRANSIENT_ERRORS = (ClientError, LinkError, TimeoutError, OSError)
+TRANSIENT_ERRORS = (ClientError, NodeConnectionError, TimeoutError, OSError)
 TIMEOUT_S = 8.0
 REQUEST_TIMEOUT_MS = 10_000
 """A short timeout, because a broker without power never responds and would stall the whole run."""

@@ -127,7 +127,7 @@ class AuthorizedRequest:
         response = await reply if isinstance(reply, Awaitable) else reply
         if isinstance(response, EncodedResponse):  # large, so decode, transform and re-encode it in a thread
             version = self.context.api_version
-            return await self.broker.computing.do(
+            return await self.broker.worker_pool.do(
                 lambda: EncodedResponse(transform(_decode(response, version)), version)
             )
         return None if response is None else transform(response)

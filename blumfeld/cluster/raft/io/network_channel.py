@@ -15,7 +15,7 @@ from blumfeld.cluster.raft.rpc import apis
 from blumfeld.cluster.raft.rpc.fetches import read_fetch_response
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.schema import UnsupportedFieldError
-from blumfeld.rpc.node_client import LinkError, Refused, UnsupportedByPeer
+from blumfeld.rpc.node_client import NodeConnectionError, Refused, UnsupportedByPeer
 
 if TYPE_CHECKING:
     from blumfeld.cluster.raft.core import messages
@@ -33,8 +33,8 @@ class PeerLinks(Protocol):
     async def send(self, host: str, port: int, request: Request, *, timeout_ms: float) -> Any:
         """Send `request` and return the decoded response.
 
-        Raises ProtocolError or `LinkError`. Two subclasses of `LinkError` give the cause: `Refused` means that the
-        peer's process is down, and `UnsupportedByPeer` means that the peer is too old for the request.
+        Raises ProtocolError or `NodeConnectionError`. Two subclasses of `NodeConnectionError` give the cause: `Refused`
+        means that the peer's process is down, and `UnsupportedByPeer` means that the peer is too old for the request.
         """
         ...
 
@@ -80,7 +80,7 @@ class NetworkChannel:
     async def fetch(self, endpoint: Endpoint, request: messages.FetchRequest) -> messages.FetchResponse:
         """Send a Fetch request and return the response directly, without involving the Raft state machine.
 
-        Raises LinkError or ProtocolError.
+        Raises NodeConnectionError or ProtocolError.
         """
         wire_request = apis.write_request(request, self._cluster_id)
         wire_response = await self._links.send(endpoint.host, endpoint.port, wire_request, timeout_ms=_FETCH_TIMEOUT_MS)
@@ -104,7 +104,7 @@ class NetworkChannel:
         except (UnsupportedByPeer, UnsupportedFieldError) as error:
             _log.info("Node %s does not support %s: %s", effect.node_id, type(request).__name__, error)
             failure = Failure.UNSUPPORTED
-        except LinkError as error:
+        except NodeConnectionError as error:
             self._record_error(endpoint, error)
             _log.debug("No response to %s: %s", type(request).__name__, error)
         except (ProtocolError, ValueError) as error:
@@ -120,9 +120,9 @@ class NetworkChannel:
                 return
         self._post(RequestFailed(effect.correlation_id, failure))
 
-    def _record_error(self, endpoint: Endpoint, error: LinkError) -> None:
+    def _record_error(self, endpoint: Endpoint, error: NodeConnectionError) -> None:
         self.last_errors[endpoint.host, endpoint.port] = str(error)
 
 
-class InconsistentClusterError(LinkError):
+class InconsistentClusterError(NodeConnectionError):
     """The peer responded with INCONSISTENT_CLUSTER_ID, so it belongs to another cluster."""
