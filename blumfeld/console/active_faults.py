@@ -25,7 +25,7 @@ CLOCK_TOLERANCE_MS: Final = 1000
 A larger difference is reported as a fault.
 """
 FAULT, CLUSTER_FAULT, CLOCK = "fault", "trouble", "clock"
-_UNDO: Final = {FAULT: "faults/remove", CLUSTER_FAULT: "troubles/end", CLOCK: "clock/resume"}
+_UNDO: Final = {FAULT: "faults/remove", CLUSTER_FAULT: "cluster-faults/remove", CLOCK: "clock/resume"}
 
 
 class ActiveFault(NamedTuple):
@@ -102,7 +102,7 @@ class ActiveFaults:
 
     async def _load(self) -> None:
         faults, cluster_faults, clocks = await asyncio.gather(
-            *(self._controls.ask_each(endpoint) for endpoint in ("faults", "troubles", "clock"))
+            *(self._controls.ask_each(endpoint) for endpoint in ("faults", "cluster-faults", "clock"))
         )
         self.clocks = clocks.answers
         by_node = [

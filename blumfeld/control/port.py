@@ -22,7 +22,7 @@ from urllib.parse import parse_qsl
 
 from blumfeld.concurrency.executor import ThreadPool
 from blumfeld.control.node import BadRequest
-from blumfeld.control.routes import READ_ONLY, find_endpoint, keyword_parameters, read_arguments
+from blumfeld.control.routes import EARLIER_NAMES, READ_ONLY, find_endpoint, keyword_parameters, read_arguments
 from blumfeld.rpc.http_server import HttpConnection, HttpError, HttpRequest, HttpServer
 
 if TYPE_CHECKING:
@@ -67,7 +67,8 @@ class ControlServer(HttpServer):
         return length
 
     async def handle(self, connection: HttpConnection, request: HttpRequest, body: bytes) -> None:
-        name, arguments = self._endpoint_name(request) or "verbs", _parse_arguments(body)
+        name, arguments = self._endpoint_name(request) or "openapi", _parse_arguments(body)
+        name = EARLIER_NAMES.get(name, name)
         if request.method != "POST" and not (request.method == "GET" and name in self.read_only):
             raise HttpError(HTTPStatus.METHOD_NOT_ALLOWED, f"use POST /{name} with the arguments as a JSON object")
         result = await self.call(name, dict(parse_qsl(request.query)), arguments)

@@ -40,29 +40,39 @@ ENDPOINTS: Final[Mapping[str, str]] = {
     "rebalances": "endpoints.rebalances:list_rebalances",
     "replicas": "endpoints.replicas:list_replicas",
     "requests": "endpoints.requests:list_requests",
-    "requests/forget": "endpoints.requests:forget",
-    "troubles": "endpoints.cluster_faults:list_faults",
-    "troubles/end": "endpoints.cluster_faults:end",
+    "requests/clear": "endpoints.requests:clear",
+    "cluster-faults": "endpoints.cluster_faults:list_faults",
+    "cluster-faults/remove": "endpoints.cluster_faults:remove",
     "reset": "endpoints.state:reset",
     "state/clear": "endpoints.state:clear",
     "state/hold": "endpoints.state:hold",
     "state/release": "endpoints.state:release",
     "snapshots": "endpoints.snapshots:list_snapshots",
-    "snapshots/forget": "endpoints.snapshots:forget",
-    "snapshots/lay": "endpoints.snapshots:lay",
+    "snapshots/delete": "endpoints.snapshots:delete",
+    "snapshots/write-logs": "endpoints.snapshots:write_logs",
     "snapshots/publish": "endpoints.snapshots:publish",
     "snapshots/restore": "endpoints.snapshots:restore",
     "snapshots/save": "endpoints.snapshots:save",
-    "verbs": "routes:openapi",
+    "openapi": "routes:openapi",
     "wait/assigned": "endpoints.waiting:assigned",
     "wait/consumed": "endpoints.waiting:consumed",
 }
 """The `module:function` in this package that implements each endpoint."""
 
+EARLIER_NAMES: Final[Mapping[str, str]] = {
+    "requests/forget": "requests/clear",
+    "snapshots/forget": "snapshots/delete",
+    "snapshots/lay": "snapshots/write-logs",
+    "troubles": "cluster-faults",
+    "troubles/end": "cluster-faults/remove",
+    "verbs": "openapi",
+}
+"""The current name of each renamed endpoint. The earlier names keep working, and are marked as deprecated."""
+
 READ_ONLY: Final = frozenset(
     {
         *("changes", "clients", "clock", "faults", "node", "rebalances", "replicas", "requests", "snapshots"),
-        *("chaos", "troubles", "verbs"),
+        *("chaos", "cluster-faults", "openapi"),
     }
 )
 """The read-only endpoints, which also accept GET."""
@@ -166,16 +176,22 @@ def openapi_document(
     title: str, endpoints: Mapping[str, tuple[Callable[..., Any], Parameters]], read_only: Collection[str]
 ) -> dict[str, Any]:
     """Build an OpenAPI document from the functions and parameters of control endpoints."""
+    paths = {f"/{name}": _path(name, *found, is_read_only=name in read_only) for name, found in endpoints.items()}
+    for earlier, name in EARLIER_NAMES.items():
+        if name in endpoints:
+            path = paths[f"/{earlier}"] = _path(earlier, *endpoints[name], is_read_only=name in read_only)
+            for operation in path.values():
+                operation.update(deprecated=True, description=f"An earlier name of /{name}.")
     return {
         "openapi": "3.1.0",
         "info": {"title": title, "version": "1"},
-        "paths": {f"/{name}": _path(name, *found, is_read_only=name in read_only) for name, found in endpoints.items()},
+        "paths": paths,
     }
 
 
 def _path(name: str, function: Callable[..., Any], arguments: Parameters, *, is_read_only: bool) -> dict[str, Any]:
     operation: dict[str, Any] = {
-        "operationId": name.replace("/", "_"),
+        "operationId": name.replace("/", "_").replace("-", "_"),
         "summary": (inspect.getdoc(function) or "").partition("\n")[0],
         "responses": {
             "200": {"description": "The endpoint's result", "content": {"application/json": {}}},

@@ -37,7 +37,7 @@ LOCAL = "Host: localhost:1|"
     ("request_text", "status", "words"),
     [
         (f"GET / HTTP/1.1|{LOCAL}|", 200, "openapi"),
-        (f"POST /verbs HTTP/1.1|{LOCAL}Content-Length: 2||{{}}", 200, "openapi"),
+        (f"POST /openapi HTTP/1.1|{LOCAL}Content-Length: 2||{{}}", 200, "openapi"),
         (f"GET / HTTP/1.1|{LOCAL}Origin: http://elsewhere||", 403, "do not come from a browser"),
         (f"GET / HTTP/1.1|{LOCAL}Sec-Fetch-Site: none||", 403, "do not come from a browser"),
         ("GET / HTTP/1.1|Host: example.org||", 403, "do not come from a browser"),
@@ -45,14 +45,14 @@ LOCAL = "Host: localhost:1|"
         (f"GET /requests?api=produse HTTP/1.1|{LOCAL}|", 400, "did you mean PRODUCE"),
         (f"POST /faults/add?delay=1&times=0 HTTP/1.1|{LOCAL}|", 400, "at least 1"),
         (f"POST /faults/add?delay=soon HTTP/1.1|{LOCAL}|", 400, "of type number, got 'soon'"),
-        (f"PUT /verbs HTTP/1.1|{LOCAL}|", 405, "POST /verbs"),
-        (f"POST /verb HTTP/1.1|{LOCAL}|", 404, "unknown endpoint 'verb'; try verbs"),
-        (f"POST /verbs HTTP/1.1|{LOCAL}Content-Length: 8||{{'a': 1}}", 400, "not valid JSON"),
-        (f"POST /verbs HTTP/1.1|{LOCAL}Content-Length: 2||[]", 400, "a JSON object"),
-        (f'POST /verbs HTTP/1.1|{LOCAL}Content-Length: 8||{{"a": 1}}', 400, "unknown argument 'a'"),
-        (f"POST /verbs HTTP/1.1|{LOCAL}Content-Length: -1||", 413, "at most"),
-        (f"POST /verbs HTTP/1.1|{LOCAL}Content-Length: 99999999||", 413, "at most"),
-        (f"POST /verbs HTTP/1.1|{LOCAL}Transfer-Encoding: chunked||", 411, "Content-Length"),
+        (f"PUT /openapi HTTP/1.1|{LOCAL}|", 405, "POST /openapi"),
+        (f"POST /opnapi HTTP/1.1|{LOCAL}|", 404, "unknown endpoint 'opnapi'; try openapi"),
+        (f"POST /openapi HTTP/1.1|{LOCAL}Content-Length: 8||{{'a': 1}}", 400, "not valid JSON"),
+        (f"POST /openapi HTTP/1.1|{LOCAL}Content-Length: 2||[]", 400, "a JSON object"),
+        (f'POST /openapi HTTP/1.1|{LOCAL}Content-Length: 8||{{"a": 1}}', 400, "unknown argument 'a'"),
+        (f"POST /openapi HTTP/1.1|{LOCAL}Content-Length: -1||", 413, "at most"),
+        (f"POST /openapi HTTP/1.1|{LOCAL}Content-Length: 99999999||", 413, "at most"),
+        (f"POST /openapi HTTP/1.1|{LOCAL}Transfer-Encoding: chunked||", 411, "Content-Length"),
         ("nonsense||", 400, "HTTP/1.1"),
         ("GET / HTTP/1.1|X: " + "x" * 20_000, 431, "exceed the limit"),
     ],
@@ -69,7 +69,7 @@ def test_every_endpoint_is_described_in_openapi(kafka_broker: Cluster) -> None:
     assert url is not None
     with urlopen(url) as answer:
         paths = json.load(answer)["paths"]
-    assert paths["/verbs"]["get"]["summary"] == "Return this OpenAPI description of the control port."
+    assert paths["/openapi"]["get"]["summary"] == "Return this OpenAPI description of the control port."
     assert [each["name"] for each in paths["/requests"]["get"]["parameters"]] == ["client_id", "api", "topic", "last"]
     assert f"control port  {url}" in kafka_broker.logs
     assert all(operation["summary"] for path in paths.values() for operation in path.values())
@@ -98,3 +98,15 @@ def test_dev_profile_has_no_control_port() -> None:
         pytest.raises(ControlRefused, match="has no control port"),
     ):
         cluster.control().ask("verbs")
+
+
+def test_earlier_endpoint_names_keep_working(kafka):
+    cluster = kafka.cluster
+    for control in cluster.control(), Control(cluster.control_url):
+        paths = control.call("openapi")["paths"]
+        assert control.call("verbs")["paths"] == paths
+        assert control.call("troubles") == control.call("cluster-faults") == []
+        assert control.call("troubles/end") == control.call("cluster-faults/remove") == []
+        assert control.call("requests/forget") == control.call("requests/clear")
+        assert paths["/troubles"]["get"]["deprecated"]
+        assert "deprecated" not in paths["/cluster-faults"]["get"]

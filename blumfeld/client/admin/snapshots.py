@@ -63,7 +63,7 @@ def restore(nodes: Sequence[N], name: str) -> Steps[N]:
     def work() -> Generator[Step[N], Any, int]:
         cleared = yield from _call_active_controller(nodes, "state/clear", {})
         for node in nodes:
-            yield node, "snapshots/lay", {"name": name, "offset": cleared}
+            yield node, "snapshots/write-logs", {"name": name, "offset": cleared}
         return (yield from _call_active_controller(nodes, "snapshots/publish", {"name": name}))
 
     yield from _with_requests_paused(nodes, work())

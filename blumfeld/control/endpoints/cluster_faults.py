@@ -1,4 +1,4 @@
-"""The `troubles` and `troubles/end` endpoints, which list and remove a node's link, disk and ISR faults.
+"""The `cluster-faults` and `cluster-faults/remove` endpoints, which list and remove a node's link, disk and ISR faults.
 
 This module only tracks these cluster faults. The code that injects a fault supplies the function that removes it.
 """
@@ -56,7 +56,7 @@ def list_faults(node: Node) -> list[FaultDescription]:
     return node.component(ClusterFaults).active()
 
 
-def end(node: Node, *, id: str | None = None) -> list[FaultDescription]:  # noqa: A002  the argument's name in the HTTP API
+def remove(node: Node, *, id: str | None = None) -> list[FaultDescription]:  # noqa: A002  the argument's name in the HTTP API
     """Remove the link, disk or ISR fault with the given ID, or all of them, and return the removed faults."""
     faults = node.component(ClusterFaults)
     return faults.remove_all() if id is None else faults.remove(id)

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from blumfeld.control.node import Node
 
 
-def forget(node: Node) -> None:
+def clear(node: Node) -> None:
     """Clear the request log, and start logging requests if logging is not yet active."""
     node.component(FaultInjector).log(RequestLog).entries.clear()
 

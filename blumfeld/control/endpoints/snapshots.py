@@ -1,12 +1,12 @@
 """The `snapshots` endpoints, which save and restore a cluster's state while client request handling is paused.
 
 To save, call `state/hold`, `snapshots/save` and `state/release`. To restore, call `state/hold`, `state/clear`,
-`snapshots/lay` on every broker, `snapshots/publish` on the active controller, and `state/release`.
+`snapshots/write-logs` on every broker, `snapshots/publish` on the active controller, and `state/release`.
 
-`snapshots/lay` writes the saved partition logs to the broker's log directories. `snapshots/publish` then recreates the
-topics in the metadata, and the brokers use those logs for them. The topics keep their IDs but get new leader epochs, so
-clients refresh their metadata. Consumer group members are not saved, because they may be gone by the time of the
-restore; live members rejoin.
+`snapshots/write-logs` writes the saved partition logs to the broker's log directories. `snapshots/publish` then
+recreates the topics in the metadata, and the brokers use those logs for them. The topics keep their IDs but get new
+leader epochs, so clients refresh their metadata. Consumer group members are not saved, because they may be gone by the
+time of the restore; live members rejoin.
 
 Invariants:
 - A snapshot reflects a single instant. The segment sizes are captured at that instant, and a worker thread later reads
@@ -103,7 +103,7 @@ async def save(node: Node, *, name: str, offset: int = -1) -> int:
     """Save or overwrite the snapshot `name` of this node's logs and metadata, and return the metadata log offset."""
     snapshots = node.component(_Snapshots)
     if name not in snapshots and len(snapshots) >= MAX_SNAPSHOTS:
-        raise BadRequest(f"the limit of {MAX_SNAPSHOTS} snapshots is reached: delete one with POST /snapshots/forget")
+        raise BadRequest(f"the limit of {MAX_SNAPSHOTS} snapshots is reached: delete one with POST /snapshots/delete")
     await wait_for_offset(node, offset)
     image, now_ms = node.member.image, node.member.env.clock.time_ms()
     views = [_LogView(log) for log in node.logs.logs() if log.topic_id in image.topics.by_id]
@@ -112,13 +112,13 @@ async def save(node: Node, *, name: str, offset: int = -1) -> int:
     return image.offset
 
 
-def forget(node: Node, *, name: str) -> None:
+def delete(node: Node, *, name: str) -> None:
     """Delete a snapshot."""
     node.component(_Snapshots).named(name)
     del node.component(_Snapshots)[name]
 
 
-async def lay(node: Node, *, name: str, offset: int) -> None:
+async def write_logs(node: Node, *, name: str, offset: int) -> None:
     """Recreate a snapshot's partition logs once this node has applied the metadata log up to `offset`.
 
     Pass the offset that `state/clear` returned.
@@ -167,7 +167,7 @@ async def restore(node: Node, *, name: str) -> None:
     try:
         cleared = clear(node)
         assert cleared is not None, "the only controller is always active"
-        await lay(node, name=name, offset=cleared)
+        await write_logs(node, name=name, offset=cleared)
         offset = publish(node, name=name)
     finally:
         await release(node, offset=-1 if offset is None else offset)

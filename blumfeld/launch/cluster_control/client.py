@@ -37,7 +37,7 @@ class Control:
         """Call a control port endpoint and wait for its response.
 
         Args:
-            verb: The endpoint's path, such as `"faults/add"`. The endpoint `"verbs"` describes all endpoints.
+            verb: The endpoint's path, such as `"faults/add"`. The endpoint `"openapi"` describes all endpoints.
             **arguments: The endpoint's arguments.
 
         Returns:

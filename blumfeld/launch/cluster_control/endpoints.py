@@ -76,12 +76,12 @@ class ClusterEndpoints:
             "reset": self.reset,
             "snapshots/restore": self.restore,
             "snapshots/save": self.save,
-            "verbs": self.openapi,
+            "openapi": self.openapi,
         }
         self._forwarded: dict[str, Callable[[str, int | None, dict[str, Any]], Any]] = {
             **dict.fromkeys(("clients", "faults", "faults/remove", "rebalances", "replicas"), self._collect),
-            **dict.fromkeys(("snapshots", "troubles", "troubles/end"), self._collect),
-            **dict.fromkeys(("clock/advance", "clock/resume", "requests/forget", "snapshots/forget"), self._call_all),
+            **dict.fromkeys(("snapshots", "cluster-faults", "cluster-faults/remove"), self._collect),
+            **dict.fromkeys(("clock/advance", "clock/resume", "requests/clear", "snapshots/delete"), self._call_all),
             **dict.fromkeys(("changes", "clock", "node", "wait/assigned", "wait/consumed"), self._call_any),
             **dict.fromkeys(("disk/fail", "disk/full", "isr/hold", "links/cut", "links/delay"), self._call_one),
             "clock/freeze": self._freeze_clock,

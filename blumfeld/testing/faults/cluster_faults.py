@@ -35,7 +35,7 @@ def inject(description: str, calls: Iterable[ControlCall]) -> UndoHandle:
         for broker, fault_id in reversed(injected):
             if broker.is_running:
                 with suppress(ControlError):  # the broker has stopped
-                    broker.control.send("troubles/end", id=fault_id)
+                    broker.control.send("cluster-faults/remove", id=fault_id)
 
     handle = UndoHandle(description, end)
     try:
@@ -50,7 +50,9 @@ def inject(description: str, calls: Iterable[ControlCall]) -> UndoHandle:
 def list_faults(cluster: Cluster) -> list[dict[str, Any]]:
     """Return the link, disk and ISR faults of all running brokers."""
     return [
-        {"broker": item.id, **found} for item in running_brokers(cluster) for found in item.control.call("troubles")
+        {"broker": item.id, **found}
+        for item in running_brokers(cluster)
+        for found in item.control.call("cluster-faults")
     ]
 
 

@@ -43,7 +43,7 @@ def clear_requests(cluster: Cluster) -> None:
     for handle in cluster.brokers.values():
         if handle.is_running:
             with suppress(ControlError):  # the broker has no control port or is stopping
-                handle.control.send("requests/forget")
+                handle.control.send("requests/clear")
 
 
 def list_requests(
