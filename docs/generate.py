@@ -18,6 +18,7 @@ import click
 
 from blumfeld import testing
 from blumfeld.cli.main import COMMAND_GROUPS, cli
+from blumfeld.launch.cluster_control import client as control_client
 from blumfeld.storage.causes import EXPIRING, DeletionCause, StrayCause
 from blumfeld.testing import plugin, simulation
 
@@ -285,7 +286,8 @@ def package_blocks(package: ModuleType, *, also: tuple[str, ...] = ()) -> Iterat
         for name in re.findall(r"\w+", ast.unparse(member.returns))
     }
     directory = Path(str(package.__file__)).parent
-    for path in sorted([*directory.glob("*.py"), *directory.glob("faults/*.py"), *directory.glob("helpers/*.py")]):
+    paths = [*directory.glob("*.py"), *directory.glob("faults/*.py"), *directory.glob("helpers/*.py")]
+    for path in [*sorted(paths), Path(control_client.__file__)]:
         for node in parse(path).body:
             if isinstance(node, ast.ClassDef) and (node.name in returned or node.name in also):
                 definitions.setdefault(node.name, node)
