@@ -147,10 +147,17 @@ def listener_context(properties: Mapping[str, str], origin: str) -> SSLContext:
 
     `properties` holds the registry's TLS settings, under the `ssl.*` names that a broker would use.
     """
+    import logging
+
     from blumfeld.config.kafka_config import Config, Layer
     from blumfeld.security.tls.contexts import require_key_store, server_context
+    from blumfeld.security.tls.sha1_certificates import SHA1_WARNING, weak_digests
 
     config = Config([Layer(origin, dict(properties))])
     if config.unknown:
         raise ValueError(f"{origin}: the registry cannot apply the TLS setting {min(config.unknown)}. Remove it.")
-    return server_context(config, require_key_store(config))
+    keys = require_key_store(config)
+    context = server_context(config, keys)
+    if "SHA-1" in weak_digests(keys.chain):
+        logging.getLogger("blumfeld").warning("The certificate of the schema registry %s", SHA1_WARNING)
+    return context

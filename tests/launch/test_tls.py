@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import shutil
 import socket
 import ssl
 import subprocess
@@ -16,7 +17,7 @@ from typing import Any, NamedTuple
 import pytest
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.helpers import create_ssl_context
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import Consumer, KafkaException, Producer
 from confluent_kafka import TopicPartition as ConfluentPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 from kafka import KafkaConsumer, KafkaProducer
@@ -29,6 +30,7 @@ from tests.waiting import wait_until
 
 VALUES = [b"a", b"b" * 100_000, b"c" * 900_000]
 TIMEOUT_S = 60
+NEEDS_OPENSSL = pytest.mark.skipif(not shutil.which("openssl"), reason="needs the openssl command")
 
 
 class TlsBroker(NamedTuple):
@@ -212,3 +214,70 @@ def test_plaintext_broker_does_not_import_security_modules(tmp_path: Path, monke
     others = {"network.sasl_connection", "network.tls_listener", "network.connection_rates", "middleware.quotas"}
     others.add("dynamic_config.certificate_changes")
     assert imported.isdisjoint(f"blumfeld.broker.{name}" for name in others)
+
+
+@pytest.mark.slow
+@NEEDS_OPENSSL
+def test_dynamic_change_to_a_sha1_certificate_needs_a_listener_without_client_authentication(tmp_path: Path) -> None:
+    certificates = Certificates(tmp_path)
+    address = f"127.0.0.1:{free_port('127.0.0.1')}"
+    listeners = f"listeners=PLAINTEXT://127.0.0.1:0,SSL://{address}"
+    weak = certificates.issue_weak("sha1.pem")
+    with running(tmp_path, "--set", listeners, *as_settings(certificates.server_properties())) as broker:
+        admin = AdminClient({"bootstrap.servers": broker.kafka.bootstrap_servers})
+
+        def change(name, value):
+            entry = ConfigEntry(f"listener.name.ssl.{name}", value, incremental_operation=AlterConfigOpType.SET)
+            resource = ConfigResource(ConfigResource.Type.BROKER, "1", incremental_configs=[entry])
+            admin.incremental_alter_configs([resource])[resource].result(TIMEOUT_S)
+
+        change("ssl.keystore.location", weak)
+        wait_until(lambda: "listener SSL has a SHA-1 signature" in broker.process.tail())
+        context = ssl.create_default_context(cafile=certificates.ca)
+        context.set_ciphers("DEFAULT:@SECLEVEL=0")
+        host, port = address.split(":")
+        with context.wrap_socket(socket.create_connection((host, int(port))), server_hostname=host) as connection:
+            assert connection.getpeercert()["serialNumber"] == "07"
+        with pytest.raises(KafkaException, match="signed with SHA-1"):
+            change("ssl.client.auth", "required")
+
+
+@pytest.mark.slow
+@NEEDS_OPENSSL
+def test_inter_broker_listener_keeps_its_certificate_if_the_new_one_has_a_sha1_signature(tmp_path: Path) -> None:
+    certificates = Certificates(tmp_path)
+    properties = certificates.server_properties(listeners="SSL://127.0.0.1:0", security_inter_broker_protocol="SSL")
+    weak = certificates.issue_weak("sha1.pem")
+    with running(tmp_path, *as_settings(properties)) as broker:
+        address = broker.kafka.bootstrap_servers
+        first = serial_number(address, certificates)
+        admin = AdminClient(
+            {"bootstrap.servers": address, "security.protocol": "SSL", "ssl.ca.location": certificates.ca}
+        )
+        entry = ConfigEntry(
+            "listener.name.ssl.ssl.keystore.location", weak, incremental_operation=AlterConfigOpType.SET
+        )
+        resource = ConfigResource(ConfigResource.Type.BROKER, "1", incremental_configs=[entry])
+        with pytest.raises(KafkaException, match="SHA-1, which other nodes reject"):
+            admin.incremental_alter_configs([resource])[resource].result(TIMEOUT_S)
+        Path(weak).replace(certificates.server)
+        assert serial_number(address, certificates) == first
+        wait_until(lambda: "keeping its current certificate" in broker.output)
+        assert serial_number(address, certificates) == first
+
+
+@pytest.mark.slow
+@NEEDS_OPENSSL
+def test_single_broker_with_only_a_tls_listener_serves_a_sha1_certificate(tmp_path: Path) -> None:
+    certificates = Certificates(tmp_path)
+    properties = certificates.server_properties(
+        ssl_keystore_location=certificates.issue_weak("sha1.pem"),
+        listeners="SSL://127.0.0.1:0",
+        security_inter_broker_protocol="SSL",
+    )
+    with running(tmp_path, *as_settings(properties)) as broker:
+        assert broker.process.tail().count("listener SSL has a SHA-1 signature") == 1
+        settings = {"security.protocol": "SSL", "ssl.ca.location": certificates.ca}
+        lenient = {**settings, "ssl.cipher.suites": "DEFAULT:@SECLEVEL=0"}
+        admin = AdminClient({"bootstrap.servers": broker.kafka.bootstrap_servers, **lenient})
+        assert list(admin.list_topics(timeout=TIMEOUT_S).brokers) == [1]

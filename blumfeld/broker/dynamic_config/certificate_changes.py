@@ -77,8 +77,9 @@ def _check_replacement(before: Config, after: Config) -> str | None:
         try:
             old = Credentials(before, endpoint.name, is_sasl=is_sasl)
         except ConfigError:  # the old files are gone, so there is nothing to compare with
-            continue
-        reason = new.replacement_error(old)
+            reason = new.downgrade_error(None)
+        else:
+            reason = new.downgrade_error(old) or new.replacement_error(old)
         if reason is not None:
             return reason
     return None

@@ -22,6 +22,7 @@ from blumfeld.security.principal import ANONYMOUS
 from blumfeld.security.tls.credentials import Credentials
 from blumfeld.security.tls.failures import HANDSHAKE, client_failure, plaintext_client_failure
 from blumfeld.security.tls.principal_mapper import NoMatchingRuleError
+from blumfeld.security.tls.sha1_certificates import SHA1_WARNING
 
 if TYPE_CHECKING:
     from blumfeld.broker.network.connection import Connection
@@ -63,7 +64,7 @@ class TlsListener:
         self._listener: Listener
         self._thread = ThreadPool(env.threads, "tls")
         self._pending: dict[TlsTransport, asyncio.TimerHandle] = {}  # oldest first
-        self._check_validity()
+        self._warn_about_certificate()
         if self.credentials.ignores_client_auth:
             prefixed = f"listener.name.{name.lower()}.ssl.client.auth"
             _log.warning(
@@ -98,19 +99,25 @@ class TlsListener:
         step that is queued after it.
         """
         try:
-            self.credentials = Credentials(self._config, self._name, is_sasl=self._is_sasl)
+            new = Credentials(self._config, self._name, is_sasl=self._is_sasl)
+            problem = new.downgrade_error(self.credentials)
         except ConfigError as error:
+            problem = str(error)
+        if problem is not None:
             _log.warning(
-                "Listener %s is keeping its current certificate because the reload failed: %s", self._name, error
+                "Listener %s is keeping its current certificate because the reload failed: %s", self._name, problem
             )
             return
+        self.credentials = new
         _log.info("Listener %s reloaded its certificate: %s", self._name, self.credentials.certificate.subject)
-        self._check_validity()
+        self._warn_about_certificate()
 
-    def _check_validity(self) -> None:
+    def _warn_about_certificate(self) -> None:
         problem = self.credentials.validity_error(self._env.clock.time_ms())
         if problem is not None:
             _log.warning("The certificate of listener %s %s", self._name, problem)
+        if self.credentials.has_sha1_signature:
+            _log.warning("The certificate of listener %s %s", self._name, SHA1_WARNING)
 
     def _check_files(self) -> None:
         fingerprints = self.credentials.current_fingerprints()

@@ -12,6 +12,7 @@ import ssl
 from typing import TYPE_CHECKING
 
 from blumfeld.env.key_files import temporary_key_file
+from blumfeld.security.tls.sha1_certificates import REISSUE, allow_sha1, weak_digests
 from blumfeld.security.tls.stores import KeyStore, as_pem, config_error, read_key_store, read_trust_store
 from blumfeld.security.tls.suites import to_openssl_suites
 
@@ -55,8 +56,8 @@ def server_context(config: Config, keys: KeyStore, *, client_auth: str | None = 
     context.options |= ssl.OP_NO_RENEGOTIATION
     _set_versions(context, config, ceiling=None)
     _set_suites(context, config)
-    _load_key_store(context, config, keys)
     context.verify_mode = _VERIFY_MODES[client_auth or config.str("ssl.client.auth")]
+    _load_key_store(context, config, keys, may_allow_sha1=context.verify_mode == ssl.CERT_NONE)
     if context.verify_mode != ssl.CERT_NONE:
         _load_trust_store(context, config, ssl.Purpose.CLIENT_AUTH)
     return context
@@ -149,14 +150,25 @@ def _set_suites(context: ssl.SSLContext, config: Config) -> None:
     context.minimum_version, context.maximum_version = oldest, newest
 
 
-def _load_key_store(context: ssl.SSLContext, config: Config, keys: KeyStore) -> None:
-    """Load the private key and certificate chain into the context."""
+def _load_key_store(context: ssl.SSLContext, config: Config, keys: KeyStore, *, may_allow_sha1: bool = False) -> None:
+    """Load the private key and certificate chain into the context.
+
+    SHA-1 is allowed only after OpenSSL has refused the signature, because it checks the size of the key first.
+    """
     pem = keys.key + "".join(as_pem("CERTIFICATE", item) for item in keys.chain)
     name = "ssl.keystore.location" if config.is_given("ssl.keystore.location") else "ssl.keystore.key"
     with temporary_key_file(pem.encode()) as path:
         try:
             context.load_cert_chain(path, password=lambda: keys.password or "")
         except ssl.SSLError as error:
+            if error.reason == "CA_MD_TOO_WEAK":
+                digests = weak_digests(keys.chain)
+                if may_allow_sha1 and digests == {"SHA-1"} and allow_sha1(context):
+                    return _load_key_store(context, config, keys)
+                raise config_error(config, name, reason=_explain_weak_signature(context, digests)) from error
+            if error.reason in ("EE_KEY_TOO_SMALL", "CA_KEY_TOO_SMALL"):
+                reason = "A key in the certificate chain is too short. Reissue it with an RSA key of 2048 bits or more"
+                raise config_error(config, name, reason=reason) from error
             if "MISMATCH" in str(error):
                 raise config_error(
                     config, name, "a private key that matches the first certificate of the chain"
@@ -172,6 +184,18 @@ def _load_key_store(context: ssl.SSLContext, config: Config, keys: KeyStore) -> 
             raise config_error(
                 config, name, reason=f"OpenSSL rejected the private key or its certificates: {error.reason or error}"
             ) from error
+
+
+def _explain_weak_signature(context: ssl.SSLContext, digests: set[str]) -> str:
+    problem = f"The certificate chain is signed with {' and '.join(sorted(digests)) or 'a weak digest'}"
+    if digests != {"SHA-1"} or (context.protocol == ssl.PROTOCOL_TLS_SERVER and context.verify_mode == ssl.CERT_NONE):
+        return f"{problem}, which OpenSSL refuses. {REISSUE}"
+    if context.protocol == ssl.PROTOCOL_TLS_SERVER:
+        return (
+            f"{problem}. Serving it would make the listener accept weak client certificates too. {REISSUE}, or set "
+            "ssl.client.auth=none"
+        )
+    return f"{problem}, so it cannot be used for connections to brokers or controllers. {REISSUE}"
 
 
 def _load_trust_store(context: ssl.SSLContext, config: Config, purpose: ssl.Purpose) -> None:

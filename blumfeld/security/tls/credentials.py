@@ -8,12 +8,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from blumfeld.config.listeners import parse_listeners
 from blumfeld.config.options import LISTENER_PREFIX
 from blumfeld.config.tables.tls import OPTIONS
 from blumfeld.config.values import Dynamic
 from blumfeld.security.tls.certificates import format_date, read_certificate
 from blumfeld.security.tls.contexts import require_key_store, server_context
 from blumfeld.security.tls.principal_mapper import PrincipalMapper
+from blumfeld.security.tls.sha1_certificates import REISSUE, weak_digests
 from blumfeld.security.tls.stores import Fingerprints, store_fingerprints
 
 if TYPE_CHECKING:
@@ -35,12 +37,14 @@ class Credentials:
 
     def __init__(self, config: Config, listener: str, *, is_sasl: bool = False) -> None:
         self._listener = listener
+        self._broker_config = config
         self._config = listener_config = config.for_listener(listener)
         self.fingerprints = store_fingerprints(listener_config)
         """The fingerprints of the key store and trust store files at load time, used to detect changes."""
         uses_client_auth = not is_sasl or f"{LISTENER_PREFIX}{listener.lower()}.{_CLIENT_AUTH}" in config.unknown
         keys = require_key_store(listener_config)
         self.certificate = read_certificate(keys.chain[0])
+        self.has_sha1_signature = "SHA-1" in weak_digests(keys.chain)
         self.ignores_client_auth = not uses_client_auth and listener_config.str(_CLIENT_AUTH) != "none"
         """True if this SASL listener ignores a broker-wide `ssl.client.auth` setting."""
         self.context = server_context(listener_config, keys, client_auth=None if uses_client_auth else "none")
@@ -68,6 +72,18 @@ class Credentials:
         if missing and not self._config.bool("ssl.allow.san.changes"):
             return f"Keystore SubjectAltNames do not match: the new certificate is not for {', '.join(missing)}"
         return None
+
+    def downgrade_error(self, before: Credentials | None) -> str | None:
+        """Return why this certificate may not replace `before` on a listener that nodes connect to, or None if it may.
+
+        Nodes reject a SHA-1 certificate, so such a replacement would split a running cluster.
+        """
+        if not self.has_sha1_signature or (before is not None and before.has_sha1_signature):
+            return None
+        listeners = parse_listeners(self._broker_config)
+        if self._listener not in (listeners.inter_broker, *(endpoint.name for endpoint in listeners.controller)):
+            return None
+        return f"The certificate for {self._listener} is signed with SHA-1, which other nodes reject. {REISSUE}"
 
     def validity_error(self, now_ms: int) -> str | None:
         """Check that the certificate is valid at `now_ms`.
