@@ -8,9 +8,12 @@ Invariant: a temporary key file is readable only by the current user and is remo
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import TypeAlias
+
+from blumfeld.env.platform import system
 
 MAX_KEY_FILE_BYTES = 16 << 20
 """The size limit for a key file. It exceeds any real key store and stops reads from endless device files."""
@@ -28,12 +31,13 @@ def read_key_file(path: str) -> bytes:
 
 
 def file_url_path(url: str) -> str | None:
-    """Return the path of a `file:` URL, or None for any other URL."""
+    """Return the path of a `file:` URL, or None for any other URL. On Windows, `file:///C:/a` is `C:/a`."""
     if not url.lower().startswith("file:"):
         return None
     from urllib.parse import unquote
 
-    return unquote(url[len("file:") :].removeprefix("//localhost").removeprefix("//"))
+    path = unquote(url[len("file:") :].removeprefix("//localhost").removeprefix("//"))
+    return path[1:] if system.HAS_DRIVES and re.match("/[A-Za-z]:", path) else path
 
 
 def file_fingerprint(path: str) -> FileFingerprint | None:

@@ -15,6 +15,7 @@ import socket
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 
+from blumfeld.env.port_overlap import check_no_overlap
 from blumfeld.env.resolver import Resolver
 
 if TYPE_CHECKING:
@@ -102,10 +103,11 @@ class RealListener:
 class RealNetwork:
     """TCP networking on the running event loop (asyncio or uvloop)."""
 
-    __slots__ = ("names",)
+    __slots__ = ("_ipv6_wildcards", "names")
 
     def __init__(self) -> None:
         self.names = Resolver()
+        self._ipv6_wildcards: dict[int, asyncio.Server] = {}  # by port
 
     async def listen(
         self,
@@ -121,8 +123,13 @@ class RealNetwork:
         addresses = await self.names.addresses(host) if host else ["0.0.0.0"] if port == 0 else None  # noqa: S104
         if addresses is not None and port == 0:
             addresses = sorted(addresses, key=lambda address: ":" in address)[:1]
+        own = self._ipv6_wildcards.get(port)
+        for address in addresses or [""]:
+            check_no_overlap(address, port, owns_ipv6_wildcard=own is not None and own.is_serving())
         loop = asyncio.get_running_loop()
         server = await loop.create_server(protocol_factory, addresses, port, backlog=backlog, ssl=tls)
+        if addresses == ["::"]:
+            self._ipv6_wildcards[port] = server
         if receive_buffer != SYSTEM_DEFAULT:
             for bound in server.sockets:  # accepted sockets inherit the option
                 bound.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive_buffer)

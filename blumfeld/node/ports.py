@@ -14,6 +14,7 @@ import socket
 from collections import deque
 
 from blumfeld.env.platform import system
+from blumfeld.env.port_overlap import check_no_overlap
 
 FIRST_PORT = 12_000
 LAST_PORT = 31_999
@@ -43,6 +44,7 @@ def is_free(host: str, port: int) -> bool:
     with socket.socket(family, socket.SOCK_STREAM) as probe:
         system.allow_rebinding(probe)
         try:
+            check_no_overlap(host, port)
             probe.bind((host, port))
         except OSError:
             return False

@@ -27,6 +27,8 @@ HAS_DRIVES: Final[bool] = False
 """Whether a path can start with a drive letter."""
 CAN_FORK: Final[bool] = sys.platform == "linux" and hasattr(os, "fork")
 """Whether a forked child can run a broker. macOS has `fork`, but its system libraries are unsafe in the child."""
+ALLOWS_OVERLAPPING_BINDS: Final[bool] = sys.platform != "linux"
+"""Whether one socket can bind a specific address while another listens on the wildcard address with the same port."""
 _UNSUPPORTED: Final = frozenset({errno.EINVAL, errno.ENOSYS, errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY})
 _TARGET_FILE_LIMIT: Final = 1 << 20
 _MACOS_FILE_LIMIT: Final = 10_240

@@ -42,6 +42,7 @@ T = TypeVar("T")
 
 HAS_DRIVES: Final[bool] = True
 CAN_FORK: Final[bool] = False
+ALLOWS_OVERLAPPING_BINDS: Final[bool] = True
 _JOB_EXTENDED_LIMITS, _KILL_ON_JOB_CLOSE = 9, 0x2000
 _MAX_SELECTED: Final = 500
 """The number of sockets per call of `select`, which accepts at most 512."""

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 from blumfeld.config.kafka_config import Layer
 from blumfeld.config.values import HIDDEN, ConfigError
 from blumfeld.config.variables import JAVA_OPTIONS
+from blumfeld.env.key_files import file_url_path
 from blumfeld.launch.container.mounted import bitnami_file, copied_path
 from blumfeld.launch.text_files import read_text_file
 
@@ -43,7 +44,7 @@ def system_properties(environment: Mapping[str, str]) -> dict[str, str]:
 def jaas_file(environment: Mapping[str, str]) -> str | None:
     """Return the path of the JAAS file that the Java options name, if any."""
     named = system_properties(environment).get(JAAS_FILE, "").removeprefix("=")
-    return copied_path(named.removeprefix("file://").removeprefix("file:"), environment) or None
+    return copied_path(file_url_path(named) or named, environment) or None
 
 
 def jaas_sections(path: str, section: str, environment: Mapping[str, str]) -> dict[str, str]:

@@ -12,6 +12,7 @@ from blumfeld.config.properties import parse_properties
 from blumfeld.config.restrictions import POLICIES
 from blumfeld.config.values import ConfigError, split_list
 from blumfeld.config.variables import ALLOW_PLAINTEXT, environment_properties
+from blumfeld.env.key_files import file_url_path
 from blumfeld.launch.container.java_options import system_properties
 from blumfeld.launch.container.mounted import bitnami_mount
 from blumfeld.launch.text_files import read_text_file
@@ -66,7 +67,8 @@ def check_variables(config: Config, environment: Mapping[str, str]) -> None:
     limits = _TLS_LIMITS | (_CERTIFICATE_LIMITS if verifying else {})
     defined = system_properties(environment)
     _check_limits(limits, defined, "Java options")
-    path = defined.get("java.security.properties", "").removeprefix("=").removeprefix("file:")
+    named = defined.get("java.security.properties", "").removeprefix("=")
+    path = file_url_path(named) or named
     if os.path.exists(path):
         _check_limits(limits, parse_properties(read_text_file(path).encode(), path), path)
     store = defined.get("javax.net.ssl.trustStore")

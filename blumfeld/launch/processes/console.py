@@ -9,6 +9,7 @@ from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.env.platform import system
+from blumfeld.env.port_overlap import check_no_overlap
 from blumfeld.launch.processes.http_server import ServerProcess, parse_address
 from blumfeld.launch.processes.registry_environment import with_registry
 from blumfeld.node.errors import StartError, explain_bind_error
@@ -42,6 +43,7 @@ def open_socket(host: str, port: int | None, *, name: str = "console", default_p
         opened = socket.socket(family, socket.SOCK_STREAM)
         system.allow_rebinding(opened)
         try:
+            check_no_overlap(host, candidate)
             opened.bind((host, candidate))
             opened.listen(64)
         except OSError as error:

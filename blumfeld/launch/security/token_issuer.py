@@ -22,6 +22,7 @@ from urllib.parse import parse_qs
 
 from blumfeld.env.clock import real_time
 from blumfeld.env.platform import system
+from blumfeld.env.port_overlap import check_no_overlap
 from blumfeld.node.errors import StartError
 from blumfeld.security.sasl.jaas import format_login_module
 
@@ -105,7 +106,7 @@ class Issuer:
         }
         security.mechanisms.append("OAUTHBEARER")
         security.nodes |= {
-            "sasl.oauthbearer.jwks.endpoint.url": f"file://{security.path(PUBLIC_FILE)}",
+            "sasl.oauthbearer.jwks.endpoint.url": f"file://{security.path(PUBLIC_FILE).replace('%', '%25')}",
             "sasl.oauthbearer.expected.audience": AUDIENCE,
             "sasl.oauthbearer.expected.issuer": ISSUER,
         }
@@ -173,6 +174,7 @@ class _Server(ThreadingHTTPServer):
     def __init__(self, key: str, secret: str, public: str, port: int) -> None:
         self.key, self.secret, self.public = key, secret, public
         try:
+            check_no_overlap(_HOSTS[0], port)
             super().__init__((_HOSTS[0], port), _Handler)
         except OSError:  # the saved port is in use
             super().__init__((_HOSTS[0], 0), _Handler)

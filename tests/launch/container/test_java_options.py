@@ -9,6 +9,8 @@ import pytest
 from blumfeld.cluster.metadata.security import SecurityImage
 from blumfeld.config.values import ConfigError
 from blumfeld.env.environment import Env
+from blumfeld.env.platform import system
+from blumfeld.launch.container.java_options import jaas_file
 from blumfeld.launch.settings.planning import StartOptions
 from blumfeld.launch.settings.resolution import resolve
 from blumfeld.security.sasl.mechanisms import serve_mechanisms
@@ -48,3 +50,9 @@ def test_missing_or_invalid_jaas_file_is_named_in_the_error(tmp_path: Path, text
     with pytest.raises(ConfigError, match=says) as error:
         served(path, "OUTER")
     assert str(path) in str(error.value)
+
+
+def test_jaas_file_url_can_start_with_a_drive_letter_on_windows(monkeypatch):
+    monkeypatch.setattr(system, "HAS_DRIVES", True)
+    environment = {"KAFKA_OPTS": "-Djava.security.auth.login.config=file:///C:/My%20Kafka/jaas.conf"}
+    assert jaas_file(environment) == "C:/My Kafka/jaas.conf"
