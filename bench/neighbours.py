@@ -1,7 +1,7 @@
 """Measures how noisy neighbours affect a well-behaved producer's latency, compared with Apache Kafka.
 
-The producer sends one record every 5 ms without waiting for earlier acknowledgements. Each neighbour (`company.py`)
-runs in its own process. All brokers have the same topics and alternate on each neighbour.
+The producer sends one record every 5 ms without waiting for earlier acknowledgements. Each neighbour
+(`neighbour_workloads.py`) runs in its own process. All brokers have the same topics and alternate on each neighbour.
 
 Linux divides CPU time among sessions first. By default the producer shares a session with its neighbours, so it waits
 longer for a CPU than for any broker. `--apart` approximates separate machines: each process gets its own session, and
@@ -25,7 +25,7 @@ from tempfile import TemporaryDirectory
 
 from confluent_kafka import Producer
 
-from bench import company, load
+from bench import load, neighbour_workloads
 from bench.figures import Figures, Goal, Value, at_most, ratio_at_most
 from bench.first_ack import seconds_to_first_ack
 from bench.machine import Machine
@@ -109,15 +109,17 @@ def measure(
 def fill(servers: str, scale: float) -> None:
     """Create the topics and records that the neighbours request."""
     load.create_topic(servers, GOOD, 1)
-    load.create_topic(servers, company.REPLAYED, company.REPLAYED_PARTITIONS)
-    records = max(int(REPLAYED_MIB * 1024 * scale), company.REPLAYED_PARTITIONS)
-    load.produce(servers, company.REPLAYED, company.REPLAYED_PARTITIONS, 1024, records)
-    load.create_topic(servers, company.COMPRESSED, 1)
+    load.create_topic(servers, neighbour_workloads.REPLAYED, neighbour_workloads.REPLAYED_PARTITIONS)
+    records = max(int(REPLAYED_MIB * 1024 * scale), neighbour_workloads.REPLAYED_PARTITIONS)
+    load.produce(servers, neighbour_workloads.REPLAYED, neighbour_workloads.REPLAYED_PARTITIONS, 1024, records)
+    load.create_topic(servers, neighbour_workloads.COMPRESSED, 1)
     producer = Producer(
         {"bootstrap.servers": servers, "compression.type": "gzip", "batch.size": 1_000_000, "linger.ms": 50}
     )
-    for n in range(max(int(company.COMPRESSED_RECORDS * scale), 1)):
-        producer.produce(company.COMPRESSED, b"%0100d" % n, timestamp=company.FIRST_TIMESTAMP + n)
+    for n in range(max(int(neighbour_workloads.COMPRESSED_RECORDS * scale), 1)):
+        producer.produce(
+            neighbour_workloads.COMPRESSED, b"%0100d" % n, timestamp=neighbour_workloads.FIRST_TIMESTAMP + n
+        )
         if n % 10_000 == 0:
             producer.flush()
     assert producer.flush(TIMEOUT_S) == 0
@@ -156,7 +158,7 @@ def neighbour(name: str | None, servers: str, scale: float, *, apart: bool) -> I
     if name is None:
         yield None
         return
-    command = [sys.executable, "-m", "bench.company", name, servers, str(scale)]
+    command = [sys.executable, "-m", "bench.neighbour_workloads", name, servers, str(scale)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, start_new_session=apart) as process:
         assert process.stdout is not None
         try:

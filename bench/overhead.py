@@ -18,7 +18,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
-from bench import company, load
+from bench import load, neighbour_workloads
 from bench.peers.ours import BlumfeldPeer
 from bench.raw import Raw
 from blumfeld.protocol.frame import encode_request
@@ -80,10 +80,10 @@ def fetch(count: int) -> Exchange:
 
 def heartbeat(servers: str, count: int) -> Exchange:
     """Join a classic group, and return a Heartbeat exchange at the combined rate of 1,000 members."""
-    with Raw(servers, company.TIMEOUT_S) as connection:
-        connection.ask(FindCoordinatorRequest(key=company.GROUP), 2)
-        (member_id,) = company.next_generation([connection], [""])
-    request = HeartbeatRequest(group_id=company.GROUP, generation_id=1, member_id=member_id)
+    with Raw(servers, neighbour_workloads.TIMEOUT_S) as connection:
+        connection.ask(FindCoordinatorRequest(key=neighbour_workloads.GROUP), 2)
+        (member_id,) = neighbour_workloads.next_generation([connection], [""])
+    request = HeartbeatRequest(group_id=neighbour_workloads.GROUP, generation_id=1, member_id=member_id)
     return Exchange("heartbeat every 3 ms", request, 3, count, pause_s=0.003)
 
 

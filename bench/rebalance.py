@@ -29,7 +29,7 @@ from typing import Any
 from aiokafka import AIOKafkaConsumer, ConsumerRebalanceListener
 from confluent_kafka import Consumer
 
-from bench import company, load
+from bench import load, neighbour_workloads
 from bench.figures import Figures, Goal, Value, at_most
 from bench.machine import Machine
 from bench.options import add_common
@@ -207,8 +207,10 @@ def idle(servers: str, pid: int, members: int, rounds: int) -> list[Value]:
         consumer = _cpu_of(connections, beats, 0, pid, CONSUMER_INTERVAL_S, rounds)
         for beat in beats:
             beat.member_epoch = -1
-        company.send_all(connections, [*beats], 0)
-        ids = company.next_generation(connections, company.next_generation(connections, [""] * members))
+        neighbour_workloads.send_all(connections, [*beats], 0)
+        ids = neighbour_workloads.next_generation(
+            connections, neighbour_workloads.next_generation(connections, [""] * members)
+        )
         classic = _cpu_of(connections, _classic_beats(connections[0], ids), 3, pid, CLASSIC_INTERVAL_S, rounds)
     finally:
         for connection in connections:
@@ -237,8 +239,8 @@ def _consumer_beats(connections: list[Raw]) -> list[ConsumerGroupHeartbeatReques
     connections[0].ask(FindCoordinatorRequest(key="idle"), 2)  # Creates the offsets topic.
     while not _is_stable(connections[0]):
         assert time.monotonic() < deadline, "the group of idle members did not become stable"
-        for beat, response in zip(beats, company.send_all(connections, [*beats], 0), strict=True):
-            if response.error_code not in company.COORDINATOR_NOT_READY:
+        for beat, response in zip(beats, neighbour_workloads.send_all(connections, [*beats], 0), strict=True):
+            if response.error_code not in neighbour_workloads.COORDINATOR_NOT_READY:
                 _apply_response(beat, response)
     return beats
 
@@ -266,11 +268,13 @@ def _apply_response(beat: Request, response: Any) -> None:
 def _classic_beats(connection: Raw, ids: list[str]) -> list[HeartbeatRequest]:
     generation = 1
     while True:
-        beat = HeartbeatRequest(group_id=company.GROUP, generation_id=generation, member_id=ids[0])
+        beat = HeartbeatRequest(group_id=neighbour_workloads.GROUP, generation_id=generation, member_id=ids[0])
         if connection.ask(beat, 3).error_code != ErrorCode.ILLEGAL_GENERATION:
             break
         generation += 1
-    return [HeartbeatRequest(group_id=company.GROUP, generation_id=generation, member_id=each) for each in ids]
+    return [
+        HeartbeatRequest(group_id=neighbour_workloads.GROUP, generation_id=generation, member_id=each) for each in ids
+    ]
 
 
 def _cpu_of(connections: list[Raw], beats: list[Any], version: int, pid: int, interval_s: float, rounds: int) -> float:

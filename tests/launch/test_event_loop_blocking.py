@@ -13,7 +13,7 @@ from urllib.request import urlopen
 
 import pytest
 
-from bench.company import GROUP, next_generation
+from bench.neighbour_workloads import GROUP, next_generation
 from blumfeld.launch.cluster_control.client import Control
 from blumfeld.node.server import Node
 from blumfeld.protocol.batch import set_offset_and_epoch

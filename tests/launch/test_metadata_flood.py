@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from bench.company import ALL_TOPICS
+from bench.neighbour_workloads import ALL_TOPICS
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.concurrency.scheduler import LATENESS_MS
 from blumfeld.config.kafka_config import load

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from tests.sim.transactions.plants import Patcher
+from tests.sim.transactions.planted_bugs import Patcher
 from tests.sim.workers import workers
 
 SEEDS_PER_TASK = 50

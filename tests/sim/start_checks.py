@@ -15,7 +15,7 @@ from random import Random
 
 from blumfeld.cluster.raft.core.options import RaftOptions
 from blumfeld.cluster.raft.core.voters import NO_VOTERS
-from blumfeld.cluster.raft.io.healing import discard_damaged_log
+from blumfeld.cluster.raft.io.damaged_log import discard_damaged_log
 from blumfeld.cluster.raft.io.recovery import InconsistentLogError
 from blumfeld.cluster.raft.io.storage import RaftStorage
 from blumfeld.cluster.raft.quorum_state import CorruptQuorumStateError

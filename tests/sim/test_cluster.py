@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from tests.sim.cluster.__main__ import find_plant, run_seeds
-from tests.sim.cluster.plants import (
+from tests.sim.cluster.planted_bugs import (
     Patcher,
     act_on_stale_metadata,
     count_only_the_committed_isr,

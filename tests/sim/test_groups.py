@@ -7,9 +7,9 @@ from collections.abc import Callable
 import pytest
 
 from tests.sim.groups.__main__ import find_plant, run_seeds
-from tests.sim.groups.plants import PLANTS
+from tests.sim.groups.planted_bugs import PLANTS
 from tests.sim.groups.world import EVENTS, FAULTS, World
-from tests.sim.transactions.plants import Patcher
+from tests.sim.transactions.planted_bugs import Patcher
 
 SEEDS = 80
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from tests.sim.raft.__main__ import SIMULATION, find_plant, run_seeds
-from tests.sim.raft.plants import PLANTS, Patcher, forget_the_fsync
+from tests.sim.raft.planted_bugs import PLANTS, Patcher, forget_the_fsync
 from tests.sim.raft.world import EVENTS, FAULTS, STEPS, World
 
 SEEDS = 80

@@ -7,9 +7,9 @@ from collections.abc import Callable
 import pytest
 
 from tests.sim.shares.__main__ import find_plant, run_seeds
-from tests.sim.shares.plants import PLANTS
+from tests.sim.shares.planted_bugs import PLANTS
 from tests.sim.shares.world import EVENTS, FAULTS, World
-from tests.sim.transactions.plants import Patcher
+from tests.sim.transactions.planted_bugs import Patcher
 
 SEEDS = 60
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.sim.storage.__main__ import REQUIRED_EVENTS, run_seeds
-from tests.sim.storage.plants import PLANTS, find
+from tests.sim.storage.planted_bugs import PLANTS, find
 
 _SEEDS = 60
 _CHUNK = 30

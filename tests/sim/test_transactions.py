@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from tests.sim.transactions.__main__ import find_plant, run_seeds
-from tests.sim.transactions.plants import PLANTS, Patcher
+from tests.sim.transactions.planted_bugs import PLANTS, Patcher
 from tests.sim.transactions.world import EVENTS, FAULTS, World
 
 SEEDS = 100

@@ -8,7 +8,7 @@ from collections.abc import Callable
 import pytest
 
 from tests.sim.universe.faults import FAULTS
-from tests.sim.universe.plants import PLANTS, Patcher
+from tests.sim.universe.planted_bugs import PLANTS, Patcher
 from tests.sim.universe.runner import find, run_seed, run_seeds
 
 SEEDS = 12

@@ -48,8 +48,8 @@ ALLOWED = {
     "storage/segment/txn_index.py": dict.fromkeys(("append", "truncate", "reset"), Cause.NO_RECORDS),
     "cluster/raft/io/backups.py": {"back_up": Cause.UNFINISHED_WRITE, "clear": Cause.SAVED},
     "cluster/raft/io/checkpoint.py": {"write": Cause.UNFINISHED_WRITE, "scan_snapshots": Cause.UNFINISHED_WRITE},
-    "cluster/raft/io/healing.py": {"_remove_outdated_backups": Cause.EXPIRED},
-    "cluster/raft/io/marks.py": {"overwrite": Cause.NO_RECORDS},
+    "cluster/raft/io/damaged_log.py": {"_remove_outdated_backups": Cause.EXPIRED},
+    "cluster/raft/io/marker_files.py": {"overwrite": Cause.NO_RECORDS},
     "cluster/raft/io/storage.py": {
         "_load_vote_floor": Cause.NO_RECORDS,
         "_drop_log": Cause.SNAPSHOT,

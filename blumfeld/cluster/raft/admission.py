@@ -2,7 +2,7 @@
 
 | Finding | Result |
 |---|---|
-| The log is damaged, and there are other voters | The log is backed up and fetched again (`io/healing.py`). |
+| The log is damaged, and there are other voters | The log is backed up and fetched again (`io/damaged_log.py`). |
 | The log is damaged, and this is the only voter | The start fails. |
 | At startup, the log has diverged from that of most voters (`history.py`) | The log is backed up and fetched again. |
 | After startup, the committed log turns out to have diverged from a leader's | The replica stops. |
@@ -21,7 +21,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, TypeAlias
 
 from blumfeld.cluster.raft.history import HistoryChecker, Verdict
-from blumfeld.cluster.raft.io import marks
+from blumfeld.cluster.raft.io import marker_files
 from blumfeld.cluster.raft.io.integrity import DamagedLogError
 from blumfeld.cluster.raft.io.recovery import InconsistentLogError
 from blumfeld.cluster.raft.quorum_state import CorruptQuorumStateError
@@ -149,12 +149,12 @@ class Admission:
 
     def _open_or_heal(self) -> _Opened:
         directory = self._storage.directory
-        if self._env.disk.exists(paths.join(directory, marks.SUPERSEDED)):
+        if self._env.disk.exists(paths.join(directory, marker_files.SUPERSEDED)):
             raise HistoryConflictError(_SUPERSEDED.format(directory=directory))
         try:
             return self._storage.open(self._static_voters)
         except _DAMAGE as error:
-            from blumfeld.cluster.raft.io.healing import discard_damaged_log
+            from blumfeld.cluster.raft.io.damaged_log import discard_damaged_log
 
             self._storage.abandon()
             is_discarded = discard_damaged_log(
@@ -179,7 +179,7 @@ class Admission:
         leader while the rebuilt quorum is down.
         """
         directory = self._storage.directory
-        self._env.disk.write_file_atomically(paths.join(directory, marks.SUPERSEDED), b"")
+        self._env.disk.write_file_atomically(paths.join(directory, marker_files.SUPERSEDED), b"")
         return HistoryConflictError(_SUPERSEDED.format(directory=directory))
 
     def _start_over(self, verdict: Verdict) -> _Opened:

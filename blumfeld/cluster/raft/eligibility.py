@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.cluster.raft.io.marks import START, in_log_order
+from blumfeld.cluster.raft.io.marker_files import START, in_log_order
 
 if TYPE_CHECKING:
     from blumfeld.cluster.raft.listener import OffsetAndEpoch

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING
 
 from blumfeld.cluster.raft.core.messages import FetchRequest, FetchResponse
 from blumfeld.cluster.raft.core.voters import Endpoint, ReplicaKey
-from blumfeld.cluster.raft.io.marks import START
+from blumfeld.cluster.raft.io.marker_files import START
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.errors import ProtocolError

@@ -19,7 +19,7 @@ from blumfeld.cluster.raft import quorum_state
 from blumfeld.cluster.raft.core.options import RaftOptions
 from blumfeld.cluster.raft.core.voters import NO_VOTERS
 from blumfeld.cluster.raft.history import rebuild_epoch
-from blumfeld.cluster.raft.io import backups, checkpoint, marks
+from blumfeld.cluster.raft.io import backups, checkpoint, marker_files
 from blumfeld.cluster.raft.io.salvage import Salvaged, salvage
 from blumfeld.cluster.raft.io.storage import RaftStorage
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
@@ -57,7 +57,7 @@ class StoredMetadata(NamedTuple):
 
         The newest copy is best. Among equally new copies, an undamaged one is preferred.
         """
-        return (*marks.in_log_order(self.found.end), not self.found.losses)
+        return (*marker_files.in_log_order(self.found.end), not self.found.losses)
 
 
 def read_metadata(node: StoppedNode) -> StoredMetadata:
@@ -69,8 +69,8 @@ def read_metadata(node: StoppedNode) -> StoredMetadata:
     """
     disk, directory = node.env.disk, node.metadata_directory
     copies = [StoredMetadata(directory, salvage(disk, directory))]
-    floor = marks.read(disk, directory, marks.VOTE_FLOOR)
-    if floor is not None and marks.in_log_order(copies[0].found.end) < marks.in_log_order(floor):
+    floor = marker_files.read(disk, directory, marker_files.VOTE_FLOOR)
+    if floor is not None and marker_files.in_log_order(copies[0].found.end) < marker_files.in_log_order(floor):
         damaged = (path for path in backups.list_backups(disk, directory) if path.endswith(backups.DAMAGED))
         copies += (StoredMetadata(path, salvage(disk, path)) for path in damaged)
     return max(copies, key=lambda copy: copy.rank)
@@ -151,7 +151,12 @@ def write_metadata(node: StoppedNode, position: OffsetAndEpoch, image: MetadataI
     name = checkpoint.file_name(position) + checkpoint.FETCHED
     checkpoint.write(disk, directory, position, contents, now_ms=now_ms, name=name)
     for other in disk.list(directory):
-        is_outdated = other in (quorum_state.FILE_NAME, marks.VOTE_FLOOR, marks.SUPERSEDED, PARTITION_METADATA)
+        is_outdated = other in (
+            quorum_state.FILE_NAME,
+            marker_files.VOTE_FLOOR,
+            marker_files.SUPERSEDED,
+            PARTITION_METADATA,
+        )
         if is_outdated or (checkpoint.SUFFIX in other and other != name):
             disk.remove(f"{directory}/{other}")
     disk.sync_directory(directory)

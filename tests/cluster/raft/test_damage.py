@@ -9,11 +9,11 @@ import pytest
 
 from blumfeld.cluster.raft.core.messages import BatchInfo
 from blumfeld.cluster.raft.core.options import RaftOptions
-from blumfeld.cluster.raft.io import backups, integrity, marks
+from blumfeld.cluster.raft.io import backups, integrity, marker_files
 from blumfeld.cluster.raft.io.batches import data_batch
 from blumfeld.cluster.raft.io.checkpoint import SnapshotContents
+from blumfeld.cluster.raft.io.damaged_log import MAX_DAMAGED_BACKUPS, discard_damaged_log
 from blumfeld.cluster.raft.io.files import segment_files, snapshot_files
-from blumfeld.cluster.raft.io.healing import MAX_DAMAGED_BACKUPS, discard_damaged_log
 from blumfeld.cluster.raft.io.integrity import DamagedLogError
 from blumfeld.cluster.raft.io.salvage import salvage
 from blumfeld.cluster.raft.io.storage import RaftStorage
@@ -107,7 +107,7 @@ async def test_an_interrupted_write_is_truncated(is_from_earlier_release: bool) 
     node = await sole_voter()
     await node.kill()
     if is_from_earlier_release:
-        node.disk.remove(f"{DIRECTORY}/{marks.FLUSHED}")
+        node.disk.remove(f"{DIRECTORY}/{marker_files.FLUSHED}")
     node.disk.open(SEGMENT).append(node.disk.read_file(SEGMENT)[:70])
     await node.start()
     assert node.recorder.records == RECORDS
@@ -118,7 +118,7 @@ async def test_an_interrupted_write_is_truncated(is_from_earlier_release: bool) 
 async def test_damage_is_recognised_in_a_log_from_an_earlier_release(bit: int) -> None:
     node = await sole_voter()
     await node.kill()
-    node.disk.remove(f"{DIRECTORY}/{marks.FLUSHED}")
+    node.disk.remove(f"{DIRECTORY}/{marker_files.FLUSHED}")
     flip(node.disk, SEGMENT, bit)
     with pytest.raises(DamagedLogError):
         await node.start()
@@ -136,7 +136,7 @@ def test_power_loss_in_a_log_from_an_earlier_release_is_not_corruption(size: int
             if offset == 3:
                 storage.flush()
         disk.crash()
-        disk.remove(f"{DIRECTORY}/{marks.FLUSHED}")
+        disk.remove(f"{DIRECTORY}/{marker_files.FLUSHED}")
         assert integrity.verify(disk, DIRECTORY).start_offset == 0
 
 
@@ -148,7 +148,7 @@ def test_a_sector_of_zeros_among_older_writes_of_an_earlier_release_is_damage() 
         batch = BatchInfo(offset, offset, 1)
         storage.append(data_batch(batch, [b"x" * 300], timestamp_ms=offset * 2_000), batch)
     storage.close()
-    disk.remove(f"{DIRECTORY}/{marks.FLUSHED}")
+    disk.remove(f"{DIRECTORY}/{marker_files.FLUSHED}")
     disk.open(SEGMENT).write_at(512, bytes(512))
     with pytest.raises(DamagedLogError):
         integrity.verify(disk, DIRECTORY)
@@ -159,7 +159,7 @@ async def test_repeated_damage_leaves_few_backups_and_keeps_the_newest_metadata(
     await node.kill()
     env = replace(Env.real(), disk=node.disk)
     for _ in range(MAX_DAMAGED_BACKUPS + 3):  # all but the first back up an empty log
-        marks.overwrite(node.disk, DIRECTORY, marks.VOTE_FLOOR, marks.START, sync=True)
+        marker_files.overwrite(node.disk, DIRECTORY, marker_files.VOTE_FLOOR, marker_files.START, sync=True)
         assert discard_damaged_log(
             env, DIRECTORY, DamagedLogError(), node_id=1, static_voters=voters_of(1, 2), has_other_servers=True
         )

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import sys
 
-from tests.sim.cluster.plants import PLANTS
+from tests.sim.cluster.planted_bugs import PLANTS
 from tests.sim.cluster.world import EVENTS, FAULTS, STEPS, World
 from tests.sim.seeds import Simulation
 

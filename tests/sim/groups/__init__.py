@@ -4,5 +4,5 @@ coordinator.py  the partition leader and its log
 clients.py      consumers of the consumer and classic protocols
 streams.py      Kafka Streams threads
 world.py        time, the network, topics, faults and invariants
-plants.py       planted bugs that the simulation must detect
+planted_bugs.py planted bugs that the simulation must detect
 """

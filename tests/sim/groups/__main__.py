@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import sys
 
-from tests.sim.groups.plants import PLANTS
+from tests.sim.groups.planted_bugs import PLANTS
 from tests.sim.groups.world import EVENTS, FAULTS, World
 from tests.sim.seeds import Simulation
 

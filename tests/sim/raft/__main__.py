@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import sys
 
-from tests.sim.raft.plants import PLANTS
+from tests.sim.raft.planted_bugs import PLANTS
 from tests.sim.raft.world import EVENTS, FAULTS, STEPS, World
 from tests.sim.seeds import Simulation
 

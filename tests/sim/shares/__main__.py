@@ -10,7 +10,7 @@ from __future__ import annotations
 import sys
 
 from tests.sim.seeds import Simulation
-from tests.sim.shares.plants import PLANTS
+from tests.sim.shares.planted_bugs import PLANTS
 from tests.sim.shares.world import EVENTS, FAULTS, World
 
 

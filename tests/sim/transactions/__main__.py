@@ -10,7 +10,7 @@ from __future__ import annotations
 import sys
 
 from tests.sim.seeds import Simulation
-from tests.sim.transactions.plants import PLANTS
+from tests.sim.transactions.planted_bugs import PLANTS
 from tests.sim.transactions.world import EVENTS, FAULTS, World
 
 

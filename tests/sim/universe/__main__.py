@@ -12,7 +12,7 @@ import sys
 from collections import Counter
 from heapq import nlargest
 
-from tests.sim.universe.plants import PLANTS
+from tests.sim.universe.planted_bugs import PLANTS
 from tests.sim.universe.runner import SeedResult, find, run_seeds
 
 REPORTED_SEEDS = 10

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.sim.universe.plants import Patcher
+from tests.sim.universe.planted_bugs import Patcher
 from tests.sim.universe.world import World
 from tests.sim.workers import workers
 

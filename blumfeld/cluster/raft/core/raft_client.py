@@ -54,7 +54,7 @@ from blumfeld.cluster.raft.core.roles import (
 )
 from blumfeld.cluster.raft.core.voters import Endpoint, ReplicaKey, Voter
 from blumfeld.cluster.raft.eligibility import Eligibility
-from blumfeld.cluster.raft.io.marks import START
+from blumfeld.cluster.raft.io.marker_files import START
 from blumfeld.cluster.raft.listener import LeaderAndEpoch, OffsetAndEpoch
 from blumfeld.cluster.raft.quorum_state import ElectionState
 from blumfeld.protocol.errors import ErrorCode

@@ -2,8 +2,8 @@
 
 A backup is the directory `__cluster_metadata-0/backups/<UTC time>-<reason>`. It is inside the metadata directory
 because Apache Kafka rejects unknown directories in a log directory. The metadata log's stray logs are in `backups/`
-too. They expire, and so does a backup made before a truncation at startup. `healing.py` limits the backups of damaged
-logs. All other backups stay until an operator removes them.
+too. They expire, and so does a backup made before a truncation at startup. `damaged_log.py` limits the backups of
+damaged logs. All other backups stay until an operator removes them.
 
 Invariant: no file is removed before its copy is durable.
 """
@@ -13,7 +13,7 @@ from __future__ import annotations
 from itertools import count
 from typing import TYPE_CHECKING
 
-from blumfeld.cluster.raft.io import marks
+from blumfeld.cluster.raft.io import marker_files
 from blumfeld.env import paths
 from blumfeld.env.disk import make_durable_directories
 from blumfeld.env.times import compact_utc
@@ -63,11 +63,11 @@ def clear(disk: Disk, directory: str, keep: Collection[str] = ()) -> None:
     """Delete the metadata log and snapshots in a directory, except for the files named in `keep`.
 
     An empty segment is left behind, so that the node does not format a new quorum. The marker files `flushed-offset`
-    and `superseded` (see `marks.py`) are removed last, in case a crash interrupts the deletion. The restarted node then
-    does not mistake the remaining files for a complete log.
+    and `superseded` (see `marker_files.py`) are removed last, in case a crash interrupts the deletion. The restarted
+    node then does not mistake the remaining files for a complete log.
     """
     first = f"{0:020d}{LOG_SUFFIX}"
-    last = (marks.FLUSHED, marks.SUPERSEDED)
+    last = (marker_files.FLUSHED, marker_files.SUPERSEDED)
     segment = disk.open(paths.join(directory, first), create=True)
     try:
         segment.truncate(0)

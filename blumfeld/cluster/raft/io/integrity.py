@@ -14,7 +14,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.cluster.raft.core.log_outline import BOOTSTRAP_SNAPSHOT
-from blumfeld.cluster.raft.io import checkpoint, marks
+from blumfeld.cluster.raft.io import checkpoint, marker_files
 from blumfeld.cluster.raft.io.files import segment_files, snapshot_files
 from blumfeld.cluster.raft.io.recovery import InconsistentLogError
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
@@ -55,8 +55,8 @@ def verify(disk: Disk, directory: str) -> Verified:
         checkpoint.Checkpoint(disk, snapshots[latest], latest).verify()
     if checkpoint.find_fetched_snapshot(disk, directory) is not None:
         return Verified(0)  # the snapshot replaces the log
-    flushed = marks.read(disk, directory, marks.FLUSHED)
-    walk = _Walk(disk, flushed or marks.START)
+    flushed = marker_files.read(disk, directory, marker_files.FLUSHED)
+    walk = _Walk(disk, flushed or marker_files.START)
     durable = max(walk.flushed.offset, latest.offset)
     start_offset = 0
     segments = segment_files(disk, directory)

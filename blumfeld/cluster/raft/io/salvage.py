@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from blumfeld.cluster.raft.core.voters import NO_VOTERS
-from blumfeld.cluster.raft.io import marks
+from blumfeld.cluster.raft.io import marker_files
 from blumfeld.cluster.raft.io.batches import voters_in
 from blumfeld.cluster.raft.io.files import segment_files, snapshot_files
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
@@ -36,7 +36,7 @@ class Salvaged:
     batches: list[RecordBatch] = field(default_factory=list)
     """The batches of a snapshot, followed by those of the log after it."""
     voters: VoterSet = NO_VOTERS
-    end: OffsetAndEpoch = marks.START
+    end: OffsetAndEpoch = marker_files.START
     """The end offset and epoch of the log before it was damaged, as far as they are known."""
     repairs: list[str] = field(default_factory=list)
     """Damage that was corrected without loss."""
@@ -55,7 +55,7 @@ def salvage(disk: Disk, directory: str) -> Salvaged:
         return Salvaged()
     snapshots = snapshot_files(disk, directory)
     attempts = []
-    for start in sorted({*snapshots, marks.START}, reverse=True):
+    for start in sorted({*snapshots, marker_files.START}, reverse=True):
         attempts.append(_salvage_from(disk, directory, start, snapshots.get(start)))
         if not attempts[-1].losses and attempts[-1].end.offset >= attempts[0].end.offset:
             return attempts[-1]
@@ -80,7 +80,7 @@ def _salvage_from(disk: Disk, directory: str, start: OffsetAndEpoch, snapshot: s
         offset = max(offset, _read_file(disk, path, base_offset, start.offset, found))
     # The epoch is outside the CRC, so the epoch that was recorded at the last flush is preferred.
     epoch = found.batches[-1].leader_epoch if len(found.batches) > from_snapshot else start.epoch
-    flushed = marks.read(disk, directory, marks.FLUSHED) or marks.START
+    flushed = marker_files.read(disk, directory, marker_files.FLUSHED) or marker_files.START
     found.end = flushed if flushed.offset >= offset else OffsetAndEpoch(offset, max(epoch, flushed.epoch))
     if flushed.offset > offset:
         found.losses.append(f"{directory}: offsets {offset} to {flushed.offset - 1} are missing")

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from blumfeld.cluster.raft import quorum_state
 from blumfeld.cluster.raft.core.log_outline import BOOTSTRAP_SNAPSHOT, LogOutline
 from blumfeld.cluster.raft.core.messages import BatchInfo
-from blumfeld.cluster.raft.io import backups, batches, checkpoint, integrity, marks
+from blumfeld.cluster.raft.io import backups, batches, checkpoint, integrity, marker_files
 from blumfeld.cluster.raft.io.recovery import recover
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.cluster.raft.rpc.elections import TOPIC_ID
@@ -60,7 +60,7 @@ class RaftStorage:
         self.directory = directory
         self.log: Log
         self._strays = strays.ExpiringStrays(env.disk, paths.join(directory, backups.BACKUPS))
-        self.vote_floor = marks.START
+        self.vote_floor = marker_files.START
         """The end of a damaged log that this replica discarded and has not fetched again yet."""
         self._flushed_mark_lock = threading.Lock()
         """The lock that protects the recorded flushed offset during a truncation.
@@ -87,7 +87,7 @@ class RaftStorage:
         log_dir.strays, log_dir.keeps_strays = self._strays, backup is None and not log_dir.disk_is_memory
         fetched = checkpoint.find_fetched_snapshot(disk, directory)
         if fetched is not None:
-            self._lower_flushed_mark(marks.START)
+            self._lower_flushed_mark(marker_files.START)
             self._drop_log()
         snapshots = checkpoint.scan_snapshots(disk, directory)
         latest = max(snapshots, default=BOOTSTRAP_SNAPSHOT)
@@ -145,8 +145,10 @@ class RaftStorage:
             self._advance(recovered.advance_to)
         with Quarantine.of(log, StrayCause.BELOW_START) as quarantine:
             quarantine.take_files([self._path(id_) for id_ in recovered.obsolete])
-        if marks.read(disk, directory, marks.FLUSHED) is None:  # create it before the flush, which syncs the directory
-            marks.overwrite(disk, directory, marks.FLUSHED, marks.START, sync=False)
+        if (
+            marker_files.read(disk, directory, marker_files.FLUSHED) is None
+        ):  # create it before the flush, which syncs the directory
+            marker_files.overwrite(disk, directory, marker_files.FLUSHED, marker_files.START, sync=False)
         self.flush()  # the core treats the whole recovered log as durable
         self._load_vote_floor(recovered.outline.end)
         return recovered.outline, election
@@ -165,12 +167,12 @@ class RaftStorage:
         return path
 
     def _load_vote_floor(self, end: OffsetAndEpoch) -> None:
-        floor = marks.read(self._disk, self.directory, marks.VOTE_FLOOR)
-        self.vote_floor = marks.START
-        if floor is not None and marks.in_log_order(end) < marks.in_log_order(floor):
+        floor = marker_files.read(self._disk, self.directory, marker_files.VOTE_FLOOR)
+        self.vote_floor = marker_files.START
+        if floor is not None and marker_files.in_log_order(end) < marker_files.in_log_order(floor):
             self.vote_floor = floor
         elif floor is not None:
-            self._disk.remove(paths.join(self.directory, marks.VOTE_FLOOR))
+            self._disk.remove(paths.join(self.directory, marker_files.VOTE_FLOOR))
 
     def abandon(self) -> None:
         """Close the log's files without writing to them. This is safe even if `open` failed."""
@@ -248,7 +250,7 @@ class RaftStorage:
         self._disk.rename(self._path(id_) + checkpoint.PARTIAL, self._path(id_) + checkpoint.FETCHED)
         self._disk.sync_directory(self.directory)
         with self._flushed_mark_lock:
-            self._lower_flushed_mark(marks.START)
+            self._lower_flushed_mark(marker_files.START)
             self.log.truncate_and_start_at(id_.offset)
         self._complete_reset(id_)
 
@@ -299,10 +301,10 @@ class RaftStorage:
     def _raise_flushed_mark(self) -> None:
         with self._flushed_mark_lock:
             position = self._position_at(self.log.recovery_point)
-            marks.overwrite(self._disk, self.directory, marks.FLUSHED, position, sync=False)
+            marker_files.overwrite(self._disk, self.directory, marker_files.FLUSHED, position, sync=False)
 
     def _lower_flushed_mark(self, position: OffsetAndEpoch) -> None:
-        marks.overwrite(self._disk, self.directory, marks.FLUSHED, position, sync=True)
+        marker_files.overwrite(self._disk, self.directory, marker_files.FLUSHED, position, sync=True)
 
     def _position_at(self, offset: int) -> OffsetAndEpoch:
         """Return `offset` together with the epoch of the preceding record.
@@ -310,7 +312,7 @@ class RaftStorage:
         Return `START` (offset 0, epoch 0) if that record is no longer in the log, because a snapshot has replaced it.
         """
         epochs = [epoch for epoch, start in tuple(self.log.epochs.entries) if start < offset]
-        return OffsetAndEpoch(offset, epochs[-1]) if epochs else marks.START
+        return OffsetAndEpoch(offset, epochs[-1]) if epochs else marker_files.START
 
     # --- Snapshots ---
 

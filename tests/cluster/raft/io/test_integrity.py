@@ -10,7 +10,7 @@ import pytest
 from blumfeld.cluster.raft.core.messages import BatchInfo
 from blumfeld.cluster.raft.core.options import RaftOptions
 from blumfeld.cluster.raft.core.voters import NO_VOTERS
-from blumfeld.cluster.raft.io import backups, marks
+from blumfeld.cluster.raft.io import backups, marker_files
 from blumfeld.cluster.raft.io.batches import data_batch
 from blumfeld.cluster.raft.io.checkpoint import SnapshotContents
 from blumfeld.cluster.raft.io.files import segment_files
@@ -37,7 +37,7 @@ def with_stale_mark(options: RaftOptions) -> FaultyDisk:
         storage.append(data_batch(batch, [b"x" * 60], timestamp_ms=1), batch)
     storage.flush()
     storage.abandon()
-    marks.overwrite(disk, DIRECTORY, marks.FLUSHED, marks.START, sync=True)
+    marker_files.overwrite(disk, DIRECTORY, marker_files.FLUSHED, marker_files.START, sync=True)
     return disk
 
 

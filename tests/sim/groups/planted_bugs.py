@@ -14,7 +14,7 @@ from blumfeld.coordinator.group.modern.target_assignment import TargetAssignment
 from blumfeld.coordinator.group.streams.group import StreamsGroup
 from blumfeld.coordinator.runtime.decision import NOTHING, Decision
 from blumfeld.protocol.errors import ErrorCode
-from tests.sim.transactions.plants import Patcher
+from tests.sim.transactions.planted_bugs import Patcher
 
 
 def give_partitions_before_they_are_free(patch: Patcher) -> None:

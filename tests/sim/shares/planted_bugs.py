@@ -15,7 +15,7 @@ from blumfeld.coordinator.share.batches import StateBatch
 from blumfeld.coordinator.share.machine import ShareMachine
 
 if TYPE_CHECKING:
-    from tests.sim.transactions.plants import Patcher
+    from tests.sim.transactions.planted_bugs import Patcher
 
 
 def confirm_before_write(patch: Patcher) -> None:

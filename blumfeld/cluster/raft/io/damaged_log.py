@@ -11,7 +11,7 @@ import logging
 from typing import TYPE_CHECKING
 
 from blumfeld.cluster.raft import quorum_state
-from blumfeld.cluster.raft.io import backups, marks
+from blumfeld.cluster.raft.io import backups, marker_files
 from blumfeld.cluster.raft.io.salvage import salvage
 from blumfeld.env import paths
 
@@ -38,15 +38,17 @@ def discard_damaged_log(
     """
     disk = env.disk
     found = salvage(disk, directory)
-    earlier_floor = marks.read(disk, directory, marks.VOTE_FLOOR)
+    earlier_floor = marker_files.read(disk, directory, marker_files.VOTE_FLOOR)
     voters = found.voters.ids or static_voters.ids
     if earlier_floor is None and not (voters - {node_id} if voters else has_other_servers):
         return False
     backup = backups.back_up(env, directory, backups.DAMAGED)
-    floor = max(found.end, earlier_floor or marks.START, key=marks.in_log_order)
-    disk.write_file_atomically(paths.join(directory, marks.VOTE_FLOOR), marks.encode(floor))
+    floor = max(found.end, earlier_floor or marker_files.START, key=marker_files.in_log_order)
+    disk.write_file_atomically(paths.join(directory, marker_files.VOTE_FLOOR), marker_files.encode(floor))
     is_state_damaged = isinstance(error, quorum_state.CorruptQuorumStateError)
-    backups.clear(disk, directory, keep=[marks.VOTE_FLOOR, *(() if is_state_damaged else (quorum_state.FILE_NAME,))])
+    backups.clear(
+        disk, directory, keep=[marker_files.VOTE_FLOOR, *(() if is_state_damaged else (quorum_state.FILE_NAME,))]
+    )
     _remove_outdated_backups(disk, directory, backup)
     _log.warning(
         "The metadata log is damaged: %s. The log was moved to %s and will be fetched again from the other controllers."
@@ -64,6 +66,6 @@ def _remove_outdated_backups(disk: Disk, directory: str, latest: str) -> None:
     """
     earlier = [p for p in backups.list_backups(disk, directory) if p.endswith(backups.DAMAGED) and p != latest]
     if len(earlier) >= MAX_DAMAGED_BACKUPS:
-        earlier.sort(key=lambda path: marks.in_log_order(salvage(disk, path).end), reverse=True)
+        earlier.sort(key=lambda path: marker_files.in_log_order(salvage(disk, path).end), reverse=True)
         for path in earlier[MAX_DAMAGED_BACKUPS - 1 :]:
             disk.remove_tree(path)

@@ -1,7 +1,7 @@
 """Generates the noisy-neighbour workloads, each in its own process and mostly over raw sockets.
 
-`python -m bench.company NAME SERVERS SCALE` prints a line once the workload has started and runs until it is killed. A
-finite workload prints a second line when it is done. `neighbours.py` measures the effect on other clients.
+`python -m bench.neighbour_workloads NAME SERVERS SCALE` prints a line once the workload has started and runs until it
+is killed. A finite workload prints a second line when it is done. `neighbours.py` measures the effect on other clients.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from blumfeld.protocol.schema import Request
 
 REPLAYED, REPLAYED_PARTITIONS = "replayed", 50
 COMPRESSED, COMPRESSED_RECORDS, FIRST_TIMESTAMP = "compressed", 200_000, 1_700_000_000_000
-GROUP = f"company-{os.getpid()}"
+GROUP = f"neighbour-{os.getpid()}"
 """A group ID unique to this process, because killed members stay in their group for another minute."""
 TIMEOUT_S: Final = 120.0
 SESSION_MS: Final = 60_000
