@@ -48,10 +48,15 @@ PREFIX_SIZE: Final = _PREFIX.size
 """The size of the base offset and length fields, which the batch's length field does not count."""
 MAGIC: Final = 2
 
-_MAGIC_AT: Final = 16
+# The byte positions of header fields within a batch.
+LENGTH_AT: Final = 8
+LEADER_EPOCH_AT: Final = 12
+MAGIC_AT: Final = 16
 CRC_AT: Final = 17
 ATTRIBUTES_AT: Final = 21
-_MAX_TIMESTAMP_AT: Final = 35
+CODEC_AT: Final = 22  # the low byte of the attributes
+LAST_OFFSET_DELTA_AT: Final = 23
+MAX_TIMESTAMP_AT: Final = 35
 
 CODEC_MASK: Final = 0x07
 APPEND_TIME_FLAG: Final = 0x08
@@ -260,15 +265,15 @@ def set_max_timestamp(buffer: bytearray | memoryview, timestamp_ms: int, positio
 
 def _set_times(buffer: bytearray | memoryview, attributes: int, timestamp_ms: int, position: int) -> None:
     pack_into(">h", buffer, position + ATTRIBUTES_AT, attributes)
-    pack_into(">q", buffer, position + _MAX_TIMESTAMP_AT, timestamp_ms)
+    pack_into(">q", buffer, position + MAX_TIMESTAMP_AT, timestamp_ms)
     batch = RecordBatch(buffer, position)
     pack_into(">I", buffer, position + CRC_AT, crc32c(batch.view[ATTRIBUTES_AT:]))
 
 
 def _header_error(buffer: Buffer, position: int) -> CorruptBatch:
     available = len(buffer) - position
-    if available > _MAGIC_AT and buffer[position + _MAGIC_AT] != MAGIC:
+    if available > MAGIC_AT and buffer[position + MAGIC_AT] != MAGIC:
         return UnsupportedMagic(
-            f"record format {buffer[position + _MAGIC_AT]} is not supported; expected format {MAGIC}"
+            f"record format {buffer[position + MAGIC_AT]} is not supported; expected format {MAGIC}"
         )
     return CorruptBatch(f"the batch header is truncated: only {available} bytes are present")

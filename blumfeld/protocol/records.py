@@ -24,6 +24,7 @@ from blumfeld.protocol.batch import (
     DELETE_HORIZON_FLAG,
     HEADER,
     HEADER_SIZE,
+    LENGTH_AT,
     MAGIC,
     NO_PRODUCER_ID,
     NO_SEQUENCE,
@@ -44,7 +45,6 @@ _CONTROL_KEY: Final = Struct(">hh")
 _END_MARKER: Final = Struct(">hi")
 _CRC: Final = Struct(">I")
 _LENGTH: Final = Struct(">i")
-_LENGTH_AT: Final = 8
 _ATTRIBUTES: Final = Struct(">h")
 _BELOW_ANY_TIMESTAMP: Final = -(2**64)
 _NULL: Final = 1
@@ -290,7 +290,7 @@ def replace_payload(batch: RecordBatch, codec: int, payload: bytes) -> bytes:
     `payload` must already be compressed with `codec`. The length, attributes and CRC are updated.
     """
     header = bytearray(batch.view[:HEADER_SIZE])
-    _LENGTH.pack_into(header, _LENGTH_AT, HEADER_SIZE - PREFIX_SIZE + len(payload))
+    _LENGTH.pack_into(header, LENGTH_AT, HEADER_SIZE - PREFIX_SIZE + len(payload))
     _ATTRIBUTES.pack_into(header, ATTRIBUTES_AT, batch.attributes & ~CODEC_MASK | codec)
     crc = crc32c(bytes(header[ATTRIBUTES_AT:]) + payload)
     return b"".join((header[:CRC_AT], _CRC.pack(crc), header[ATTRIBUTES_AT:], payload))

@@ -25,7 +25,7 @@ from blumfeld.env.entropy import SeededEntropy
 from blumfeld.env.environment import Env
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.env.tree import Directory
-from blumfeld.protocol.batch import ATTRIBUTES_AT, HEADER_SIZE, PREFIX_SIZE, CorruptBatch
+from blumfeld.protocol.batch import ATTRIBUTES_AT, HEADER_SIZE, MAGIC_AT, PREFIX_SIZE, CorruptBatch
 from blumfeld.protocol.checksum import crc32c
 from blumfeld.storage.directories.checkpoint import decode_properties
 from blumfeld.storage.directories.strays import read_topic_id
@@ -37,7 +37,6 @@ METADATA = "/__cluster_metadata-0/"
 _HAS_BATCHES = re.compile(r"/[0-9-]{20,}\.(log|checkpoint)[^/]*$")
 _MARKED = r"\.deleted$|-delete/"
 _EXEMPT = re.compile(rf"{_MARKED}|\.(cleaned|swap|part)$|/\.unfinished/|-expires-")
-_MAGIC_AT = 16
 
 
 class BatchVanished(AssertionError):
@@ -59,9 +58,9 @@ def files_of(disk, directory=None, path=""):
 def _batches_in(data):
     """Return the batches with a valid CRC at any position of a file."""
     found, at = [], 0
-    while 0 <= (at := data.find(2, at + _MAGIC_AT) - _MAGIC_AT) <= len(data) - HEADER_SIZE:
+    while 0 <= (at := data.find(2, at + MAGIC_AT) - MAGIC_AT) <= len(data) - HEADER_SIZE:
         end = at + PREFIX_SIZE + int.from_bytes(data[at + 8 : at + PREFIX_SIZE], "big")
-        crc = int.from_bytes(data[at + _MAGIC_AT + 1 : at + ATTRIBUTES_AT], "big")
+        crc = int.from_bytes(data[at + MAGIC_AT + 1 : at + ATTRIBUTES_AT], "big")
         if at + HEADER_SIZE <= end <= len(data) and crc32c(data[at + ATTRIBUTES_AT : end]) == crc:
             found.append(data[at:end])
             at = end

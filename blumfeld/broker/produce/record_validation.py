@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 from blumfeld.broker.context import OrderedResponse
 from blumfeld.kernel import IS_COMPILED
-from blumfeld.protocol.batch import CorruptBatch, RecordBatch
+from blumfeld.protocol.batch import CODEC_AT, CorruptBatch, RecordBatch
 from blumfeld.storage.errors import WouldBlock
 from blumfeld.storage.log.record_validator import Budget, ValidatedRecords, must_validate, validate_records
 
@@ -32,7 +32,6 @@ Validated: TypeAlias = dict[int, ValidatedRecords]
 _Pending: TypeAlias = "deque[tuple[int, Records, LogConfig]]"
 
 _SMALL_BATCH_BYTES: Final = 4096 if IS_COMPILED else 1024
-_CODEC_AT: Final = 22
 
 
 def validate_and_append(
@@ -63,9 +62,9 @@ def validate_and_append(
 
 def is_small(records: Records | None) -> bool:
     """Return whether a partition's records are uncompressed and short enough to validate quickly."""
-    if records is None or len(records) <= _CODEC_AT:
+    if records is None or len(records) <= CODEC_AT:
         return True
-    return len(records) <= _SMALL_BATCH_BYTES and not records[_CODEC_AT] & 7
+    return len(records) <= _SMALL_BATCH_BYTES and not records[CODEC_AT] & 7
 
 
 async def _append_later(

@@ -25,6 +25,7 @@ from blumfeld.concurrency.notifying_future import NotifyingFuture
 from blumfeld.concurrency.time_slicing import TimeSlicer
 from blumfeld.coordinator.runtime.deadlines import NEVER
 from blumfeld.coordinator.runtime.decision import Completion, Decision, LogRecord, StateMachine, Ticket
+from blumfeld.protocol.batch import HEADER_SIZE
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.records import Record, build_batch
 
@@ -46,7 +47,6 @@ RESPONSES_PER_SLICE = 16
 """The number of responses to send before checking whether the time slice is used up."""
 
 _RECORD_OVERHEAD_BYTES = 32
-_BATCH_OVERHEAD_BYTES = 61
 
 
 class State(IntEnum):
@@ -392,11 +392,11 @@ def _ticket_of(completion: Completion) -> RequestTicket[Any]:
 
 def _split_into_batches(records: Sequence[LogRecord], max_bytes: int) -> Iterator[Sequence[LogRecord]]:
     """Split records into chunks that each fit in one record batch."""
-    first, size = 0, _BATCH_OVERHEAD_BYTES
+    first, size = 0, HEADER_SIZE
     for index, record in enumerate(records):
         record_size = len(record.key_bytes) + len(record.value_bytes or b"") + _RECORD_OVERHEAD_BYTES
         if size + record_size > max_bytes and index > first:
             yield records[first:index]
-            first, size = index, _BATCH_OVERHEAD_BYTES
+            first, size = index, HEADER_SIZE
         size += record_size
     yield records[first:]

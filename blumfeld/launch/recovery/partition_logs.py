@@ -6,7 +6,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.cluster.raft.io.files import segment_files
-from blumfeld.protocol.batch import BASE_OFFSET, LAST_OFFSET_DELTA, LEADER_EPOCH
+from blumfeld.protocol.batch import BASE_OFFSET, LAST_OFFSET_DELTA, LEADER_EPOCH, LEADER_EPOCH_AT
 from blumfeld.storage.causes import StrayCause
 from blumfeld.storage.directories import checkpoint, strays
 from blumfeld.storage.directories.log_loader import METADATA_TOPIC
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
     from blumfeld.env.disk import Disk
     from blumfeld.env.environment import Env
 
-_EPOCH_AT = 12
 _CHECKPOINTS = (
     checkpoint.RECOVERY_POINTS,
     checkpoint.LOG_START_OFFSETS,
@@ -150,7 +149,7 @@ def reset_leader_epochs(disk: Disk, path: str) -> None:
             with suppress(BadBatch):
                 for position, header, _ in scan(file, 0, file.size):
                     if header[LEADER_EPOCH]:
-                        file.write_at(position + _EPOCH_AT, bytes(4))
+                        file.write_at(position + LEADER_EPOCH_AT, bytes(4))
             file.sync()
         finally:
             file.close()

@@ -15,11 +15,13 @@ from blumfeld.kernel import kernel, let_threads_run
 from blumfeld.protocol.batch import (
     APPEND_TIME_FLAG,
     ATTRIBUTES,
+    ATTRIBUTES_AT,
     BASE_TIMESTAMP,
     CODEC_MASK,
     HEADER,
     HEADER_SIZE,
     MAGIC,
+    MAGIC_AT,
     MAX_TIMESTAMP,
     PREFIX_SIZE,
     RECORD_COUNT,
@@ -41,8 +43,6 @@ if TYPE_CHECKING:
 Origin: TypeAlias = Literal["client", "coordinator", "raft"]
 _MAX_CODEC = 4
 _ALL_BUT_TRANSACTIONAL = ~TRANSACTIONAL_FLAG
-_MAGIC_AT = 16
-_ATTRIBUTES_AT = 21
 _unpack_header = HEADER.unpack_from
 _check_structure = kernel.check_records
 
@@ -80,7 +80,7 @@ def plain_header(view: memoryview, config: LogConfig, now_ms: int) -> HeaderFiel
         and size <= config.segment_bytes
         and earliest <= base_timestamp <= max_timestamp <= latest
         and max_timestamp >= 0
-        and crc32c(view[_ATTRIBUTES_AT:]) == crc
+        and crc32c(view[ATTRIBUTES_AT:]) == crc
     ):
         return header
     return None
@@ -122,7 +122,7 @@ def split(records: Buffer) -> list[RecordBatch]:
         try:
             batch = RecordBatch(records, position)
         except UnsupportedMagic as error:
-            old = len(records) - position > _MAGIC_AT and records[position + _MAGIC_AT] < 2
+            old = len(records) - position > MAGIC_AT and records[position + MAGIC_AT] < 2
             code = ErrorCode.INVALID_RECORD if old else ErrorCode.CORRUPT_MESSAGE
             raise AppendRejected(code, str(error)) from None
         except CorruptBatch as error:

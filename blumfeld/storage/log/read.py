@@ -17,7 +17,7 @@ from contextlib import suppress
 from struct import Struct
 from typing import TYPE_CHECKING, cast
 
-from blumfeld.protocol.batch import HEADER_SIZE, PREFIX_SIZE
+from blumfeld.protocol.batch import HEADER_SIZE, LAST_OFFSET_DELTA_AT, PREFIX_SIZE
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.errors import WouldBlock
 from blumfeld.storage.log import segment_check
@@ -45,7 +45,6 @@ The index must also be in the page cache.
 """
 _base_and_length = Struct(">qi").unpack_from
 _int32 = Struct(">i").unpack_from
-_LAST_OFFSET_DELTA_AT = 23
 _Read = Callable[[int, int], "Buffer | None"]
 
 
@@ -265,7 +264,7 @@ class _SegmentRead:
         if len(data) - first < HEADER_SIZE:
             raise BadBatch(start + first, f"incomplete batch header ({len(data) - first} bytes)")
         base, length = _base_and_length(data, first)
-        last = base + _int32(data, first + _LAST_OFFSET_DELTA_AT)[0]
+        last = base + _int32(data, first + LAST_OFFSET_DELTA_AT)[0]
         position, size = start + first, length + PREFIX_SIZE
         if last >= self.upper or (size > self.max_bytes and not self.at_least_one):
             return ReadResult(next_offset=self.offset)
@@ -337,7 +336,7 @@ class _SegmentRead:
                 if len(data) < HEADER_SIZE:
                     raise BadBatch(start, f"incomplete batch header ({len(data)} bytes)")
             base, length = _base_and_length(data, at)
-            if base + _int32(data, at + _LAST_OFFSET_DELTA_AT)[0] >= offset:
+            if base + _int32(data, at + LAST_OFFSET_DELTA_AT)[0] >= offset:
                 return start, at, data
             if length <= 0:
                 raise BadBatch(start + at, f"invalid batch length {length}")
@@ -397,7 +396,7 @@ class _SegmentRead:
                 if len(data) < HEADER_SIZE:
                     raise BadBatch(at, f"incomplete batch header ({len(data)} bytes)")
             base, length = _base_and_length(data, data_position)
-            last = base + _int32(data, data_position + _LAST_OFFSET_DELTA_AT)[0]
+            last = base + _int32(data, data_position + LAST_OFFSET_DELTA_AT)[0]
             following = at + length + PREFIX_SIZE
             if last >= upper or following > limit or length <= 0:
                 if next_offset < 0 and base > upper and at > position:  # A wrong index entry led beyond the limit.

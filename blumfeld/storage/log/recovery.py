@@ -27,7 +27,14 @@ import logging
 from typing import TYPE_CHECKING
 
 from blumfeld.kernel import kernel
-from blumfeld.protocol.batch import BASE_OFFSET, LAST_OFFSET_DELTA, LEADER_EPOCH, PRODUCER_ID, RecordBatch
+from blumfeld.protocol.batch import (
+    ATTRIBUTES_AT,
+    BASE_OFFSET,
+    LAST_OFFSET_DELTA,
+    LEADER_EPOCH,
+    PRODUCER_ID,
+    RecordBatch,
+)
 from blumfeld.protocol.checksum import crc32c
 from blumfeld.storage.causes import StrayCause
 from blumfeld.storage.directories.checkpoint import (
@@ -69,7 +76,6 @@ _TEMPORARY_SUFFIXES = (DELETED, CLEANED, SWAP, ".tmp")
 _RAFT_SNAPSHOT_DELETED = ".checkpoint.deleted"
 _DAMAGED = ".damaged"
 _OVERLAPPING = ".overlapping"
-_ATTRIBUTES_AT = 21
 _MAX_OFFSET = 2**63 - 1
 REPORT_SECONDS = 5.0
 
@@ -444,7 +450,7 @@ def _recover_segment(
             expected = plain.next_offset
             first, _, epoch, _, crc, _, delta, _, _, producer_id, _, _, _ = header
             last = first + delta
-            if crc32c(data[_ATTRIBUTES_AT:]) != crc:
+            if crc32c(data[ATTRIBUTES_AT:]) != crc:
                 raise BadBatch(position, "the CRC does not match")
             if first < expected or delta < 0 or last - base_offset > MAX_RELATIVE_OFFSET:
                 raise BadBatch(

@@ -26,6 +26,7 @@ from blumfeld.protocol.batch import (
     BASE_SEQUENCE,
     HEADER_SIZE,
     LAST_OFFSET_DELTA,
+    LEADER_EPOCH_AT,
     MAX_TIMESTAMP,
     PRODUCER_EPOCH,
     PRODUCER_ID,
@@ -61,7 +62,6 @@ if TYPE_CHECKING:
 
 _pack_offset = Struct(">q").pack_into
 _pack_epoch = Struct(">i").pack_into
-_EPOCH_AT = 12
 _NONE = ErrorCode.NONE
 FUTURE = "-future"
 """The directory name suffix of a future log, which will replace a log in another log directory."""
@@ -384,11 +384,11 @@ class Log:
             if view.readonly:
                 patched = bytearray(view[:HEADER_SIZE])
                 _pack_offset(patched, 0, base)
-                _pack_epoch(patched, _EPOCH_AT, leader_epoch)
+                _pack_epoch(patched, LEADER_EPOCH_AT, leader_epoch)
                 segment.append([patched, view[HEADER_SIZE:]], size, last, max_timestamp)
             else:
                 _pack_offset(view, 0, base)
-                _pack_epoch(view, _EPOCH_AT, leader_epoch)
+                _pack_epoch(view, LEADER_EPOCH_AT, leader_epoch)
                 segment.append(view, size, last, max_timestamp)
         except OSError as error:
             return append.roll_back(self, segment, before, error)

@@ -11,6 +11,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.protocol.batch import (
+    ATTRIBUTES_AT,
     BASE_OFFSET,
     BATCH_LENGTH,
     CRC,
@@ -19,6 +20,7 @@ from blumfeld.protocol.batch import (
     LAST_OFFSET_DELTA,
     LEADER_EPOCH,
     MAGIC,
+    MAGIC_AT,
     PREFIX_SIZE,
     RECORD_COUNT,
 )
@@ -31,8 +33,6 @@ if TYPE_CHECKING:
     from blumfeld.storage.log.unified_log import Log
     from blumfeld.storage.segment.log_segment import Segment
 
-_ATTRIBUTES_AT: Final = 21
-_MAGIC_AT: Final = 16
 _SMALLEST_READ_BYTES: Final = 4096
 _BOUNDARY_COST_BYTES: Final = 16 << 10
 """The estimated number of bytes that must be read to find the end offset of one segment."""
@@ -162,7 +162,7 @@ def find_intact_batch(segment: Segment, start: int) -> tuple[int, int] | None:
     file = segment.data.use()
     for chunk_start in range(start, segment.size, CHUNK_BYTES):
         chunk = bytes(file.read_at(chunk_start, CHUNK_BYTES + HEADER_SIZE - 1))
-        at = chunk.find(MAGIC, _MAGIC_AT) - _MAGIC_AT
+        at = chunk.find(MAGIC, MAGIC_AT) - MAGIC_AT
         while 0 <= at <= len(chunk) - HEADER_SIZE:
             header = HEADER.unpack_from(chunk, at)
             position, size = chunk_start + at, header[BATCH_LENGTH] + PREFIX_SIZE
@@ -171,7 +171,7 @@ def find_intact_batch(segment: Segment, start: int) -> tuple[int, int] | None:
                 and HEADER_SIZE <= size <= segment.size - position
                 and 0 <= header[RECORD_COUNT] <= header[LAST_OFFSET_DELTA] + 1
             )
-            if is_plausible and crc32c(file.read_at(position + _ATTRIBUTES_AT, size - _ATTRIBUTES_AT)) == header[CRC]:
+            if is_plausible and crc32c(file.read_at(position + ATTRIBUTES_AT, size - ATTRIBUTES_AT)) == header[CRC]:
                 return position, header[BASE_OFFSET]
-            at = chunk.find(MAGIC, at + _MAGIC_AT + 1) - _MAGIC_AT
+            at = chunk.find(MAGIC, at + MAGIC_AT + 1) - MAGIC_AT
     return None

@@ -14,7 +14,17 @@ from blumfeld.cluster.raft.io import marker_files
 from blumfeld.cluster.raft.io.batches import voters_in
 from blumfeld.cluster.raft.io.files import segment_files, snapshot_files
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
-from blumfeld.protocol.batch import ATTRIBUTES_AT, HEADER_SIZE, MAGIC, PREFIX_SIZE, RecordBatch
+from blumfeld.protocol.batch import (
+    ATTRIBUTES_AT,
+    CRC_AT,
+    HEADER_SIZE,
+    LEADER_EPOCH_AT,
+    LENGTH_AT,
+    MAGIC,
+    MAGIC_AT,
+    PREFIX_SIZE,
+    RecordBatch,
+)
 from blumfeld.protocol.checksum import crc32c
 from blumfeld.protocol.records import ControlType, read_control_records
 
@@ -22,7 +32,6 @@ if TYPE_CHECKING:
     from blumfeld.cluster.raft.core.voters import VoterSet
     from blumfeld.env.disk import Disk
 
-_LENGTH_AT, _EPOCH_AT, _MAGIC_AT, _CRC_AT = 8, 12, 16, 17
 _POLYNOMIAL = 0x82F63B78
 _MAX_BATCH_BYTES = 16 << 20
 _SECTOR_BYTES = 512
@@ -156,7 +165,7 @@ def _integer(data: memoryview, position: int, size: int) -> int:
 
 
 def _length(data: memoryview, position: int) -> int:
-    return _integer(data, position + _LENGTH_AT, 4)
+    return _integer(data, position + LENGTH_AT, 4)
 
 
 def _fits(data: memoryview, position: int, length: int) -> bool:
@@ -166,19 +175,19 @@ def _fits(data: memoryview, position: int, length: int) -> bool:
 def _syndrome(data: memoryview, position: int, length: int) -> int:
     """Return the XOR of a batch's stored and computed CRCs, which is 0 if they match."""
     computed = crc32c(data[position + ATTRIBUTES_AT : position + PREFIX_SIZE + length])
-    return computed ^ _integer(data, position + _CRC_AT, 4)
+    return computed ^ _integer(data, position + CRC_AT, 4)
 
 
 def _valid_batch(data: memoryview, position: int) -> RecordBatch | None:
     length = _length(data, position)
-    if not _fits(data, position, length) or data[position + _MAGIC_AT] != MAGIC or _syndrome(data, position, length):
+    if not _fits(data, position, length) or data[position + MAGIC_AT] != MAGIC or _syndrome(data, position, length):
         return None
     return RecordBatch(data[position : position + PREFIX_SIZE + length])
 
 
 def _next_valid_batch(data: memoryview, position: int) -> tuple[int, RecordBatch] | None:
     for candidate in range(position + 1, len(data) - HEADER_SIZE + 1):
-        batch = _valid_batch(data, candidate) if data[candidate + _MAGIC_AT] == MAGIC else None
+        batch = _valid_batch(data, candidate) if data[candidate + MAGIC_AT] == MAGIC else None
         if batch is not None:
             return candidate, batch
     return None
@@ -193,15 +202,15 @@ def _corrected_batch(data: memoryview, position: int) -> RecordBatch | None:
     for length in (stored, *(stored ^ 1 << bit for bit in range(32))):
         if _fits(data, position, length) and not _syndrome(data, position, length):
             batch = bytearray(data[position : position + PREFIX_SIZE + length])
-            batch[_LENGTH_AT:_EPOCH_AT] = length.to_bytes(4, "big")
-            batch[_MAGIC_AT] = MAGIC
+            batch[LENGTH_AT:LEADER_EPOCH_AT] = length.to_bytes(4, "big")
+            batch[MAGIC_AT] = MAGIC
             return RecordBatch(bytes(batch))
-    if not _fits(data, position, stored) or data[position + _MAGIC_AT] != MAGIC:
+    if not _fits(data, position, stored) or data[position + MAGIC_AT] != MAGIC:
         return None
     syndrome = _syndrome(data, position, stored)
     batch = bytearray(data[position : position + PREFIX_SIZE + stored])
     if syndrome.bit_count() == 1:  # the bit is in the stored CRC
-        batch[_CRC_AT:ATTRIBUTES_AT] = (_integer(data, position + _CRC_AT, 4) ^ syndrome).to_bytes(4, "big")
+        batch[CRC_AT:ATTRIBUTES_AT] = (_integer(data, position + CRC_AT, 4) ^ syndrome).to_bytes(4, "big")
         return RecordBatch(bytes(batch))
     # A CRC is linear: flipping a bit changes it by a value that depends only on the bit's distance from the end.
     effect = 1
