@@ -22,6 +22,28 @@ ROOT: Final = "root"
 _PACKAGE: Final = "blumfeld"
 _RETIRED: Final = ("blumfeld.coordinator.patterns",)
 """Loggers of earlier releases that no longer log anything. Scripts that set their level must not fail."""
+_ALIASES: Final = {
+    "blumfeld.broker.connection_limits": "blumfeld.broker.admission",
+    "blumfeld.broker.auto_topic_creation": "blumfeld.broker.auto_creation",
+    "blumfeld.broker.tls_listener": "blumfeld.broker.encryption",
+    "blumfeld.broker.file_sender": "blumfeld.broker.stream",
+    "blumfeld.cluster.controller.quorum_controller": "blumfeld.cluster.controller.shell",
+    "blumfeld.cluster.controller.liveness_probe": "blumfeld.cluster.controller.watch",
+    "blumfeld.cluster.log_dir_mover": "blumfeld.cluster.moves",
+    "blumfeld.cluster.log_dir_move": "blumfeld.cluster.moving",
+    "blumfeld.cluster.raft.network_channel": "blumfeld.cluster.raft.calls",
+    "blumfeld.cluster.raft.effect_executor": "blumfeld.cluster.raft.carrying",
+    "blumfeld.cluster.raft.damaged_log": "blumfeld.cluster.raft.healing",
+    "blumfeld.coordinator.marker_sender": "blumfeld.coordinator.marking",
+    "blumfeld.coordinator.partition_verifier": "blumfeld.coordinator.verifying",
+    "blumfeld.launch.broker_server": "blumfeld.launch.broker_role",
+    "blumfeld.storage.append": "blumfeld.storage.appending",
+    "blumfeld.storage.log_loader": "blumfeld.storage.loading",
+    "blumfeld.storage.timestamp_lookup": "blumfeld.storage.looking_up",
+    "blumfeld.storage.read": "blumfeld.storage.reading",
+    "blumfeld.storage.batch_recovery": "blumfeld.storage.recalling",
+}
+"""Standard names for the loggers whose original names do not identify their component. Both names set one level."""
 _LEVELS: Final = {
     "FATAL": logging.CRITICAL,
     "ERROR": logging.ERROR,
@@ -62,11 +84,12 @@ def change_levels(
 def _names() -> set[str]:
     """Return the names of the `blumfeld` logger and all loggers below it."""
     known = (*logging.root.manager.loggerDict, *_RETIRED)
-    return {name for name in known if name == _PACKAGE or name.startswith(_PACKAGE + ".")}
+    names = {name for name in known if name == _PACKAGE or name.startswith(_PACKAGE + ".")}
+    return names | {alias for alias, original in _ALIASES.items() if original in names}
 
 
 def _logger(name: str) -> logging.Logger:
-    return logging.getLogger(None if name == ROOT else name)
+    return logging.getLogger(None if name == ROOT else _ALIASES.get(name, name))
 
 
 def _name(level: int) -> str:

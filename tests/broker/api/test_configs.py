@@ -263,6 +263,15 @@ async def test_logger_level_can_be_set_described_and_deleted(admin: Admin, logge
     assert admin.channel.requests == []
 
 
+async def test_standard_and_original_logger_names_share_one_level(admin, logger):
+    standard = "blumfeld.broker.connection_limits"
+    for name, level in (standard, "DEBUG"), (logger.name, "ERROR"):
+        assert await change(admin, BROKER_LOGGER, "1", (name, SET, level)) == (ErrorCode.NONE, None)
+        assert logger.level == getattr(logging, level)
+        listed = await values(admin, BROKER_LOGGER, "1")
+        assert listed[standard] == listed[logger.name] == (level, LOGGER_SOURCE)
+
+
 async def test_logger_level_changes_are_atomic(admin: Admin, logger: logging.Logger) -> None:
     for other, complaint in (
         ((logger.name + "x", SET, "INFO"), "does not exist"),
