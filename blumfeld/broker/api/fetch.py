@@ -121,7 +121,7 @@ async def _fetch_in_slices(
         await maybe_await(broker.time_slicer.result_of(_read_steps(operation, None)))
     await read_cold(operation)
     response = await maybe_await(broker.time_slicer.result_of(_response_steps(operation)))
-    partitions = len(operation.readings)
+    partitions = len(operation.read_results)
     is_small = partitions <= INLINE_ENCODE_PARTITIONS and operation.bytes <= INLINE_ENCODE_BYTES
     return (
         response
@@ -148,8 +148,8 @@ def _read_steps(operation: FetchOperation, now: float | None) -> Generator[None,
 
 
 def _response_steps(operation: FetchOperation) -> Generator[None, None, FetchResponse]:
-    results, readings = FetchResults(), iter(operation.readings.items())
-    while group := list(islice(readings, budgets.REQUEST_PARTITIONS)):
+    results, read_results = FetchResults(), iter(operation.read_results.items())
+    while group := list(islice(read_results, budgets.REQUEST_PARTITIONS)):
         operation.add_results(group, results)
         yield
     return operation.build_response(results)
@@ -167,15 +167,13 @@ async def read_cold(operation: FetchOperation) -> None:
     """
     all_cold, available_bytes = iter(operation.cold), operation.available_bytes
     while available_bytes > 0 and (batch := list(islice(all_cold, budgets.FETCH_DISK_READS))):
-        results = await asyncio.gather(
-            *(run_in_thread(r.blocking_read) for _, r in batch if r.blocking_read is not None)
-        )
-        for (entry, reading), result in zip(batch, results, strict=True):
-            reading.blocking_read = None
-            reading.records, reading.next_offset = result.records, result.next_offset
-            available_bytes -= len(result.records)
-            if result.error is not _NONE:
-                operation.readings[entry] = error_result(result.error)
+        reads = await asyncio.gather(*(run_in_thread(r.blocking_read) for _, r in batch if r.blocking_read is not None))
+        for (entry, result), read in zip(batch, reads, strict=True):
+            result.blocking_read = None
+            result.records, result.next_offset = read.records, read.next_offset
+            available_bytes -= len(read.records)
+            if read.error is not _NONE:
+                operation.read_results[entry] = error_result(read.error)
 
 
 class FetchResults:
@@ -212,7 +210,7 @@ class FetchOperation:
         "has_error",
         "is_ready",
         "plan",
-        "readings",
+        "read_results",
     )
 
     def __init__(self, broker: Broker, context: Context, request: FetchRequest) -> None:
@@ -241,7 +239,7 @@ class FetchOperation:
             session.set_acl_index(rules)
         self._throttle = broker.replicas.throttle if self._replica_id >= 0 else None
         self._throttled: dict[FetchEntry, None] = {}
-        self.readings: dict[FetchEntry, PartitionReadResult] = {}
+        self.read_results: dict[FetchEntry, PartitionReadResult] = {}
         self.cold: list[tuple[FetchEntry, PartitionReadResult]] = []
         self.bytes = 0
         self.is_ready = False
@@ -273,7 +271,7 @@ class FetchOperation:
         self._remaining_bytes = max(min(self._request.max_bytes, self._broker.config.int("fetch.max.bytes")), 0)
         self._min_bytes = min(self._request.min_bytes, self._remaining_bytes)
         self.available_bytes = max(self._remaining_bytes, 1)
-        self.readings = {}
+        self.read_results = {}
         self._throttled = {}
         self.cold = []
         self.bytes = 0
@@ -288,21 +286,21 @@ class FetchOperation:
         for entry in entries:
             partition = entry.locate(replicas, by_id=self._by_id)
             if access is not None and not self._may_read(access, entry):
-                reading = error_result(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
+                result = error_result(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
             elif partition is None:
-                reading = error_result(self._missing_partition_error(entry))
+                result = error_result(self._missing_partition_error(entry))
             else:
                 if session is None and is_follower:
                     entry.seen_bytes = partition.log.size
-                reading = self._read_one(entry, partition, min(entry.max_bytes, remaining), now)
+                result = self._read_one(entry, partition, min(entry.max_bytes, remaining), now)
                 if now is not None and is_follower:
                     replicas.notify_waiters(partition)
-            self.readings[entry] = reading
-            if session is not None and not _must_include(entry, reading) and not self._has_more(entry):
+            self.read_results[entry] = result
+            if session is not None and not _must_include(entry, result) and not self._has_more(entry):
                 session.ready.pop(entry, None)
-            size = len(reading.records)
-            if reading.blocking_read is not None:
-                self.cold.append((entry, reading))
+            size = len(result.records)
+            if result.blocking_read is not None:
+                self.cold.append((entry, result))
                 size = min(entry.max_bytes, remaining)
                 if is_follower and partition is not None:
                     size = min(size, _expected_bytes(partition.log, entry.offset))
@@ -312,7 +310,7 @@ class FetchOperation:
             remaining = max(remaining - size, 0)
             if remaining < self.bytes >> NEARLY_FULL_SHIFT and self.bytes >= LARGE_BYTES:
                 remaining = 0
-            if reading.error is not _NONE or reading.diverging is not None or reading.preferred_read_replica >= 0:
+            if result.error is not _NONE or result.diverging is not None or result.preferred_read_replica >= 0:
                 self.has_error = True
         self._remaining_bytes = remaining
 
@@ -333,7 +331,9 @@ class FetchOperation:
         Always false unless the fetch session gets such updates immediately (`wants_high_watermarks`).
         """
         session = self.plan.session
-        return session is not None and session.wants_high_watermarks and any(map(_has_unsent_offsets, self.readings))
+        return (
+            session is not None and session.wants_high_watermarks and any(map(_has_unsent_offsets, self.read_results))
+        )
 
     def _is_enough(self) -> bool:
         """Return whether the partitions have enough data to satisfy the fetch's `min_bytes`.
@@ -343,12 +343,12 @@ class FetchOperation:
         backlog, so its fetch never waits.
         """
         available = 0
-        for entry, reading in self.readings.items():
+        for entry, result in self.read_results.items():
             if entry in self._throttled:
                 continue
             partition = entry.partition
-            if partition is None or reading.next_offset >= (end := self._end(partition)):
-                available += len(reading.records)
+            if partition is None or result.next_offset >= (end := self._end(partition)):
+                available += len(result.records)
             elif partition.log.has_segment_between(entry.offset, end):
                 return True
             else:
@@ -377,9 +377,9 @@ class FetchOperation:
                 partition, entry.offset, self._request.rack_id, self._context.listener
             )
             if preferred_replica >= 0:
-                reading = partition.read_offsets(entry.current_leader_epoch)
-                reading.preferred_read_replica = preferred_replica if reading.error is _NONE else -1
-                return reading
+                result = partition.read_offsets(entry.current_leader_epoch)
+                result.preferred_read_replica = preferred_replica if result.error is _NONE else -1
+                return result
         return partition.read_as_consumer(
             entry.offset,
             max_bytes,
@@ -414,9 +414,9 @@ class FetchOperation:
         self._throttled[entry] = None
         return True
 
-    def _count_sent(self, throttle: ReplicationThrottle, entry: FetchEntry, reading: PartitionReadResult) -> None:
-        if len(reading.records) and entry.partition is not None and throttle.covers(entry.partition):
-            throttle.record(len(reading.records), self._broker.env.clock.monotonic())
+    def _count_sent(self, throttle: ReplicationThrottle, entry: FetchEntry, result: PartitionReadResult) -> None:
+        if len(result.records) and entry.partition is not None and throttle.covers(entry.partition):
+            throttle.record(len(result.records), self._broker.env.clock.monotonic())
 
     def _missing_partition_error(self, entry: FetchEntry) -> ErrorCode:
         replicas = self._broker.replicas
@@ -433,7 +433,7 @@ class FetchOperation:
     def has_nothing_to_wait_for(self) -> bool:
         """True if the fetch covers no partitions."""
         session = self.plan.session
-        return not (session.entries if session is not None else self.readings)
+        return not (session.entries if session is not None else self.read_results)
 
     def keys(self) -> list[Hashable]:
         """Return the keys under which this fetch waits in the purgatory.
@@ -445,7 +445,7 @@ class FetchOperation:
             session.has_changed = False
             return [session.signal]
         keys: list[Hashable] = []
-        for entry in self.readings:
+        for entry in self.read_results:
             partition = entry.partition
             if partition is not None:
                 entry.seen_bytes = partition.log.size
@@ -486,10 +486,10 @@ class FetchOperation:
         if session is not None:
             return session.has_changed or self._has_more_committed
         if self._replica_id >= 0:
-            return any(entry.partition and entry.partition.log.size != entry.seen_bytes for entry in self.readings)
+            return any(entry.partition and entry.partition.log.size != entry.seen_bytes for entry in self.read_results)
         return any(
-            reading.error is _NONE and entry.partition and entry.partition.high_watermark != reading.high_watermark
-            for entry, reading in self.readings.items()
+            result.error is _NONE and entry.partition and entry.partition.high_watermark != result.high_watermark
+            for entry, result in self.read_results.items()
         )
 
     def is_worth_reading(self, key: Hashable) -> bool:
@@ -508,7 +508,7 @@ class FetchOperation:
 
         This check avoids reading all partitions again after every append.
         """
-        for entry in self.readings:
+        for entry in self.read_results:
             partition = entry.partition
             if partition is not None and key in (partition.appended, partition.committed):
                 self._missing_bytes -= max(partition.log.size - entry.seen_bytes, 0)
@@ -522,32 +522,34 @@ class FetchOperation:
     def respond(self) -> FetchResponse:
         """Build the response from the read results. An incremental fetch includes only changed partitions."""
         results = FetchResults()
-        self.add_results(self.readings.items(), results)
+        self.add_results(self.read_results.items(), results)
         return self.build_response(results)
 
-    def add_results(self, readings: Iterable[tuple[FetchEntry, PartitionReadResult]], results: FetchResults) -> None:
+    def add_results(
+        self, read_results: Iterable[tuple[FetchEntry, PartitionReadResult]], results: FetchResults
+    ) -> None:
         """Add the results of the given partitions to the response being built."""
         if self.is_superseded:
             return
         session, topics = self.plan.session, results.topics
         meter = self._broker.meter if self._replica_id < 0 else None
-        for entry, reading in readings:
-            if self.plan.incremental and not _must_include(entry, reading):
+        for entry, result in read_results:
+            if self.plan.incremental and not _must_include(entry, result):
                 continue
-            partition_response = self._partition_response(entry, reading)
+            partition_response = self._partition_response(entry, result)
             key = entry.topic_id if self._by_id else entry.topic
             topic = topics.get(key)
             if topic is None:
                 topic = topics[key] = FetchResponse.Topic(topic=entry.topic, topic_id=entry.topic_id, partitions=[])
             topic.partitions.append(partition_response)
-            if reading.error in LEADER_HINT_ERRORS:
+            if result.error in LEADER_HINT_ERRORS:
                 results.needs_leader_hint.append((entry, partition_response))
             if session is not None:
-                self._record_sent(session, entry, reading)
+                self._record_sent(session, entry, result)
             if self._throttle is not None:
-                self._count_sent(self._throttle, entry, reading)
+                self._count_sent(self._throttle, entry, result)
             if meter is not None:
-                meter.fetched(key, len(partition_response.records or b""), reading.error)
+                meter.fetched(key, len(partition_response.records or b""), result.error)
 
     def build_response(self, results: FetchResults) -> FetchResponse:
         """Assemble the response, or return INVALID_FETCH_SESSION_EPOCH if this fetch was superseded."""
@@ -561,18 +563,18 @@ class FetchOperation:
             self._add_hints(response, results.needs_leader_hint)
         return response
 
-    def _record_sent(self, session: FetchSession, entry: FetchEntry, reading: PartitionReadResult) -> None:
+    def _record_sent(self, session: FetchSession, entry: FetchEntry, result: PartitionReadResult) -> None:
         """Store in the fetch session the high watermark and log start offset sent for a partition.
 
         A partition that has more data to send stays in the session's queue of partitions to read. It moves to the end
         of that queue if records were sent.
         """
-        entry.reported_high_watermark = high_watermark = reading.high_watermark
-        entry.reported_log_start = reading.log_start_offset
+        entry.reported_high_watermark = high_watermark = result.high_watermark
+        entry.reported_log_start = result.log_start_offset
         if high_watermark > entry.sent_high_watermark:
             entry.sent_high_watermark = high_watermark
-        more = reading.error is not _NONE or reading.diverging is not None or self._has_more(entry)
-        if not more or len(reading.records):
+        more = result.error is not _NONE or result.diverging is not None or self._has_more(entry)
+        if not more or len(result.records):
             session.ready.pop(entry, None)
         if more:
             session.ready[entry] = None
@@ -603,23 +605,23 @@ class FetchOperation:
             return log.log_end_offset
         return log.last_stable_offset if self._request.isolation_level == READ_COMMITTED else log.high_watermark
 
-    def _partition_response(self, entry: FetchEntry, reading: PartitionReadResult) -> _PartitionResponse:
+    def _partition_response(self, entry: FetchEntry, result: PartitionReadResult) -> _PartitionResponse:
         partition_response = _PartitionResponse(
             partition_index=entry.index,
-            error_code=reading.error,
-            high_watermark=reading.high_watermark,
-            last_stable_offset=reading.last_stable_offset,
-            log_start_offset=reading.log_start_offset,
+            error_code=result.error,
+            high_watermark=result.high_watermark,
+            last_stable_offset=result.last_stable_offset,
+            log_start_offset=result.log_start_offset,
             aborted_transactions=[] if entry.partition is None else None,
-            preferred_read_replica=reading.preferred_read_replica,
-            records=reading.records if reading.blocking_read is None else b"",
+            preferred_read_replica=result.preferred_read_replica,
+            records=result.records if result.blocking_read is None else b"",
         )
-        if reading.diverging is not None:
-            epoch, end = reading.diverging
+        if result.diverging is not None:
+            epoch, end = result.diverging
             partition_response.diverging_epoch = _PartitionResponse.EpochEndOffset(epoch=epoch, end_offset=end)
-        if self._request.isolation_level == READ_COMMITTED and self._replica_id < 0 and not reading.error:
+        if self._request.isolation_level == READ_COMMITTED and self._replica_id < 0 and not result.error:
             try:
-                partition_response.aborted_transactions = self._aborted(entry, reading)
+                partition_response.aborted_transactions = self._aborted(entry, result)
             except OSError as error:
                 assert entry.partition is not None
                 log = entry.partition.log
@@ -627,12 +629,12 @@ class FetchOperation:
                 return self._partition_response(entry, error_result(ErrorCode.KAFKA_STORAGE_ERROR))
         return partition_response
 
-    def _aborted(self, entry: FetchEntry, reading: PartitionReadResult) -> list[_PartitionResponse.AbortedTransaction]:
-        if not len(reading.records) or entry.partition is None:
+    def _aborted(self, entry: FetchEntry, result: PartitionReadResult) -> list[_PartitionResponse.AbortedTransaction]:
+        if not len(result.records) or entry.partition is None:
             return []
         return [
             _PartitionResponse.AbortedTransaction(producer_id=aborted.producer_id, first_offset=aborted.first_offset)
-            for aborted in entry.partition.log.aborted_transactions(entry.offset, reading.next_offset)
+            for aborted in entry.partition.log.aborted_transactions(entry.offset, result.next_offset)
         ]
 
     def _add_hints(
@@ -670,14 +672,14 @@ def _has_unsent_offsets(entry: FetchEntry) -> bool:
     )
 
 
-def _must_include(entry: FetchEntry, reading: PartitionReadResult) -> bool:
+def _must_include(entry: FetchEntry, result: PartitionReadResult) -> bool:
     """Return whether a partition must be included in an incremental fetch response."""
     return (
-        reading.high_watermark != entry.reported_high_watermark
-        or reading.log_start_offset != entry.reported_log_start
-        or len(reading.records) > 0
-        or reading.blocking_read is not None
-        or reading.error is not _NONE
-        or reading.diverging is not None
-        or reading.preferred_read_replica >= 0
+        result.high_watermark != entry.reported_high_watermark
+        or result.log_start_offset != entry.reported_log_start
+        or len(result.records) > 0
+        or result.blocking_read is not None
+        or result.error is not _NONE
+        or result.diverging is not None
+        or result.preferred_read_replica >= 0
     )

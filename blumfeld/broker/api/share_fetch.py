@@ -285,17 +285,17 @@ class ShareFetchOperation:
             is_strict=self._request.share_acquire_mode == RECORD_LIMIT_MODE,
         )
         for _ in range(MAX_READ_ATTEMPTS):
-            reading = self._read(share_partition, max_bytes)
-            if reading.error is not ErrorCode.NONE:
-                return self._partition_error(topic_id, index, reading.error)
+            result = self._read(share_partition, max_bytes)
+            if result.error is not ErrorCode.NONE:
+                return self._partition_error(topic_id, index, result.error)
             deliveries, log = share_partition.deliveries, share_partition.partition.log
-            if deliveries is None or not len(reading.records):
+            if deliveries is None or not len(result.records):
                 return None
             offset = deliveries.next_offset(self._limits)
             assert offset is not None
-            aborted = log.aborted_transactions(offset, reading.next_offset) if self._limits.committed_only else ()
+            aborted = log.aborted_transactions(offset, result.next_offset) if self._limits.committed_only else ()
             last_wanted = max(offset, deliveries.end) + min(max_records, self._limits.max_in_flight)
-            batches = batches_in(reading.records, offset, last_wanted, aborted)
+            batches = batches_in(result.records, offset, last_wanted, aborted)
             if batches is None:
                 return None
             acquired = acquire(deliveries, batches.found, acquisition, self._limits, share_partition.now_ms)
@@ -321,7 +321,7 @@ class ShareFetchOperation:
         offset = deliveries.next_offset(self._limits)
         if offset is None:
             return empty_result(partition.log)
-        reading = partition.read_as_consumer(
+        result = partition.read_as_consumer(
             offset,
             max_bytes,
             current_leader_epoch=-1,
@@ -331,9 +331,9 @@ class ShareFetchOperation:
             at_least_one=True,
             in_file=False,
         )
-        if reading.blocking_read is not None:
-            share_partition.load_records(reading.blocking_read)
-        return empty_result(partition.log) if reading.error is ErrorCode.OFFSET_OUT_OF_RANGE else reading
+        if result.blocking_read is not None:
+            share_partition.load_records(result.blocking_read)
+        return empty_result(partition.log) if result.error is ErrorCode.OFFSET_OUT_OF_RANGE else result
 
     # Waiting.
 

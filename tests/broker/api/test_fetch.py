@@ -635,14 +635,18 @@ async def test_disk_reads_run_concurrently() -> None:
             b"%d" % number, number, error=ErrorCode.KAFKA_STORAGE_ERROR if number == 5 else ErrorCode.NONE
         )
 
-    readings = [
+    read_results = [
         SimpleNamespace(blocking_read=partial(cold, number), records=b"")
         for number in range(budgets.FETCH_DISK_READS + 2)
     ]
-    work: Any = SimpleNamespace(cold=list(enumerate(readings)), readings={}, available_bytes=100)
+    work: Any = SimpleNamespace(cold=list(enumerate(read_results)), read_results={}, available_bytes=100)
     await read_cold(work)
-    assert [(each.records, each.next_offset) for each in readings] == [(b"%d" % n, n) for n in range(len(readings))]
-    assert [(entry, reading.error) for entry, reading in work.readings.items()] == [(5, ErrorCode.KAFKA_STORAGE_ERROR)]
+    assert [(each.records, each.next_offset) for each in read_results] == [
+        (b"%d" % n, n) for n in range(len(read_results))
+    ]
+    assert [(entry, result.error) for entry, result in work.read_results.items()] == [
+        (5, ErrorCode.KAFKA_STORAGE_ERROR)
+    ]
 
 
 async def test_follower_gets_all_slightly_lagging_partitions_from_a_cold_cache(
