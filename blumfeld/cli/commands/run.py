@@ -14,7 +14,7 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from types import FrameType
 from typing import TYPE_CHECKING, Final
 
@@ -68,7 +68,7 @@ class _RunCommand(click.Command):
         for_up = _without_chaos(for_up)
         has_free_port = ctx.params.get("port") == 0
         if ctx.params.get("config_file") is None:
-            if ctx.params.get("port") is None:
+            if ctx.params.get("port") is None and not ctx.params.get("ports"):
                 for_up += ["--port", "0"]
                 has_free_port = True
                 if ctx.params.get("registry_at") == "":
@@ -106,6 +106,8 @@ def _run(words: Sequence[str], for_up: Sequence[str], has_free_port: bool, seed:
     control port, an HTTP API for injecting faults and for killing and restarting brokers. With --registry,
     $SCHEMA_REGISTRY_URL is the URL of the schema registry.
 
+    Kafka's client tools, such as kafka-topics, are appended to $PATH. If CMD fails, the broker's warnings are printed.
+
     \b
     Examples:
       blumfeld run -- pytest
@@ -114,15 +116,17 @@ def _run(words: Sequence[str], for_up: Sequence[str], has_free_port: bool, seed:
       blumfeld run --chaos -- go test ./...
       blumfeld run --user alice:secret -- blumfeld topics
     """
-    if shutil.which(words[0]) is None:
-        click.echo(f"Error: the command {words[0]!r} was not found or is not executable", err=True)
-        sys.exit(NOT_FOUND)
+    from blumfeld.cli.kafka_tools.scripts import install_client_tools
     from blumfeld.launch.processes.broker import StartFailed
 
     forwarder = _SignalForwarder()
     with ExitStack() as cleanup:
         temp_dir = tempfile.mkdtemp(prefix="blumfeld-")
         cleanup.callback(shutil.rmtree, temp_dir, ignore_errors=True)
+        tools = install_client_tools(os.path.join(temp_dir, "bin"), os.environ)
+        if shutil.which(words[0], path=tools["PATH"]) is None:
+            click.echo(f"Error: the command {words[0]!r} was not found or is not executable", err=True)
+            sys.exit(NOT_FOUND)
         up_process = _UpProcess(for_up, temp_dir, has_free_port=has_free_port, needs_control_port=seed is not None)
         cleanup.callback(up_process.stop)
         up_process.start()
@@ -133,7 +137,7 @@ def _run(words: Sequence[str], for_up: Sequence[str], has_free_port: bool, seed:
         _show_saved_settings(up_process.process.tail(SETTINGS_TAIL_LINES))
         if ready.console:
             click.echo(f"console  {ready.console}", err=True)
-        environment = _environment(ready, up_process.ready_file)
+        environment = _environment(ready, up_process.ready_file) | tools
         control_url = ready.cluster_control or _open_control_port(up_process, ready, cleanup)
         if control_url:
             environment["BLUMFELD_CLUSTER_CONTROL"] = control_url
@@ -145,6 +149,8 @@ def _run(words: Sequence[str], for_up: Sequence[str], has_free_port: bool, seed:
             exit_code = up_process.process.exit_code
             click.echo(f"Warning: the broker exited with code {exit_code} before the command finished:", err=True)
             click.echo(up_process.process.tail(), err=True)
+        elif code != 0:
+            _show_warnings(up_process.process.log_file)
         if seed is not None:
             _report_chaos(control_url, seed, has_failed=code != 0)
     sys.exit(code)
@@ -260,6 +266,16 @@ def _show_saved_settings(output: str) -> None:
         click.echo("\n".join(lines), err=True)
 
 
+def _show_warnings(log_file: str) -> None:
+    """Print the brokers' warnings, which often explain a failure that the client reports only as a lost connection."""
+    from blumfeld.cli.broker_warnings import find_warnings
+
+    # A closed standard error or a removed log must not change the exit code.
+    with suppress(OSError), open(log_file, encoding="utf-8", errors="replace") as log:
+        if warnings := find_warnings(log):
+            click.echo("\n  ".join(["The command failed. The broker logged these warnings:", *warnings]), err=True)
+
+
 def _environment(ready: Ready, ready_file: str) -> dict[str, str]:
     """Return the environment variables for the user's command.
 
@@ -304,9 +320,10 @@ class _SignalForwarder:
     def run(self, words: Sequence[str], environment: Mapping[str, str]) -> int:
         """Run the command to completion and return its exit code."""
         self._pending_signals = []
+        executable = shutil.which(words[0], path=environment.get("PATH"))
         try:
             # running the user's command is the purpose of `run`
-            self._command = subprocess.Popen(words, executable=shutil.which(words[0]), env=environment)  # noqa: S603
+            self._command = subprocess.Popen(words, executable=executable, env=environment)  # noqa: S603
         except OSError as error:
             raise click.ClickException(f"{words[0]}: {error.strerror}") from error
         for signal_number in self._pending_signals:

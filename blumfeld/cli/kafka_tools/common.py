@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from argparse import SUPPRESS, Action, ArgumentParser, Namespace
 from collections.abc import Awaitable, Callable, Sequence
@@ -93,13 +94,23 @@ def with_hosts(servers: str) -> str:
     return re.sub(r"(^|,|://)\s*:(?=\d+\s*(,|$))", r"\1localhost:", servers)
 
 
+def _config_of_run(servers: str) -> str | None:
+    """Return the client properties file that `blumfeld run` provides, if `servers` are brokers that it started."""
+
+    def addresses(text: str) -> set[str]:
+        return {part.strip().rpartition("://")[2].replace("localhost:", "127.0.0.1:") for part in text.split(",")}
+
+    is_own = addresses(servers) <= addresses(os.environ.get("KAFKA_BOOTSTRAP_SERVERS", ""))
+    return (os.environ.get("BLUMFELD_COMMAND_CONFIG") or None) if servers and is_own else None
+
+
 def connect(options: Namespace, timeout_s: float = TIMEOUT_S, servers: str | None = None) -> ClusterClient:
     """Create a client for `servers`, or for the cluster that the options name. Raises ValueError."""
     from blumfeld.cli.client_config import bootstrap_servers_in, build_client_security, read_client_config
     from blumfeld.client.cluster import ClusterClient
     from blumfeld.env.environment import Env
 
-    path = options.command_config
+    path = _config_of_run(options.bootstrap or "") if options.command_config is None else options.command_config
     if "client_properties" not in options:  # the file may be a pipe, which can be read only once
         options.client_properties = {} if path is None else read_client_config(path)
     servers = servers or options.bootstrap or bootstrap_servers_in(options.client_properties, path)

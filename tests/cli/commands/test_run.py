@@ -96,3 +96,56 @@ def test_failures_have_a_message_and_an_exit_code(words: list[str], code: int, t
     assert done.returncode == code, done.stderr
     assert text in done.stderr
     assert "Traceback" not in done.stderr
+
+
+TOO_OLD_CLIENT = """
+import os, socket, struct, sys
+
+host, port = os.environ["KAFKA_BOOTSTRAP_SERVERS"].split(":")
+frame = struct.pack(">hhih", 0, 2, 1, 7) + b"billing" + bytes(16)  # Produce version 2
+with socket.create_connection((host, int(port))) as connection:
+    connection.sendall(struct.pack(">i", len(frame)) + frame)
+    assert connection.recv(1) == b""
+sys.exit(int(sys.argv[1]))
+"""
+
+
+@pytest.mark.parametrize("code", [0, 3])
+def test_broker_warnings_are_printed_only_if_the_command_fails(code):
+    done = blumfeld("run", "--", sys.executable, "-c", TOO_OLD_CLIENT, str(code))
+    assert (done.returncode, done.stdout) == (code, "")
+    assert "client 'billing' is too old" in done.stderr if code else done.stderr == ""
+
+
+def test_failure_without_broker_warnings_prints_nothing():
+    done = blumfeld("run", "--", "false")
+    assert (done.returncode, done.stderr) == (1, "")
+
+
+@pytest.mark.slow
+def test_client_tools_are_appended_to_the_path(tmp_path):
+    original = tmp_path / "kafka-acls"
+    original.write_text("#!/bin/sh\necho original\n")
+    original.chmod(0o755)
+    (tmp_path / "click.py").write_text("raise SystemExit('imported from the working directory')")
+    inside = f"""
+        cd {tmp_path}
+        kafka-topics.sh --bootstrap-server $KAFKA_BOOTSTRAP_SERVERS --create --topic orders
+        kafka-acls
+        command -v kafka-server-start kafka-storage cub || echo absent
+    """
+    done = blumfeld("run", "--", "sh", "-ec", inside, PATH=f"{tmp_path}:/usr/bin:/bin")
+    assert done.stdout.splitlines() == ["Created topic orders.", "original", "absent"], done.stderr
+    assert blumfeld("run", "--", "kafka-topics", "--version", PATH="").stdout == "4.3.0\n"
+
+
+@pytest.mark.slow
+def test_client_tools_connect_to_a_secured_cluster():
+    inside = """
+        to="--bootstrap-server localhost:${KAFKA_BOOTSTRAP_SERVERS#*:}"
+        kafka-topics $to --create --topic orders
+        echo coffee | kafka-console-producer $to --topic orders
+        kafka-console-consumer $to --topic orders --from-beginning --max-messages 1
+    """
+    done = blumfeld("run", "--user", "alice:secret", "--tls", "--", "sh", "-ec", inside, PATH="/usr/bin:/bin")
+    assert done.stdout.splitlines() == ["Created topic orders.", "coffee"], done.stderr

@@ -1,0 +1,44 @@
+"""Extract the warnings and errors from the output of `blumfeld up`, so that `blumfeld run` can show them."""
+
+from __future__ import annotations
+
+import re
+from collections import deque
+from collections.abc import Iterable
+from typing import Final
+
+MAX_WARNINGS: Final = 20
+MAX_LENGTH: Final = 1000
+_WARNING: Final = re.compile(
+    r"(node \d+ \| )?(?:\S+ \S+ (?=(?:WARNING|ERROR|CRITICAL) )|(?=Warning: |Error: |Exited with code ))(.*)"
+)
+
+
+def find_warnings(lines: Iterable[str]) -> list[str]:
+    """Return the first and the last warnings among `lines`, at most `MAX_WARNINGS`, without repeating a message.
+
+    A line between the two groups states how many were omitted.
+    """
+    first: dict[str, str] = {}
+    last: deque[tuple[str, str]] = deque(maxlen=MAX_WARNINGS // 2)
+    omitted = 0
+    for line in lines:
+        match = _WARNING.match(line)
+        if match is None:
+            continue
+        message = f"{match[1] or ''}{match[2]}"[:MAX_LENGTH]  # without the timestamp
+        if message in first or any(message == earlier for earlier, _ in last):
+            continue
+        if len(first) < MAX_WARNINGS // 2:
+            first[message] = match[0]
+        else:
+            omitted += len(last) == last.maxlen
+            last.append((message, match[0]))
+    gap = [f"({omitted} more)"] if omitted else []
+    return [_printable(line) for line in (*first.values(), *gap, *(line for _, line in last))]
+
+
+def _printable(line: str) -> str:
+    """Shorten a line, and escape control characters, which clients can put into the names that the broker logs."""
+    text = "".join(character if character.isprintable() else repr(character)[1:-1] for character in line[:MAX_LENGTH])
+    return text if len(line) <= MAX_LENGTH else f"{text}..."
