@@ -16,11 +16,21 @@ from blumfeld.config.tables.own import as_version_setting
 
 _Command = TypeVar("_Command", bound=Callable[..., Any])
 
+MAX_BROKERS = 50
+
 
 class Integer(click.IntRange):
     """An integer option type with optional bounds. Click's error messages call it "integer"."""
 
     name = "integer"
+
+
+def _parse_numbers(context: click.Context, parameter: click.Parameter, text: str | None) -> tuple[int, ...]:
+    """Parse a comma-separated list with one integer for each broker."""
+    numbers = () if text is None else tuple(click.INT(part, parameter, context) for part in text.split(","))
+    if len(numbers) > MAX_BROKERS:
+        raise click.BadParameter(f"a local cluster has at most {MAX_BROKERS} brokers")
+    return numbers
 
 
 def complete_properties(context: click.Context, parameter: click.Parameter, incomplete: str) -> list[str]:
@@ -48,7 +58,7 @@ settings = click.option(
 _START = (
     click.option(
         "--brokers",
-        type=Integer(1, 50),
+        type=Integer(1, MAX_BROKERS),
         help=(
             "Number of brokers. Each broker runs in its own process.  [default: the number saved in the data "
             "directory, or 1]"
@@ -61,6 +71,18 @@ _START = (
             "Port of the first broker; 0 picks a free port.  [default: the port in the broker properties or the "
             "data directory, or 9092]"
         ),
+    ),
+    click.option(
+        "--ports",
+        metavar="PORT,…",
+        callback=_parse_numbers,
+        help="Port of each broker, instead of consecutive ports from --port. Implies --brokers.",
+    ),
+    click.option(
+        "--node-ids",
+        metavar="ID,…",
+        callback=_parse_numbers,
+        help="Node ID of each broker. Implies --brokers.  [default: the IDs saved in the data directory, or 1, 2, …]",
     ),
     click.option(
         "--data",

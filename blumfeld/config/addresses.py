@@ -138,22 +138,23 @@ def _with_port(config: Config, listeners: list[_Address], advertised: list[_Addr
     return Layer("--port", properties)
 
 
-def per_broker_listeners(config: Config, controller_ports: Sequence[int], host: str) -> list[dict[str, str]]:
+def per_broker_listeners(
+    config: Config, controller_ports: Sequence[int], host: str, offsets: Sequence[int]
+) -> list[dict[str, str]]:
     """Return the listener properties for each broker of a local cluster whose brokers share one configuration.
-
-    Each broker's ports are one higher than those of the previous broker.
 
     Args:
         config: the configuration of the first broker.
         controller_ports: the controller port of each node, on `host`.
+        offsets: the distance of each broker's ports from those of the first broker.
 
     Raises ConfigError if two listeners would use the same port.
     """
     listeners = parse_listeners(config)
     taken: dict[int, str] = {}
     found = []
-    for number, controller_port in enumerate(controller_ports):
-        bound = [_shift(endpoint, number) for endpoint in listeners.broker]
+    for offset, controller_port in zip(offsets, controller_ports, strict=True):
+        bound = [_shift(endpoint, offset) for endpoint in listeners.broker]
         for endpoint in bound:
             other = taken.setdefault(endpoint.port, endpoint.name)
             if endpoint.port and other != endpoint.name:
@@ -168,7 +169,7 @@ def per_broker_listeners(config: Config, controller_ports: Sequence[int], host: 
             "controller.listener.names": "CONTROLLER",
         }
         if listeners.advertised:
-            advertised = (_shift(endpoint, number) for endpoint in listeners.advertised.values())
+            advertised = (_shift(endpoint, offset) for endpoint in listeners.advertised.values())
             properties["advertised.listeners"] = ",".join(map(str, advertised))
         if config.is_given(_MAP):
             known = "CONTROLLER:" in config.str(_MAP).upper()

@@ -1,15 +1,15 @@
 """The layout of a local cluster, called its plan: the nodes with their ports, IDs and directories.
 
 The plan is saved in `DIR/cluster.json`, so that the same directory always starts with the same cluster ID, directory
-IDs and ports. With first port P, broker i (1 to N) listens on port P+i-1, or on a free port if P is 0, and stores its
-files in `DIR/i`. Every node is both a broker and a controller.
+IDs and ports. Unless the user lists them, the node IDs are 1 to N, and the ports are consecutive or chosen freely. A
+node stores its files in `DIR/ID`. Every node is both a broker and a controller.
 """
 
 from __future__ import annotations
 
 import json
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
@@ -35,6 +35,7 @@ the same voter.
 """
 LOOPBACK = "127.0.0.1"
 HIGHEST_PORT = 65_535
+HIGHEST_NODE_ID = 2**31 - 1
 
 
 CLUSTER_ID_RULE = "printable ASCII characters without spaces or backslashes"
@@ -105,18 +106,25 @@ class Plan:
         profile: str = "dev",
         settings: tuple[str, ...] = (),
         cluster_id: str | None = None,
-        node_id: int = 1,
+        node_ids: Sequence[int] = (),
+        ports: Sequence[int] = (),
         grow: bool = False,
         pick: Callable[[str, set[int]], int] = free_port,
     ) -> Plan:
         """Create a cluster layout or load the one saved in `data`. Apply `profile` and `settings` in either case.
 
-        `node_id` is the ID of the first node. `grow` adds nodes to a saved layout until it has `brokers` nodes. `pick`
-        returns a free port.
+        `port` is the first of consecutive ports. `node_ids` and `ports` are empty or have one entry for each of the
+        `brokers` nodes. `grow` adds nodes to a saved layout until it has `brokers` nodes. `pick` returns a free port.
 
-        Raises PlanError if `data` holds a cluster of another size or ID, and OSError if no port is free.
+        Raises PlanError if `data` holds a cluster of another size, ID or node IDs, and OSError if no port is free.
         """
         if data is not None and (saved := cls.find(data)) is not None:
+            saved_ids = [node.id for node in saved.nodes]
+            if node_ids and list(node_ids[: len(saved_ids)]) != saved_ids:
+                raise PlanError(
+                    f"{data} holds the node IDs {_listed(saved_ids)}, not {_listed(node_ids)}: omit the node IDs, list "
+                    "the existing ones first and in that order, or choose another --data directory"
+                )
             is_larger = brokers is not None and brokers > len(saved.nodes)
             if brokers is not None and brokers != len(saved.nodes) and not (grow and is_larger):
                 hint = "add --grow to add brokers, " if is_larger else ""
@@ -129,27 +137,28 @@ class Plan:
                     f"{data} has cluster ID {saved.cluster_id}, not {cluster_id}: choose another --data directory"
                 )
             nodes = tuple(
-                replace(n, port=port + i if port else n.port, addresses={}) for i, n in enumerate(saved.nodes)
+                replace(n, port=ports[i] if ports else port + i if port else n.port, addresses={})
+                for i, n in enumerate(saved.nodes)
             )
             while len(nodes) < (brokers or 0):
-                nodes += (_added_node(nodes, data, pick),)
+                nodes += (_added_node(nodes, data, node_ids, ports, pick),)
             return replace(
                 saved, profile=profile, settings=settings, nodes=nodes, address_settings=(), allows_control=True
             )
         entropy = SystemEntropy()
         count = brokers or 1
-        taken: set[int] = {port + i for i in range(count)} if port else set()
+        ports = ports or range(port, port + count if port else 0)
+        taken = set(ports)
 
         def take(host: str) -> int:
             taken.add(found := pick(host, taken))
             return found
 
         planned = []
-        for number in range(count):
-            own_id = str(node_id + number)
-            directory = None if data is None else os.path.join(os.path.abspath(data), own_id)
-            client_port = port + number if port else take(host)
-            planned.append(NodePlan(int(own_id), host, client_port, take(LOOPBACK), entropy.uuid(), directory))
+        for number, node_id in enumerate(node_ids or range(1, count + 1)):
+            directory = None if data is None else os.path.join(os.path.abspath(data), str(node_id))
+            client_port = ports[number] if ports else take(host)
+            planned.append(NodePlan(node_id, host, client_port, take(LOOPBACK), entropy.uuid(), directory))
         return cls(cluster_id or uuid_to_text(entropy.uuid()), profile, settings, tuple(planned))
 
     @classmethod
@@ -343,15 +352,28 @@ class Plan:
         return properties
 
 
-def _added_node(nodes: tuple[NodePlan, ...], data: str, pick: Callable[[str, set[int]], int]) -> NodePlan:
+def _listed(numbers: Sequence[int]) -> str:
+    return ",".join(map(str, numbers))
+
+
+def _added_node(
+    nodes: tuple[NodePlan, ...],
+    data: str,
+    node_ids: Sequence[int],
+    ports: Sequence[int],
+    pick: Callable[[str, set[int]], int],
+) -> NodePlan:
     """Return the ID, ports and directory for a node that joins an existing cluster.
 
-    The node's client port is the first node's client port plus the number of existing nodes. If that port is in use,
-    `pick` chooses a free one.
+    Without `node_ids`, its ID follows the highest one. Without `ports`, its client port is the first node's client port
+    plus the number of existing nodes. If that port is in use, `pick` chooses a free one.
     """
-    taken = {port for node in nodes for port in (node.port, node.controller_port)}
-    node_id, host, port = max(node.id for node in nodes) + 1, nodes[0].host, nodes[0].port + len(nodes)
-    if port in taken or port > HIGHEST_PORT or not is_free(host, port):
+    taken = {port for node in nodes for port in (node.port, node.controller_port)} | set(ports)
+    node_id = node_ids[len(nodes)] if node_ids else max(node.id for node in nodes) + 1
+    host, port = nodes[0].host, nodes[0].port + len(nodes)
+    if ports:
+        port = ports[len(nodes)]
+    elif port in taken or port > HIGHEST_PORT or not is_free(host, port):
         port = pick(host, taken)
     directory = os.path.join(os.path.abspath(data), str(node_id))
     return NodePlan(node_id, host, port, pick(LOOPBACK, {*taken, port}), SystemEntropy().uuid(), directory, joins=True)

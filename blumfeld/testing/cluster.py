@@ -14,6 +14,7 @@ from contextlib import ExitStack
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+from blumfeld.config.kafka_config import parse_settings
 from blumfeld.config.tables.own import as_version_setting
 from blumfeld.launch.processes.broker import BrokerProcess, StartFailed
 from blumfeld.launch.processes.proxy_bypass import loopback_bypass
@@ -65,6 +66,24 @@ def _read_seed(source: SeedSource) -> Seed:
     return read_seed(source)
 
 
+def _per_broker(label: str, argument: object) -> list[int]:
+    """Convert an optional argument that has one integer for each broker to a list."""
+    if argument is None:
+        return []
+    if isinstance(argument, str | bytes) or not isinstance(argument, Sequence):
+        raise TypeError(f"{label}: expected a list with one int for each broker, got {argument!r:.60}")
+    if not argument:
+        raise ValueError(f"{label}: expected one int for each broker, got an empty list")
+    return [arguments.number(label, number) for number in argument]
+
+
+def _configured_node_id(settings: Sequence[str]) -> int | None:
+    """Return the valid `node.id` or `broker.id` in `settings`, or None. The broker reports an invalid one."""
+    properties = parse_settings(settings)
+    text = properties.get("node.id", properties.get("broker.id", "")).strip()
+    return int(text) if text.isdecimal() else None
+
+
 def _plan_for_tests(request: StartOptions) -> Plan:
     """Plan a cluster as `blumfeld up` does, but with a control port and without the saved listener addresses.
 
@@ -74,7 +93,7 @@ def _plan_for_tests(request: StartOptions) -> Plan:
     if cluster_directory is not None and (before := Plan.find(cluster_directory)) is not None:
         addresses = before.address_settings
         inherited = inherited_settings(of_cluster(replace(before, address_settings=())), request, cluster_directory)
-    plan = plan_cluster(request, cluster_directory, inherited)
+    plan = plan_cluster(request, cluster_directory, inherited, node_id=_configured_node_id(request.settings))
     control = () if inherited.profile in (None, "test") else (f"{CONTROL_PORT}=0",)  # for faults and the clock
     return replace(plan, settings=(*control, *plan.settings), address_settings=addresses)
 
@@ -230,13 +249,16 @@ class Cluster:
     the `with` block. Without a `with` block, it is removed at the end of the pytest test.
 
     Args:
-        brokers: The number of brokers.
+        brokers: The number of brokers. The default is the length of `node_ids` or `ports`, or 1.
         data: The data directory. Later starts reuse the profile, `config` and properties file path that are saved in
             it. By default, a single broker keeps its data in memory and several brokers use a temporary directory.
         profile: The set of config defaults to use: `test`, `dev`, `durable` or `none`. The default is the profile
             stored in `data`, or `test`.
         config: Broker properties for all brokers. Values can be strings, numbers, booleans, lists or paths.
         port: The first broker's port, with the other brokers on the following ports. 0 picks free ports.
+        ports: The port of each broker, instead of `port`.
+        node_ids: The node ID of each broker. The default is the IDs stored in `data`, or 1, 2 and so on. A single
+            broker also accepts `node.id` in `config`.
         timeout_s: How long the methods of `kafka` retry and wait, in seconds or as a timedelta.
         user: One `name:password` string or a list of them. Clients must then authenticate; see `clients`.
         sasl: The SASL mechanism: `SCRAM-SHA-512`, `SCRAM-SHA-256`, `PLAIN` or `OAUTHBEARER`. With `OAUTHBEARER`, `user`
@@ -260,12 +282,14 @@ class Cluster:
 
     def __init__(
         self,
-        brokers: int = 1,
+        brokers: int | None = None,
         *,
         data: str | os.PathLike[str] | None = None,
         profile: str | None = None,
         config: Configs | None = None,
         port: int = 0,
+        ports: Sequence[int] | None = None,
+        node_ids: Sequence[int] | None = None,
         timeout_s: Seconds = DEFAULT_TIMEOUT_S,
         user: str | Sequence[str] | None = None,
         sasl: str | None = None,
@@ -275,7 +299,7 @@ class Cluster:
         as_version: str | None = None,
         registry: bool = False,
     ) -> None:
-        if arguments.number("brokers", brokers) < 1:
+        if brokers is not None and arguments.number("brokers", brokers) < 1:
             raise ValueError(f"brokers: expected at least 1, got {brokers}")
         settings = tuple(f"{name}={value}" for name, value in arguments.configs(config).items())
         if as_version is not None:
@@ -292,11 +316,13 @@ class Cluster:
         directory = None if data is None else os.fspath(data)
         self._scratch = os.path.join(tempfile.gettempdir(), unique_name("blumfeld"))
         """A temporary directory that `start` creates and `stop` removes."""
+        chosen_ids, chosen_ports = _per_broker("node_ids", node_ids), _per_broker("ports", ports)
+        brokers = brokers or len(chosen_ids) or len(chosen_ports) or 1
         if directory is None and brokers > 1:
             directory = os.path.join(self._scratch, "data")
         request = StartOptions(
             brokers, arguments.number("port", port), directory, profile, settings=settings, default_profile="test"
-        )
+        ).with_brokers(chosen_ids, chosen_ports)
         self._changes = request.changes
         self._plan = replace(_plan_for_tests(request), is_temporary=data is None)
         self._tls_fault = arguments.tls_fault(tls)

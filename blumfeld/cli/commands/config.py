@@ -27,6 +27,8 @@ def command(
     list_all: bool,
     brokers: int | None,
     port: int | None,
+    ports: tuple[int, ...],
+    node_ids: tuple[int, ...],
     data: str | None,
     node: int | None,
     metrics_port: str | None,
@@ -80,7 +82,7 @@ def command(
     config_file = broker_options.check_removals(config_file, settings, unset, no_config=no_config)
     request = StartOptions(brokers, port, data, profile, config_file, settings, unset=unset)
     with report_startup_errors():
-        config = resolve(request, os.environ, node_id=node, dry=True).config
+        config = resolve(request.with_brokers(node_ids, ports), os.environ, node_id=node, dry=True).config
     for warning in (*config.warnings, *config_warnings(config)):
         click.echo(f"Warning: {warning}", err=True)
     if names and not as_json:

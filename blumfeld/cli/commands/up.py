@@ -133,6 +133,8 @@ class _UpCommand(click.Command):
 def command(
     brokers: int | None,
     port: int | None,
+    ports: tuple[int, ...],
+    node_ids: tuple[int, ...],
     data: str | None,
     node: int | None,
     metrics_port: str | None,
@@ -164,6 +166,7 @@ def command(
     Examples:
       blumfeld up
       blumfeld up --brokers 3 --data ./cluster --console
+      blumfeld up --node-ids 0,1,2 --ports 9092,9095,9098
       blumfeld up --registry
       blumfeld up --port 0 --user alice:secret
     """
@@ -198,7 +201,8 @@ def command(
     if plan_file is None and node is not None and (data is None or not is_cluster_directory(data)):
         raise click.UsageError("--node requires --data with the directory of an existing cluster.")
     settings = broker_options.with_options(settings, metrics_port, as_version)
-    if grow and (brokers is None or data is None or node is not None or not is_cluster_directory(data)):
+    has_total = bool(brokers or node_ids or ports)
+    if grow and (not has_total or data is None or node is not None or not is_cluster_directory(data)):
         raise click.UsageError(
             "--grow requires both --brokers (the new total) and --data (the directory of an existing cluster). It "
             "cannot be combined with --node."
@@ -208,6 +212,7 @@ def command(
         brokers, port, data, profile, config_file, settings, unset=unset, grow=grow, default_profile=default_profile
     )
     with report_startup_errors(), ExitStack() as undo:
+        request = request.with_brokers(node_ids, ports)
         is_secured = has_security_files(data)
         needs_security = bool(users or oauth or tls or (seed and seed.users)) or (
             plan_file is None and node is None and is_secured

@@ -73,14 +73,15 @@ def check_cluster_directory(data: str) -> None:
 
 
 def check_new_plan(plan: Plan, data: str) -> None:
-    """Raise PlanError if the node directories of a new cluster already contain logs of another cluster."""
-    for node in plan.nodes:
-        found = None if node.directory is None else stored_cluster_id(node.directory)
-        if found not in (None, plan.cluster_id):
-            is_alone = not is_log_directory(os.path.join(data, str(node.id + 1)))
-            hint = f", or use --data {node.directory}" if is_alone else ""
+    """Raise PlanError if the directory of a new cluster already contains node directories of another cluster."""
+    names = os.listdir(data) if os.path.isdir(data) else []
+    nodes = [name for name in names if name.isdecimal() and is_log_directory(os.path.join(data, name))]
+    for name in sorted(nodes, key=int):
+        directory = os.path.join(os.path.abspath(data), name)
+        if (found := stored_cluster_id(directory)) not in (None, plan.cluster_id):
+            hint = f", or use --data {directory}" if len(nodes) == 1 else ""
             raise PlanError(
-                f"{data} has the logs of broker {node.id} of the cluster {found}, but its {PLAN_FILE} file is "
+                f"{data} has the logs of broker {name} of the cluster {found}, but its {PLAN_FILE} file is "
                 f"missing. Restore that file from a backup{hint}"
             )
 

@@ -6,14 +6,15 @@ Invariant: nothing is written until the directory has passed its checks and none
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
+from blumfeld.config.kafka_config import parse_settings
 from blumfeld.launch.settings.data_directory_check import check_cluster_directory, check_new_plan
 from blumfeld.launch.settings.saved_settings import Settings, without_names
-from blumfeld.node.plan import Plan, PlanError, is_cluster_directory
+from blumfeld.node.plan import HIGHEST_NODE_ID, HIGHEST_PORT, Plan, PlanError, is_cluster_directory
 from blumfeld.node.ports import free_port
 
 if TYPE_CHECKING:
@@ -36,6 +37,33 @@ class StartOptions(NamedTuple):
     grow: bool = False
     default_profile: str | None = None
     """The profile to use if none is given or saved."""
+    node_ids: tuple[int, ...] = ()
+    """The ID of each broker, if chosen. Set it with `with_brokers`, like `ports`."""
+    ports: tuple[int, ...] = ()
+
+    def with_brokers(self, node_ids: Sequence[int], ports: Sequence[int]) -> StartOptions:
+        """Return these options with the ID and the port of each broker. Either list may be empty.
+
+        The lists imply `brokers` and `port`. Raises PlanError if they are invalid or contradict another option.
+        """
+        brokers = self.brokers or len(node_ids) or len(ports) or None
+        for noun, numbers, lowest, highest in (
+            ("node ID", node_ids, 0, HIGHEST_NODE_ID),
+            ("port", ports, 1, HIGHEST_PORT),
+        ):
+            if numbers and len(numbers) != brokers:
+                raise PlanError(f"Got {len(numbers)} {noun}(s) for {brokers} broker(s): give one for each broker")
+            for number in numbers:
+                if not lowest <= number <= highest:
+                    raise PlanError(f"The {noun} {number} is out of range: use {lowest} to {highest}")
+                if numbers.count(number) > 1:
+                    raise PlanError(f"The {noun} {number} is listed twice: give each broker its own")
+        if ports and self.port:
+            raise PlanError("Both a first port and a list of ports are given: remove one of them")
+        if ports and "listeners" in parse_settings(self.settings):
+            raise PlanError("Both the `listeners` property and a list of ports are given: remove one of them")
+        port = ports[0] if ports else self.port
+        return self._replace(brokers=brokers, port=port, node_ids=tuple(node_ids), ports=tuple(ports))
 
     @property
     def changes(self) -> Settings:
@@ -61,17 +89,21 @@ def plan_cluster(
     cluster_directory: str | None,
     inherited: Settings,
     *,
-    node_id: int = 1,
+    node_id: int | None = None,
     pick: Callable[[str, set[int]], int] = free_port,
 ) -> Plan:
     """Check `cluster_directory`, and return the plan of its cluster with `request` and `inherited` applied.
 
-    If `cluster_directory` has no cluster or is None, plan a new one whose first node is `node_id`. `pick` returns a
-    free port. Raises PlanError and OSError.
+    If `cluster_directory` has no cluster or is None, plan a new one. `node_id` is the `node.id` property, which
+    chooses the ID of a single new broker. `pick` returns a free port. Raises PlanError and OSError.
     """
     if cluster_directory is not None:
         check_cluster_directory(cluster_directory)
     settings = inherited.updated_with(request.changes)
+    node_ids = request.node_ids
+    is_new = cluster_directory is None or not is_cluster_directory(cluster_directory)
+    if is_new and not node_ids and node_id is not None and (request.brokers or 1) == 1:
+        node_ids = (node_id,)
     plan = Plan.create(
         brokers=request.brokers,
         port=request.port or 0,
@@ -80,7 +112,8 @@ def plan_cluster(
         settings=settings.values,
         grow=request.grow,
         cluster_id=request.cluster_id,
-        node_id=node_id,
+        node_ids=node_ids,
+        ports=request.ports,
         pick=pick,
     )
     if cluster_directory is not None and not is_cluster_directory(cluster_directory):

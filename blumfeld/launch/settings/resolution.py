@@ -190,6 +190,10 @@ def resolve(
     cluster_directory = _cluster_directory(request, given)
     existing = Plan.find(cluster_directory)
     count = request.brokers or (len(existing.nodes) if existing else 1)
+    if count == 1 and request.node_ids and given.node_id not in (None, *request.node_ids):
+        name = "node.id" if given.is_given("node.id") else "broker.id"
+        reason = f"It contradicts --node-ids {request.node_ids[0]}. Remove one of them"
+        raise ConfigError(name, given.text(name), given.origin(name), reason=reason)
     if count == 1 and request.data is None and given.keeps_data and not given.has_log_dirs:
         _check_metadata_directory(given)
     if cluster_directory is None and count == 1:
@@ -313,6 +317,8 @@ def resolve_planned(
     """
     if request.brokers not in (None, len(plan.nodes)):
         raise PlanError(f"The cluster has {len(plan.nodes)} broker(s), not {request.brokers}: omit --brokers")
+    if request.node_ids not in ((), tuple(node.id for node in plan.nodes)):
+        raise PlanError("The cluster has other node IDs than --node-ids lists: omit --node-ids")
     node = plan.node(node_id)
     check_data_format([node.directory])
     own = saved_settings.of_node(node)
@@ -385,12 +391,15 @@ def _resolve_single(sources: _Sources, given: Config, directories: list[str] | N
     described = _is_described(given)
     is_bare = described and (request.brokers, request.port, request.data) == (None, None, None)
     profile = sources.profile or ("durable" if sources.image or is_bare else "dev")
-    planned = None if described else _default_properties(given.node_id, profile)
+    node_id = request.node_ids[0] if request.node_ids else given.node_id
+    planned = None if described else _default_properties(node_id, profile)
     if planned is not None and request.security is not None:
         from blumfeld.node.cluster_security import secured_listeners
 
         planned |= {**secured_listeners(LOOPBACK, DEFAULT_PORT, "", alone=True), **request.security.node_properties}
     command = [] if request.data is None else [Layer("--data", {"log.dirs": [os.path.abspath(request.data)]})]
+    if described and request.node_ids:
+        command.append(Layer("--node-ids", {"node.id": str(node_id)}))
     if directories is not None:
         command.append(Layer("data directory", {"log.dirs": directories}))
     port = free_port(LOOPBACK) if request.port == 0 and not dry else request.port
@@ -412,7 +421,7 @@ def _first(environment: Mapping[str, str], names: Iterable[str]) -> str | None:
 def _default_properties(node_id: int | None, profile: str) -> dict[str, str | list[str]]:
     """Return the default properties of a broker that configures neither a node ID nor listeners.
 
-    `node_id` is the value of the legacy `broker.id`, if that is set.
+    `node_id` is the value of `--node-ids` or of the legacy `broker.id`, if one is set.
     """
     proposed: dict[str, str | list[str]] = {
         "node.id": "1" if node_id is None else str(node_id),
@@ -427,7 +436,6 @@ def _plan(sources: _Sources, given: Config, cluster_directory: str | None, count
     """Assign IDs, ports and directories to `count` brokers, reusing those saved in `cluster_directory`."""
     request = sources.request
     is_saved = cluster_directory is not None and is_cluster_directory(cluster_directory)
-    first = 1 if count > 1 or given.node_id is None else given.node_id
     new_id = None if is_saved else _first(sources.environment, (CLUSTER_ID, *CLUSTER_ID_SYNONYMS))
     if new_id is not None and not is_cluster_id(new_id):
         new_id = None  # the variable is probably meant for another program
@@ -437,7 +445,7 @@ def _plan(sources: _Sources, given: Config, cluster_directory: str | None, count
         cluster_id=request.cluster_id or new_id,
     )
     pick = (lambda host, taken: 0) if dry else free_port
-    plan = plan_cluster(with_defaults, cluster_directory, sources.inherited, node_id=first, pick=pick)
+    plan = plan_cluster(with_defaults, cluster_directory, sources.inherited, node_id=given.node_id, pick=pick)
     if count == 1:
         if given.node_id not in (None, plan.nodes[0].id):
             raise PlanError(
@@ -455,7 +463,8 @@ def _plan(sources: _Sources, given: Config, cluster_directory: str | None, count
     port = None if keeps_ports else plan.nodes[0].port
     planned = {"listeners": f"PLAINTEXT://{LOOPBACK}:{DEFAULT_PORT}"}
     described = derive_addresses(sources.config(planned=planned, command=[Layer("--brokers", one)]), port)
-    addresses = per_broker_listeners(described, [node.controller_port for node in plan.nodes], LOOPBACK)
+    offsets = [own - request.ports[0] for own in request.ports] or range(count)
+    addresses = per_broker_listeners(described, [node.controller_port for node in plan.nodes], LOOPBACK, offsets)
     nodes = tuple(replace(node, addresses=found) for node, found in zip(plan.nodes, addresses, strict=True))
     given_addresses = tuple(text for text in plan.settings if not without_names(addresses[0], [text]))
     for_all = without_names((*unsaved, *addresses[0]), plan.settings)
@@ -469,7 +478,9 @@ def _planned_config(sources: _Sources, plan: Plan, node_id: int) -> Config:
     port = sources.request.port
     if port == 0 and node.addresses:
         port = None
-    if port is not None:  # --port is the first broker's port; 0 means the planned port
+    if sources.request.ports:
+        port = sources.request.ports[plan.nodes.index(node)]
+    elif port is not None:  # --port is the first broker's port; 0 means the planned port
         port = port + plan.nodes.index(node) if port else node.port
     decided = {"node.id": str(node.id), "broker.id": str(node.id)}
     if is_multi_broker:
@@ -570,7 +581,10 @@ def _check(config: Config, node_id: int, *, alone: bool) -> None:
         check_data_format([*config.log_dirs, config.optional_str(_METADATA)])
     for name in ("node.id", "broker.id"):  # only --set can override the planned ID
         if config.origin(name) == "--set" and config.int(name) != node_id:
-            reason = f"Blumfeld assigns the node IDs automatically, and this is node {node_id}. Remove the property"
+            reason = (
+                f"The cluster assigns the node IDs, and this is node {node_id}. Remove the property. To choose the IDs "
+                "of a new cluster, use --node-ids, or node_ids in Python"
+            )
             raise ConfigError(name, config.text(name), config.origin(name), reason=reason)
     check_supported(config, alone=alone)
     check_roles(config, node_id)
