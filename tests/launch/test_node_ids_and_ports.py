@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import json
 import sys
+from contextlib import closing
 from urllib.request import urlopen
 
 import pytest
 from confluent_kafka.admin import AdminClient
+from kafka import KafkaProducer
 
 from blumfeld.config.values import ConfigError
 from blumfeld.launch.settings.planning import StartOptions
@@ -122,7 +124,8 @@ def test_faults_can_name_broker_0(kafka):
         assert kafka.leaders(topic) == {0: 0}
         wait_until(lambda: sorted(kafka.isr(topic)) == [0, 3])
         with cluster.fault("produce", broker=0, error="NOT_LEADER_OR_FOLLOWER", times=1):
-            kafka.produce(topic, "retried")
+            with closing(KafkaProducer(bootstrap_servers=cluster.bootstrap_servers, retries=5)) as producer:
+                producer.send(topic, b"retried").get(30)
             assert [(fault["broker"], fault["done"]) for fault in cluster.faults()] == [(0, 1)]
     with cluster.isolate(0):
         wait_until(lambda: cluster.active_controller in (7, 3))
