@@ -335,7 +335,7 @@ def plugin_blocks() -> Iterator[str]:
 def type_alias_blocks() -> Iterator[str]:
     aliases = [
         f"{ast.unparse(node.target)} = {ast.unparse(node.value)}"
-        for name in ("arguments.py", "matching.py")
+        for name in ("arguments.py", "matching/records.py")
         for node in parse(Path(testing.__file__).parent / "helpers" / name).body
         if isinstance(node, ast.AnnAssign) and ast.unparse(node.annotation) == "TypeAlias"
     ]

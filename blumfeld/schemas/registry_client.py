@@ -17,6 +17,7 @@ import threading
 from base64 import b64encode
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from copy import copy
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from ipaddress import ip_address
@@ -106,6 +107,12 @@ class RegistryClient:
         if (ca_file or cert_file) and not all(uses_tls):
             raise ValueError(f"TLS files are configured for the schema registry, but {self.url} does not use https.")
         self._tls = _tls_context(ca_file, cert_file) if any(uses_tls) else None
+
+    def with_timeout(self, timeout_s: float) -> RegistryClient:
+        """Return a client of the same registry with another time limit for each request."""
+        client = copy(self)
+        client._timeout_s = timeout_s
+        return client
 
     def subjects(self) -> list[str]:
         """Return the names of all subjects."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
+import traceback
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -29,7 +30,14 @@ class Aio:
             raise AttributeError(f"{name} is not a method: use kafka.{name} instead of kafka.aio.{name}")
 
         async def wait(*arguments: Any, **keywords: Any) -> Any:
-            return await _in_thread(partial(call, *arguments, **keywords))
+            __tracebackhide__ = True
+            try:
+                return await _in_thread(partial(call, *arguments, **keywords))
+            except (AssertionError, TimeoutError) as error:
+                *_, (origin, _) = traceback.walk_tb(error.__traceback__)
+                if origin.f_locals.get("__tracebackhide__"):  # the thread pool's frames would bury the message
+                    raise error.with_traceback(None) from None
+                raise
 
         return wait
 

@@ -3,25 +3,32 @@
 The service under test may be slightly late, so an assertion waits for missing records or commits. An assertion fails
 immediately if there are too many records or the committed offset is too high. `assert_not_produced` watches the topic
 for its whole timeout.
+
+An assertion that limits the number of records passes only if every other record is proved not to match.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.client import waiting
 from blumfeld.client.consumer.blocked import blocked_records
+from blumfeld.client.consumer.consumer import LATEST, Consumer
 from blumfeld.client.errors import RequestFailed
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.testing.helpers.matching import Matcher
-from blumfeld.testing.helpers.polling import poll
+from blumfeld.rpc.errors import UnsupportedByPeer
+from blumfeld.testing.helpers.matching.differences import Difference, distance, is_mismatch
+from blumfeld.testing.helpers.polling import blocked_loop_hint, poll
 
 if TYPE_CHECKING:
     from blumfeld.client.consumer.consumer import Consumed
+    from blumfeld.testing.helpers.matching.records import Matcher
     from blumfeld.testing.kafka import Kafka
 
 MAX_SHOWN_RECORDS: Final = 10
+MAX_SHOWN_DIFFERENCES: Final = 20
 
 
 class _Search:
@@ -33,60 +40,143 @@ class _Search:
         self._matcher = matcher
         self._read_committed = read_committed
         self._records: Sequence[Consumed] = ()
+        self._undecided: list[tuple[Consumed, list[Difference]]] = []
+        self._missing_topic: RequestFailed | None = None
         self.found: list[Consumed] = []
-        self.missing_topic: RequestFailed | None = None
 
     def count(self) -> int:
         """Read the topic again and return the number of matching records."""
+        __tracebackhide__ = True
         try:
             self._records = self._kafka.consume(self._topic, read_committed=self._read_committed)
-            self.missing_topic = None
+            self._missing_topic = None
         except RequestFailed as error:
             if error.code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
                 raise
-            self._records, self.missing_topic = (), error
-        self.found = list(filter(self._matcher, self._records))
+            self._records, self._missing_topic = (), error
+        self._undecided = []
+        self.found = self._select(self._records)
         return len(self.found)
 
-    def check_blocked(self) -> None:
-        """Raise AssertionError if unwanted records are committed but not yet visible to read_committed consumers.
-
-        An earlier open transaction hides such records until it ends. The check applies only to assertions with
-        `read_committed`.
-        """
+    def _select(self, records: Sequence[Consumed]) -> list[Consumed]:
+        """Return the matching records, and remember those that can neither be matched nor ruled out."""
         __tracebackhide__ = True
-        if not self._read_committed or self.missing_topic is not None:
-            return
-        blocked = list(filter(self._matcher, self._kafka._run(blocked_records(self._kafka._cluster, self._topic))))
-        if blocked:
+        found = []
+        for record in records:
+            if not (differences := self._matcher.differences(record)):
+                found.append(record)
+            elif not is_mismatch(differences):
+                self._undecided.append((record, differences))
+        return found
+
+    def prove_count(self, times: int) -> None:
+        """Raise AssertionError unless exactly `times` records match and all others are ruled out."""
+        __tracebackhide__ = True
+        hidden: list[Consumed] = []
+        if self._read_committed and self._missing_topic is None and len(self.found) == times:
+            hidden = self._read_hidden()
+            self.count()  # this read comes second, so that it sees the records of a transaction that ends in between
+        if len(self.found) != times or self._missing_topic is not None:
+            raise self.failure(times)
+        seen = {(record.partition, record.offset) for record in self._records}
+        if blocked := self._select([record for record in hidden if (record.partition, record.offset) not in seen]):
             raise AssertionError(
                 f"{self._topic} has unexpected committed records with {self._matcher}. An earlier open transaction "
-                f"hides them from read_committed consumers until it ends {_listing(blocked, self._matcher)}"
+                f"hides them from read_committed consumers until it ends {self._listing(blocked)}"
             )
+        claim = f"cannot prove that {self._topic} has {'only ' if times else ''}{_count(times)} with {self._matcher}"
+        if self._undecided:
+            lines = [f"{claim}, because {_count(len(self._undecided))} cannot be ruled out:"]
+            for record, differences in self._undecided[:MAX_SHOWN_RECORDS]:
+                lines += [f"  {self._matcher.format_record(record)}", *_indented(differences, 4)]
+            raise AssertionError("\n".join(lines))
+        if not times and (misfit := self._matcher.misfit(self._topic, [*self._records, *hidden])):
+            raise AssertionError(f"{claim}, because {misfit}")
+
+    def _read_hidden(self) -> list[Consumed]:
+        """Return the committed records that an earlier open transaction hides from read_committed consumers."""
+        __tracebackhide__ = True
+        kafka, topic = self._kafka, self._topic
+        ends = kafka.offsets(topic)
+        stable = kafka._run(Consumer(kafka._cluster, read_committed=True).offsets(topic, None, LATEST))
+        if all(stable[partition] >= end for partition, end in ends.items()):
+            return []
+
+        def is_committing() -> bool:
+            # A producer's commit returns before the markers are written. Until then, its records look uncommitted.
+            with suppress(RequestFailed, UnsupportedByPeer):  # the cluster does not let this client list transactions
+                found = [each.partitions for each in kafka.transactions() if each.state == "PrepareCommit"]
+                return any(name == topic for partitions in found for name, _ in partitions)
+            return False
+
+        kafka.wait_until(lambda: not is_committing(), f"the committed transactions of {topic} have their markers")
+        return kafka._run(blocked_records(kafka._cluster, topic))
 
     def failure(self, times: int | None) -> AssertionError:
         """Build the AssertionError for a missing topic or a wrong number of matching records.
 
         `times` is the expected number, or None for at least one.
         """
-        if self.missing_topic is not None:
-            return AssertionError(str(self.missing_topic))
-        found, records = len(self.found), self._records
-        count = "no record" if not found else "one record" if found == 1 else f"{found} records"
-        expected = "" if times is None else f" (expected {times})"
-        if times is not None and found > times and len(records) > MAX_SHOWN_RECORDS:
-            contents = f"the matching records are {_listing(self.found, self._matcher)}"
-        elif records:
-            contents = f"the topic contains {_listing(records, self._matcher)}"
+        is_short = len(self.found) < (1 if times is None else times)
+        if self._missing_topic is not None:
+            return (_timed_out if is_short else AssertionError)(str(self._missing_topic))
+        if not is_short and len(self._records) > len(self.found):
+            contents = f"the matching records are {self._listing(self.found)}"
+        elif self._records:
+            contents = f"the topic contains {self._listing(self._records)}"
         else:
             contents = "the topic has no committed records" if self._read_committed else "the topic is empty"
-        return AssertionError(f"{self._topic} has {count} with {self._matcher}{expected}; {contents}")
+        expected = "" if times is None else f" (expected {times})"
+        lines = [f"{self._topic} has {_count(len(self.found))} with {self._matcher}{expected}; {contents}"]
+        with suppress(Exception):  # the explanations compare more records, but an error must not replace the verdict
+            for line in self._explain_missing() if is_short else self._explain_excess():
+                lines.append(line)  # noqa: PERF402  keeps the lines before an error
+        return (_timed_out if is_short else AssertionError)("\n".join(lines))
+
+    def _explain_missing(self) -> Iterator[str]:
+        compared = [(record, self._matcher.differences(record, is_complete=True)) for record in reversed(self._records)]
+        if others := [(record, differences) for record, differences in compared if differences]:
+            record, differences = min(others, key=lambda pair: distance(pair[1]))
+            yield f"the closest {'other ' if self.found else ''}record, {record.partition}:{record.offset}, differs in:"
+            yield from _indented(differences, 2)
+        if self._read_committed:
+            everything = self._select(self._kafka.consume(self._topic))
+            if excluded := [record for record in everything if record not in self.found]:
+                yield (
+                    "read_committed=True excludes matching records that are in an aborted transaction, or in or behind "
+                    f"an open one {self._listing(excluded)}"
+                )
+        if not self.found and not self._records and (misfit := self._matcher.misfit(self._topic, ())):
+            yield misfit
+
+    def _explain_excess(self) -> Iterator[str]:
+        if not self._read_committed:
+            stable = {(each.partition, each.offset) for each in self._kafka.consume(self._topic, read_committed=True)}
+            if places := [f"{r.partition}:{r.offset}" for r in self.found if (r.partition, r.offset) not in stable]:
+                yield (
+                    "these matches are in an aborted transaction, or in or behind an open one, and would not be "
+                    f"visible with read_committed=True: {', '.join(places[:MAX_SHOWN_RECORDS])}"
+                )
+
+    def _listing(self, records: Sequence[Consumed]) -> str:
+        total = len(records)
+        extent = f"the last {MAX_SHOWN_RECORDS} of {total}" if total > MAX_SHOWN_RECORDS else f"all {total}"
+        return "\n  ".join([f"({extent}):", *map(self._matcher.format_record, records[-MAX_SHOWN_RECORDS:])])
 
 
-def _listing(records: Sequence[Consumed], matcher: Matcher) -> str:
-    total = len(records)
-    extent = f"the last {MAX_SHOWN_RECORDS} of {total}" if total > MAX_SHOWN_RECORDS else f"all {total}"
-    return "\n  ".join([f"({extent}):", *map(matcher.format_record, records[-MAX_SHOWN_RECORDS:])])
+def _count(records: int) -> str:
+    return "no record" if not records else "one record" if records == 1 else f"{records} records"
+
+
+def _indented(differences: Sequence[Difference], width: int) -> list[str]:
+    lines = list(map(str, differences[:MAX_SHOWN_DIFFERENCES]))
+    if len(differences) > len(lines):
+        lines.append(f"and {len(differences) - len(lines)} more differences")
+    return [" " * width + line for line in lines]
+
+
+def _timed_out(message: str) -> AssertionError:
+    return AssertionError(f"{message}\n{blocked_loop_hint()}".rstrip())
 
 
 def assert_produced(
@@ -99,7 +189,7 @@ def assert_produced(
     quiet_s: float,
     read_committed: bool,
 ) -> list[Consumed]:
-    """Wait for matching records and return them. Raises AssertionError if their number is wrong.
+    """Wait for matching records and return them. Raises AssertionError if their number is wrong or unknown.
 
     There must be exactly `times` records, or at least one if `times` is None. An exact count must also stay unchanged
     for `quiet_s` seconds.
@@ -109,24 +199,22 @@ def assert_produced(
     poll(lambda: search.count() >= (1 if times is None else times), timeout_s)
     if quiet_s and len(search.found) == times:
         poll(lambda: search.count() != times, quiet_s)
-    if len(search.found) == times:
-        search.check_blocked()
-        return search.found
-    if times is None and search.found:
-        return search.found
-    raise search.failure(times)
+    if times is not None:
+        search.prove_count(times)
+    elif not search.found:
+        raise search.failure(times)
+    return search.found
 
 
 def assert_not_produced(kafka: Kafka, topic: str, matcher: Matcher, *, timeout_s: float, read_committed: bool) -> None:
     """Assert that no matching record appears in a topic within `timeout_s` seconds.
 
-    The assertion also fails if the topic does not exist at the end of that time.
+    The assertion also fails if the absence cannot be proved at the end of that time.
     """
     __tracebackhide__ = True
     search = _Search(kafka, topic, matcher, read_committed)
-    if poll(search.count, timeout_s) or search.missing_topic is not None:
-        raise search.failure(0)
-    search.check_blocked()
+    poll(search.count, timeout_s)
+    search.prove_count(0)
 
 
 def assert_committed(kafka: Kafka, group: str, topic: str, offset: int | None, partition: int, timeout_s: float) -> int:
@@ -155,9 +243,10 @@ def assert_committed(kafka: Kafka, group: str, topic: str, offset: int | None, p
         return found
     expected = f"{end}{' (the end offset)' if offset is None else ''}"
     others = ", ".join(f"{name}-{index}: {position}" for (name, index), position in sorted(offsets.items()))
-    raise AssertionError(
+    raise _timed_out(
         f"expected group {group} to commit offset {expected} of {topic}-{partition}, but found "
         f"{'no commit' if found is None else found}; its committed offsets: {others or 'none'}"
+        f"{kafka._similar_groups(group)}"
     )
 
 
@@ -176,7 +265,8 @@ def assert_consumed(kafka: Kafka, group: str, topic: str, timeout_s: float) -> N
         return status.is_met
 
     if not poll(is_consumed, timeout_s):
-        raise AssertionError(f"expected group {group} to consume {topic} up to offsets {ends}, but {status.observed}")
+        observed = status.observed + kafka._similar_groups(group)
+        raise _timed_out(f"expected group {group} to consume {topic} up to offsets {ends}, but {observed}")
     if not any(ends.values()):
         raise AssertionError(f"expected group {group} to consume {topic}, but the topic is empty")
     if all(name != topic for name, _ in kafka.committed(group)):

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar, overload
 from blumfeld.client import waiting
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consumer
-from blumfeld.client.errors import NoBroker, RequestFailed
+from blumfeld.client.errors import ClientError, NoBroker, RequestFailed
 from blumfeld.client.groups import Groups
 from blumfeld.client.producing import Message as WireMessage
 from blumfeld.client.producing import Producer
@@ -30,15 +30,16 @@ from blumfeld.security.client_security import PLAINTEXT_SECURITY, client_securit
 from blumfeld.testing.helpers import arguments
 from blumfeld.testing.helpers.arguments import Configs, Headers, Key, Message, Seconds, Timestamp, Value
 from blumfeld.testing.helpers.names import unique_name
-from blumfeld.testing.helpers.polling import POLL_S, poll
+from blumfeld.testing.helpers.polling import POLL_S, blocked_loop_hint, poll
 
 if TYPE_CHECKING:
     from blumfeld.client.admin.transactions import Transaction
     from blumfeld.client.groups import Summary
     from blumfeld.launch.seed.seed_file import Seed, SeedSource
+    from blumfeld.schemas.serde import Serde
     from blumfeld.testing.aio import Aio
     from blumfeld.testing.cluster import Cluster
-    from blumfeld.testing.helpers.matching import Expected, ExpectedHeaders
+    from blumfeld.testing.helpers.matching.records import Expected, ExpectedHeaders
     from blumfeld.testing.registry import DecodedRecord, SchemaRegistry
     from blumfeld.testing.transactions import OpenTransaction
 
@@ -55,7 +56,8 @@ class Kafka:
 
     Get one from the `kafka` fixture or `Cluster.kafka`, or create one for any cluster and close it after use.
 
-    Keys, values and headers are bytes or text. A value can also be a dict or a list, which is encoded as JSON.
+    Keys, values and headers are bytes or text, and a datetime, UUID or Decimal is written as text. A value can also be
+    a dict, a list, a dataclass or a pydantic model, which is encoded as JSON.
     `produce` creates a missing topic if the cluster allows automatic topic creation. Other methods raise
     `RequestFailed` for a missing topic and suggest similar names. Any request can raise `NoBroker` if the cluster is
     unreachable, or `RequestFailed` if it returns an error.
@@ -157,12 +159,15 @@ class Kafka:
             registry = registry if isinstance(registry, SchemaRegistry) else SchemaRegistry(registry)
         self._registry: SchemaRegistry | None = registry
 
+    @property
+    def _serde(self) -> Serde | None:
+        return None if self._registry is None else self._registry._serde
+
     def _require_registry(self, purpose: str) -> SchemaRegistry:
         if self._registry is None:
-            raise ValueError(
-                f"{purpose} requires a schema registry: use the kafka_registry fixture, Cluster(registry=True) or "
-                "Kafka(..., registry=URL)"
-            )
+            from blumfeld.testing.helpers.matching.decoding import REGISTRY_HINT
+
+            raise ValueError(f"{purpose} requires a schema registry: {REGISTRY_HINT}")
         return self._registry
 
     @property
@@ -344,7 +349,8 @@ class Kafka:
 
         Args:
             topic: The topic's name.
-            *values: The record values as bytes or text, dicts or lists to encode as JSON, or None for a tombstone.
+            *values: The record values as bytes or text, as dicts, lists, dataclasses or pydantic models to encode as
+                JSON, or None for a tombstone.
             key: The key as bytes or text, or any value that the topic's key schema accepts.
             headers: A mapping or a sequence of (name, value) pairs.
             partition: The partition. By default it is chosen from the key, as the Java producer does.
@@ -488,7 +494,8 @@ class Kafka:
             count: Wait until the topic exists and has this many records, and return the first `count` of them.
             timeout: How long to wait for `count` records. The default is the client's `timeout_s`. If `timeout` is
                 given without `count`, the method waits for the whole timeout and then returns all records.
-            decode: Whether to decode keys and values through the schema registry and return `DecodedRecord` objects.
+            decode: Whether to return `DecodedRecord` objects. If the client has a schema registry, keys and values are
+                decoded with their schemas. Otherwise they are decoded as JSON. Other data stays bytes.
 
         Returns:
             The records, in offset order within each partition.
@@ -496,10 +503,10 @@ class Kafka:
         Raises:
             RequestFailed: If the topic does not exist and `count` is not given.
             TimeoutError: If there are fewer than `count` records after the timeout.
-            ValueError: With `decode`, if there is no registry or a record does not match its schema.
+            ValueError: With `decode`, if a record does not match its schema, or has a schema ID but there is no
+                registry.
         """
         __tracebackhide__ = True
-        registry = self._require_registry("decode=True") if decode else None
         partition = None if partition is None else arguments.number("partition", partition)
         offset = None if offset is None else arguments.number("offset", offset)
 
@@ -512,7 +519,13 @@ class Kafka:
             if timeout is not None:
                 poll(lambda: False, arguments.seconds("timeout", timeout))
             records = read()
-        return records if registry is None else [registry._decode_record(record) for record in records]
+        if not decode:
+            return records
+        if self._registry is not None:
+            return [self._registry._decode_record(record) for record in records]
+        from blumfeld.testing.helpers.matching.decoding import decode_record
+
+        return [decode_record(None, record, is_strict=True) for record in records]
 
     def _wait_for_records(
         self, topic: str, read: Callable[[], list[Consumed]], count: int, timeout: Seconds | None
@@ -563,6 +576,7 @@ class Kafka:
         timestamp_ms = arguments.timestamp(timestamp)
         return self._run(self._with_topic(topic, Consumer(self._cluster).offsets(topic, None, timestamp_ms)))
 
+    @overload
     def assert_produced(
         self,
         topic: str,
@@ -574,15 +588,49 @@ class Kafka:
         read_committed: bool = False,
         timeout: Seconds | None = None,
         quiet: Seconds = 0,
-    ) -> list[Consumed]:
+        partial: bool = False,
+        decode: Literal[True],
+    ) -> list[DecodedRecord]: ...
+
+    @overload
+    def assert_produced(
+        self,
+        topic: str,
+        value: Expected = ...,
+        *,
+        key: Expected = ...,
+        headers: ExpectedHeaders | None = None,
+        times: int | None = None,
+        read_committed: bool = False,
+        timeout: Seconds | None = None,
+        quiet: Seconds = 0,
+        partial: bool = False,
+        decode: bool = False,
+    ) -> list[Consumed]: ...
+
+    def assert_produced(
+        self,
+        topic: str,
+        value: Expected = ...,
+        *,
+        key: Expected = ...,
+        headers: ExpectedHeaders | None = None,
+        times: int | None = None,
+        read_committed: bool = False,
+        timeout: Seconds | None = None,
+        quiet: Seconds = 0,
+        partial: bool = False,
+        decode: bool = False,
+    ) -> list[Consumed] | list[DecodedRecord]:
         """Assert that a topic has matching records in any of its partitions, waiting for them if necessary.
 
         Args:
             topic: The topic's name.
-            value: The expected bytes or text, a dict or list to compare as JSON, None for a tombstone, or a predicate
-                on the bytes. By default any value matches. If a record has a schema in the registry, the decoded value
-                is passed to the predicate or compared with the expected value. If `value` is bytes, it is always
-                compared with the undecoded record value.
+            value: The expected bytes or text, None for a tombstone, a predicate, or structured data: a dict, list,
+                dataclass or pydantic model, with matchers such as `mock.ANY` at any depth. By default any value
+                matches. Structured data is compared with plain JSON, or with a record that the registry's schema
+                decodes. Bytes are always compared with the undecoded value. A predicate receives the decoded value of
+                a record with a schema, and otherwise the bytes.
             key: The expected key, in the same forms as `value`.
             headers: The headers that a record must have, with values in the same forms. It may have others too.
             times: The exact number of matching records. The default is at least one.
@@ -590,17 +638,23 @@ class Kafka:
             timeout: How long to wait for missing records, in seconds or as a timedelta. The default is 5 seconds.
                 With `times=0`, this is how long to watch for an unwanted record, and the default is a single check.
             quiet: How long to keep watching for late duplicates once `times` records match.
+            partial: Whether the record may have fields that the expected key and value omit, at any depth.
+            decode: Whether predicates receive plain JSON in decoded form. A predicate on the value then skips
+                tombstones and data that is not JSON. The matching records are returned as `DecodedRecord` objects.
 
         Returns:
             The matching records.
 
         Raises:
-            AssertionError: If too few or too many records match. The message shows the topic's last records.
+            AssertionError: If too few or too many records match, or if `times` is given and a record cannot be ruled
+                out. The message shows the topic's last records and the differences from the closest one.
+            TypeError: If the expected value contains an object that cannot be compared with a record.
             ValueError: If `quiet` is given without `times`.
         """
         __tracebackhide__ = True
         from blumfeld.testing.assertions import assert_produced
-        from blumfeld.testing.helpers.matching import Matcher
+        from blumfeld.testing.helpers.matching.decoding import decode_record
+        from blumfeld.testing.helpers.matching.records import Matcher
 
         times = None if times is None else arguments.count("times", times)
         timeout_s = ASSERTION_TIMEOUT_S if timeout is None else arguments.seconds("timeout", timeout)
@@ -612,10 +666,11 @@ class Kafka:
             )
         if times == 0 and timeout is not None:
             quiet_s = max(quiet_s, timeout_s)
-        matcher = Matcher(value, key, headers, self._registry)
-        return assert_produced(
+        matcher = Matcher(value, key, headers, self._serde, partial=partial, decode=decode)
+        found = assert_produced(
             self, topic, matcher, times=times, timeout_s=timeout_s, quiet_s=quiet_s, read_committed=read_committed
         )
+        return [decode_record(self._serde, record) for record in found] if decode else found
 
     def assert_not_produced(
         self,
@@ -626,6 +681,8 @@ class Kafka:
         headers: ExpectedHeaders | None = None,
         read_committed: bool = False,
         timeout: Seconds = 1,
+        partial: bool = False,
+        decode: bool = False,
     ) -> None:
         """Assert that a topic has no matching record and receives none for a period of time.
 
@@ -636,16 +693,20 @@ class Kafka:
             headers: The headers of the unwanted record.
             read_committed: Whether to ignore the records of open and aborted transactions.
             timeout: How long to watch the topic, in seconds or as a timedelta.
+            partial: Whether the record may have fields that the expected key and value omit, at any depth.
+            decode: Whether predicates receive plain JSON in decoded form. A predicate on the value then skips
+                tombstones and data that is not JSON.
 
         Raises:
-            AssertionError: If a record matches, or the topic does not exist at the end of the period.
+            AssertionError: If a record matches, or if its absence cannot be proved: the topic does not exist, a record
+                that may match cannot be decoded, or the key or value fits none of the topic's schemas.
         """
         __tracebackhide__ = True
         from blumfeld.testing.assertions import assert_not_produced
-        from blumfeld.testing.helpers.matching import Matcher
+        from blumfeld.testing.helpers.matching.records import Matcher
 
         timeout_s = arguments.seconds("timeout", timeout)
-        matcher = Matcher(value, key, headers, self._registry)
+        matcher = Matcher(value, key, headers, self._serde, partial=partial, decode=decode)
         assert_not_produced(self, topic, matcher, timeout_s=timeout_s, read_committed=read_committed)
 
     # --- Groups ---
@@ -724,7 +785,7 @@ class Kafka:
         """
         __tracebackhide__ = True
         description = f"group {group} has {members} assigned member(s)"
-        self._wait_for_status(lambda: waiting.assigned(self._cluster, group, members), description, timeout)
+        self._wait_for_status(lambda: waiting.assigned(self._cluster, group, members), group, description, timeout)
 
     def wait_until_consumed(self, group: str, topic: str, *, timeout: Seconds | None = None) -> None:
         """Wait until a group has committed offsets past all records that a topic has at the time of the call.
@@ -742,7 +803,7 @@ class Kafka:
         __tracebackhide__ = True
         ends = self.offsets(topic)
         description = f"group {group} has committed the end offsets {ends} of {topic}"
-        self._wait_for_status(lambda: waiting.consumed(self._cluster, group, topic, ends), description, timeout)
+        self._wait_for_status(lambda: waiting.consumed(self._cluster, group, topic, ends), group, description, timeout)
 
     def wait_until(
         self, condition: Callable[[], object], what: str = "the condition holds", timeout: Seconds | None = None
@@ -762,7 +823,11 @@ class Kafka:
         self._wait(condition, what, timeout, lambda: "")
 
     def _wait_for_status(
-        self, check: Callable[[], Coroutine[Any, Any, waiting.Observation]], description: str, timeout: Seconds | None
+        self,
+        check: Callable[[], Coroutine[Any, Any, waiting.Observation]],
+        group: str,
+        description: str,
+        timeout: Seconds | None,
     ) -> None:
         __tracebackhide__ = True
         status = waiting.Observation(False, "")
@@ -772,7 +837,7 @@ class Kafka:
             status = self._run(check())
             return status.is_met
 
-        self._wait(is_satisfied, description, timeout, lambda: status.observed)
+        self._wait(is_satisfied, description, timeout, lambda: status.observed + self._similar_groups(group))
 
     def _wait(
         self, condition: Callable[[], object], description: str, timeout: Seconds | None, get_details: Callable[[], str]
@@ -780,7 +845,7 @@ class Kafka:
         __tracebackhide__ = True
         limit = self._timeout_s if timeout is None else arguments.seconds("timeout", timeout)
         if not (found := poll(condition, limit)):
-            parts = [f"Timed out after {limit:g} s waiting until {description}", get_details(), _blocked_loop_hint()]
+            parts = [f"Timed out after {limit:g} s waiting until {description}", get_details(), blocked_loop_hint()]
             raise TimeoutError("; ".join(filter(None, parts)))
         if inspect.iscoroutine(found):
             found.close()
@@ -821,6 +886,18 @@ class Kafka:
             else "no such topic; the cluster has no topics"
         )
 
+    def _similar_groups(self, group: str) -> str:
+        """Return the end of a failure message, with suggestions if a group does not exist."""
+        try:
+            names = [listed.group_id for listed in self._run(Groups(self._cluster).listed())]
+        except (ClientError, TimeoutError):  # the failure itself matters more than the hint
+            return ""
+        if group in names:
+            return ""
+        if close := get_close_matches(group, names, n=3):
+            return f"; there is no group {group}: did you mean {' or '.join(close)}?"
+        return f"; existing groups: {', '.join(sorted(names)[:10]) or 'none'}"
+
     def _run(self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine on the client's thread and return its result."""
         if self._process != os.getpid():  # a forked child inherits the object but not its thread
@@ -846,16 +923,3 @@ class Kafka:
     # Earlier names, kept for compatibility.
     another = with_timeout
     made_topics = created_topics
-
-
-def _blocked_loop_hint() -> str:
-    """Return a hint to use `kafka.aio`, for the timeout message of a synchronous wait that was called in a coroutine.
-
-    Such a wait blocks the caller's event loop. The result is an empty string if no asyncio event loop is running on the
-    calling thread.
-    """
-    try:
-        asyncio.get_running_loop()
-    except RuntimeError:
-        return ""
-    return "this wait blocked the event loop: in a coroutine, await the same method of `kafka.aio` instead"

@@ -6,40 +6,23 @@ import json
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.schemas.registry_client import RegistryClient, RegistryError
-from blumfeld.schemas.serde import Decoded, Encoder, Serde, guess_schema_type
-from blumfeld.schemas.wire_format import PARTS, read_frame
+from blumfeld.schemas.serde import Encoder, Serde, guess_schema_type
+from blumfeld.schemas.wire_format import PARTS
 from blumfeld.testing.helpers import arguments
 from blumfeld.testing.helpers.arguments import Message, Seconds
+from blumfeld.testing.helpers.matching.decoding import DecodedRecord as DecodedRecord
+from blumfeld.testing.helpers.values import message_name, to_data
 
 if TYPE_CHECKING:
     from blumfeld.client.producing import Message as WireMessage
 
 _RAW_TYPES = (bytes, bytearray, memoryview, type(None))
-
-
-@dataclass(frozen=True, slots=True)
-class DecodedRecord(Consumed):
-    """A record from `Kafka.consume(topic, decode=True)`. A key or value without a known schema ID stays bytes.
-
-    Attributes:
-        key: The decoded key.
-        value: The decoded value. An Avro record or a Protobuf message is a dict.
-        raw: The record as it is stored.
-        key_schema_id: The ID of the key's schema, or None.
-        value_schema_id: The ID of the value's schema, or None.
-    """
-
-    key: Any
-    value: Any
-    raw: Consumed
-    key_schema_id: int | None
-    value_schema_id: int | None
 
 
 class SchemaRegistry:
@@ -164,7 +147,8 @@ class SchemaRegistry:
         Returns:
             The schema ID prefix and the serialized value.
         """
-        return self._serde.encoder(subject, version, message or _message_name(value)).encode(value)
+        encoder = self._serde.encoder(subject, version, message or message_name(value))
+        return encoder.encode(value if type(value) is str else _parsed(encoder, value))
 
     def decode(self, data: bytes) -> Any:
         """Deserialize a key or value in Confluent's wire format. Raises ValueError if it has no known schema ID."""
@@ -195,7 +179,7 @@ class SchemaRegistry:
         def encode(part: str, value: Any) -> Any:
             if isinstance(value, _RAW_TYPES):
                 return value
-            message = _message_name(value)
+            message = message_name(value)
             if (part, message) not in encoders:
                 encoders[part, message] = self._serde.latest(topic, part, message)
             encoder = encoders[part, message]
@@ -235,45 +219,14 @@ class SchemaRegistry:
             record.topic, record.partition, record.offset, record.timestamp, headers=record.headers, raw=record, **found
         )
 
-    def _try_decode(self, record: Consumed, part: str, *, as_json: bool = False) -> Decoded | None:
-        """Decode a record's key or value with its schema.
-
-        Return None if the schema is unknown or the data does not match it.
-        """
-        try:
-            return self._serde.decode(getattr(record, part), part, record.headers, as_json=as_json)
-        except RegistryError:
-            raise
-        except ValueError:
-            return None
-
-    def _as_stored(self, record: Consumed, part: str, expected: object) -> Decoded | None:
-        """Serialize and deserialize a test's expected value with a record's schema, for comparison with the record.
-
-        Serialization fills in defaults, rounds floats and timestamps, and omits Protobuf zero values. The round trip
-        applies those changes to the expected value too. Return None if the record has no known schema or the expected
-        value does not match the schema.
-        """
-        frame = read_frame(getattr(record, part), part, record.headers)
-        loaded = None if frame is None else self._serde.load(frame.schema_id)
-        if frame is None or loaded is None:
-            return None
-        try:
-            message, _ = loaded.codec.read_message_type(frame.body)
-            payload = loaded.codec.encode(_parsed(Encoder(loaded, message), expected), message)
-            return Decoded(loaded.codec.decode(payload, message, as_json=True), loaded.schema, message)
-        except ValueError:
-            return None
-
 
 def _parsed(encoder: Encoder, value: object) -> object:
-    """Parse `value` as JSON if it is a string and the encoder's schema does not accept that string.
-
-    Any other value is returned unchanged.
-    """
-    return encoder.parse(value) if isinstance(value, str) and not encoder.accepts(value) else value
-
-
-def _message_name(value: object) -> str:
-    """Return the full name of a generated Protobuf message's type, or an empty string for other values."""
-    return str(getattr(getattr(value, "DESCRIPTOR", None), "full_name", ""))
+    """Convert a test's value to data for an encoder. A string that the schema does not accept is parsed as JSON."""
+    if isinstance(value, str) and not encoder.accepts(value):
+        return encoder.parse(value)
+    if encoder.schema.schema_type != "JSON":
+        return to_data(value)
+    document = to_data(value, as_json=True)
+    with_numbers = to_data(value, as_json=True, exact_floats=True)  # a Decimal is a string unless it must be a number
+    is_numeric = with_numbers != document and not encoder.accepts(document) and encoder.accepts(with_numbers)
+    return with_numbers if is_numeric else document

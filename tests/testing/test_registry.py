@@ -49,8 +49,11 @@ def test_avro_records_are_encoded_compared_and_decoded(cluster: Cluster) -> None
     kafka.assert_produced(topic, order, key=7, times=1)
     kafka.assert_produced(topic, stored, times=1)
     kafka.assert_produced(topic, lambda value: isinstance(value, dict) and value["id"] == 2, times=1)
-    for different in ({"id": 3}, {"id": True}, {"unknown": 1}, {"note": "x"}):
+    for different in ({"id": 3}, {"note": "x"}):
         kafka.assert_not_produced(topic, {**order, **different}, timeout=0)
+    for invalid in ({"id": True}, {"unknown": 1}):
+        with pytest.raises(AssertionError, match="fits none of the topic's schemas"):
+            kafka.assert_not_produced(topic, {**order, **invalid}, timeout=0)
     with pytest.raises(AssertionError, match=r"key 7  value \{'id': 1"):
         kafka.assert_not_produced(topic, order, timeout=0)
     with pytest.raises(ValueError, match=f"value for {topic}.*id"):

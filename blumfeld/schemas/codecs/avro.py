@@ -45,8 +45,8 @@ class AvroCodec(Codec):
         try:
             # A schema without references only has to satisfy fastavro, which accepts more than a registry does.
             definition = cast("AvroSchema", parse("AVRO", text, references)).definition if references else None
-            self._schema = fastavro.parse_schema(definition or json.loads(text), named)
-            _min_encoded_bytes(self._schema, sizes)
+            self.definition = fastavro.parse_schema(definition or json.loads(text), named)
+            _min_encoded_bytes(self.definition, sizes)
             _check_expansion(named, sizes)
         except (SchemaParseException, UnknownType, ValueError, TypeError, LookupError, AttributeError) as error:
             raise InvalidSchemaError(f"Invalid Avro schema: {str(error) or type(error).__name__}") from None
@@ -55,17 +55,28 @@ class AvroCodec(Codec):
         self._named = named
         # The compiled reader crashes on deeply nested records; the Python reader raises an exception.
         self._read = _read_py.schemaless_reader if None in sizes.values() else fastavro.schemaless_reader
-        self._is_bytes = self._schema in ("bytes", {"type": "bytes"})
+        self._is_bytes = self.definition in ("bytes", {"type": "bytes"})
         """Whether the schema is plain `bytes`, which Confluent's serializers write without a length prefix."""
 
     def encode(self, value: Any, message: str = "") -> bytes:
         writer = AvroWriter(self._named)
-        return writer.to_bytes(value) if self._is_bytes else writer.serialize(self._schema, value)
+        return writer.to_bytes(value) if self._is_bytes else writer.serialize(self.definition, value)
+
+    def resolve(self, schema: Any) -> Any:
+        """Return the definition of a type within this schema: a list for a union, and a dict otherwise."""
+        return self._named.get(schema, {"type": schema}) if isinstance(schema, str) else schema
+
+    def round_trip(self, schema: Any, value: Any) -> Any:
+        """Encode and decode a value of a primitive, enum or fixed type within this schema. Raises ValueError."""
+        try:
+            return self._read(BytesIO(AvroWriter(self._named).serialize(schema, value)), schema, None)
+        except ArithmeticError as error:  # a time that Python cannot represent
+            raise ValueError(str(error)) from None
 
     def decode(self, payload: bytes, message: str = "", *, as_json: bool = False) -> Any:
         stream = BytesIO(payload)
         try:
-            value = stream.read() if self._is_bytes else self._read(stream, self._schema, None)
+            value = stream.read() if self._is_bytes else self._read(stream, self.definition, None)
             value = _to_json(value) if as_json else value
         except Exception as error:  # noqa: BLE001  fastavro raises many exception types on bad data
             raise ValueError(str(error) or type(error).__name__) from None

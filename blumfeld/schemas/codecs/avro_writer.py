@@ -101,6 +101,8 @@ class AvroWriter:
                     raise _expected(kind, value) from None
             case "string", str():
                 self._write_bytes(value.encode())
+            case "string", UUID() | Decimal() | date() | time():
+                self._write_bytes((value.isoformat() if isinstance(value, date | time) else str(value)).encode())
             case "bytes", _:
                 self._write_bytes(self.to_bytes(value))
             case "fixed", _:
@@ -160,7 +162,10 @@ class AvroWriter:
         branches = [self._resolve(branch) for branch in union]
         names = [branch.get("name", branch["type"]) for branch in branches]
         # A float would round a value that another branch can hold exactly.
-        order = sorted(range(len(union)), key=lambda index: {"double": 1, "float": 2}.get(names[index], 0))
+        ranks = {"double": 1, "float": 2}
+        if isinstance(value, Decimal | date | time):  # these become text only if no other branch accepts them
+            ranks["string"] = 3
+        order = sorted(range(len(union)), key=lambda index: ranks.get(names[index], 0))
         attempts = [(index, value) for index in order]
         if isinstance(value, Mapping) and len(value) == 1:
             attempts += [(index, value[name]) for index, name in enumerate(names) if name in value]

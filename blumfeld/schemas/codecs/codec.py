@@ -35,6 +35,10 @@ class Codec(ABC):
     def decode(self, payload: bytes, message: str = "", *, as_json: bool = False) -> Any:
         """Deserialize a payload to Python values or, with `as_json`, to their JSON form."""
 
+    def message_names(self) -> list[str]:
+        """Return the names of the schema's Protobuf message types, or one empty name for the other formats."""
+        return [""]
+
     def write_message_type(self, message: str) -> bytes:
         """Return the Protobuf message indexes that follow the schema ID in Confluent's wire format.
 

@@ -24,6 +24,8 @@ class JsonCodec(Codec):
     def __init__(self, text: str, references: Mapping[str, str]) -> None:
         self._document = json_text.load(text)
         self._references = {name: json_text.load(reference) for name, reference in references.items()}
+        self.documents = [self._document, *self._references.values()]
+        """The parsed schema, followed by the schemas that it references."""
 
     @cached_property
     def _validator(self) -> Any:
@@ -31,8 +33,7 @@ class JsonCodec(Codec):
         from referencing import Registry, Resource
         from referencing.jsonschema import DRAFT7
 
-        documents = [self._document, *self._references.values()]
-        bases = {"", *(str(item.get("$id", "")) for item in documents if isinstance(item, dict))}
+        bases = {"", *(str(item.get("$id", "")) for item in self.documents if isinstance(item, dict))}
         resources = [
             (uri, Resource.from_contents(document, DRAFT7))
             for name, document in self._references.items()
@@ -42,6 +43,14 @@ class JsonCodec(Codec):
         registry: Any = Registry().with_resources(resources)
         return validators.validator_for(self._document, Draft7Validator)(self._document, registry=registry)
 
+    def errors(self, document: Any) -> list[Any]:
+        """Return jsonschema's validation errors for a parsed document. Raises ValueError if the schema is invalid."""
+        require("JSON Schema", "jsonschema")
+        try:
+            return list(self._validator.iter_errors(document))
+        except Exception as error:  # noqa: BLE001  jsonschema raises many exception types on an invalid schema
+            raise ValueError(f"cannot validate the value against the JSON schema: {str(error)[:300]}") from None
+
     def encode(self, value: Any, message: str = "") -> bytes:
         require("JSON Schema", "jsonschema")
         from jsonschema.exceptions import best_match
@@ -50,10 +59,7 @@ class JsonCodec(Codec):
             text = json_text.dump(value)
         except (TypeError, RecursionError) as error:
             raise ValueError(str(error)) from None
-        try:
-            mismatch = best_match(self._validator.iter_errors(json.loads(text)))
-        except Exception as error:  # noqa: BLE001  jsonschema raises many exception types on an invalid schema
-            raise ValueError(f"cannot validate the value against the JSON schema: {str(error)[:300]}") from None
+        mismatch = best_match(self.errors(json.loads(text)))
         if mismatch is not None:
             path = ".".join(map(str, mismatch.absolute_path))
             raise ValueError(f"{f'field {path}: ' if path else ''}{mismatch.message[:300]}")

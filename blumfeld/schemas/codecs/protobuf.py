@@ -9,8 +9,10 @@ from __future__ import annotations
 from base64 import b64decode, b64encode
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from datetime import UTC, datetime
+from datetime import UTC, date, datetime, time
+from decimal import Decimal
 from typing import Any
+from uuid import UUID
 
 from google.protobuf import json_format, message_factory, unknown_fields
 from google.protobuf.message import DecodeError, EncodeError, Message
@@ -48,6 +50,19 @@ class ProtobufCodec(Codec):
                 continue
         names = ", ".join([name for indexes, name in self._names.items() if len(indexes) == 1][:10])
         raise ValueError(f"The Protobuf file has no message {message}. It defines: {names}")
+
+    def message_names(self) -> list[str]:
+        return [name for name in self._indexes if not self.message_type(name).GetOptions().map_entry]
+
+    def round_trip(self, descriptor: Any, fields: Mapping[str, Any]) -> Any:
+        """Return some fields of a message type as they would be decoded. Raises ValueError."""
+        try:
+            message = message_factory.GetMessageClass(descriptor)()
+            json_format.ParseDict(_to_json(fields), message, descriptor_pool=self._pool)
+            value = json_format.MessageToDict(message, preserving_proto_field_name=True, descriptor_pool=self._pool)
+        except (json_format.Error, TypeError, RecursionError) as error:
+            raise ValueError(" ".join(str(error).split())) from None
+        return _message_to_python(descriptor, value)
 
     def write_message_type(self, message: str) -> bytes:
         name = self.message_type(message).full_name
@@ -106,6 +121,8 @@ def _to_json(value: Any) -> Any:
             return b64encode(value).decode()
         case datetime():
             return (value if value.tzinfo else value.replace(tzinfo=UTC)).isoformat()
+        case date() | time() | Decimal() | UUID():
+            return str(value)
     return value
 
 

@@ -1,7 +1,8 @@
 """Validate the arguments of the test API and convert them to their wire types.
 
 An unsupported type raises a TypeError that lists the accepted types. Text is encoded as UTF-8. A record value that is a
-dict or a list is encoded as JSON. Numbers are not serialized implicitly, because they have many encodings.
+dict, a list, a dataclass or a pydantic model is encoded as JSON. Numbers are not serialized implicitly, because they
+have many encodings.
 """
 
 from __future__ import annotations
@@ -10,19 +11,29 @@ import json
 import math
 import os
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, is_dataclass
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any, ClassVar, Protocol, TypeAlias
 
 from blumfeld.client.producing import Message as WireMessage
+from blumfeld.testing.helpers import values
 
 if TYPE_CHECKING:
     from blumfeld.launch.security.certificates import Fault
 
-Data: TypeAlias = bytes | bytearray | memoryview | str | None
-"""A record key, value or header value. None is Kafka's null."""
-Value: TypeAlias = Data | Mapping[str, Any] | list[Any]
-"""A record value. A dict or a list is encoded as JSON."""
+
+class _Dataclass(Protocol):
+    __dataclass_fields__: ClassVar[dict[str, Any]]
+
+
+class _Model(Protocol):
+    def model_dump(self) -> Any: ...
+
+
+Data: TypeAlias = bytes | bytearray | memoryview | str | values.TextScalar | None
+"""A record key, value or header value. None is Kafka's null. A datetime, UUID or Decimal is written as text."""
+Value: TypeAlias = Data | Mapping[str, Any] | list[Any] | _Dataclass | _Model
+"""A record value. A dict, list, dataclass or pydantic model is encoded as JSON."""
 Key: TypeAlias = Value | int
 """A record key. Types other than bytes and text require a key schema in the registry."""
 Headers: TypeAlias = Mapping[str, Data] | Iterable[tuple[str, Data]]
@@ -43,7 +54,7 @@ class Message:
     """A record to produce with `Kafka.produce_messages`.
 
     Args:
-        value: The value as bytes or text, a dict or list to encode as JSON, or None for a tombstone.
+        value: The value in any form that `Kafka.produce` accepts, or None for a tombstone.
         key: The key as bytes or text, or None for no key.
         headers: A mapping or a sequence of (name, value) pairs.
         timestamp: Unix milliseconds or a datetime. The default is the current time.
@@ -66,6 +77,8 @@ def data(label: str, argument: object) -> bytes | None:
             return argument.encode()
         case bytearray() | memoryview():
             return bytes(argument)
+        case _ if isinstance(argument, values.TextScalar):
+            return values.to_text(argument).encode()
     raise TypeError(
         f"{label}: expected str, bytes or None, got {_describe(argument)}; serialize it first, for example "
         "with json.dumps()"
@@ -73,12 +86,12 @@ def data(label: str, argument: object) -> bytes | None:
 
 
 def value(label: str, argument: object) -> bytes | None:
-    """Convert a record value to bytes or None. Text is encoded as UTF-8, and a dict or list as JSON."""
-    if not isinstance(argument, Mapping | list):
+    """Convert a record value to bytes or None. Text is encoded as UTF-8, and structured data as JSON."""
+    if not (isinstance(argument, Mapping | list) or is_dataclass(argument) or values.is_model(argument)):
         return data(label, argument)
     try:
-        return json.dumps(dict(argument) if isinstance(argument, Mapping) else argument, allow_nan=False).encode()
-    except (TypeError, ValueError) as error:
+        return json.dumps(values.to_data(argument, as_json=True), allow_nan=False).encode()
+    except (TypeError, ValueError, RecursionError) as error:
         raise TypeError(f"{label}: cannot encode {_describe(argument)} as JSON: {error}") from None
 
 

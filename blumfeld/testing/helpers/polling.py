@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
 from collections.abc import Callable
 from typing import Final, TypeVar
@@ -25,3 +26,12 @@ def poll(condition: Callable[[], T], timeout_s: float) -> T:
         if (result := condition()) or is_last:
             return result
         time.sleep(POLL_S)
+
+
+def blocked_loop_hint() -> str:
+    """Return a hint to use `kafka.aio` if the calling thread runs an asyncio event loop, or else an empty string."""
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        return ""
+    return "this wait blocked the event loop: in a coroutine, await the same method of `kafka.aio` instead"

@@ -11,7 +11,7 @@ from blumfeld.client.errors import ClientError
 from blumfeld.env.clock import real_time
 from blumfeld.launch.cluster_control.client import ControlError
 from blumfeld.rpc.errors import UnsupportedByPeer
-from blumfeld.testing.helpers.matching import format_record
+from blumfeld.testing.helpers.matching.decoding import RecordFormatter
 
 if TYPE_CHECKING:
     from blumfeld.client.admin.transactions import Transaction
@@ -43,7 +43,7 @@ def describe(kafka: Kafka, cluster: Cluster | None) -> str:
             topics = kafka.created_topics()
             if cluster:
                 topics += [name for name in names if name not in topics]
-            for part in (_transactions(client), _records(client, topics), _groups(client)):
+            for part in (_transactions(client), _records(client, topics, _formatter(kafka)), _groups(client)):
                 for line in part:
                     lines.append(line)
                     if real_time.monotonic() > deadline:
@@ -55,7 +55,15 @@ def describe(kafka: Kafka, cluster: Cluster | None) -> str:
     return "\n".join(lines)
 
 
-def _records(kafka: Kafka, topics: list[str]) -> Iterator[str]:
+def _formatter(kafka: Kafka) -> RecordFormatter:
+    if kafka.registry is None:
+        return RecordFormatter(None)
+    from blumfeld.schemas.serde import Serde
+
+    return RecordFormatter(Serde(kafka.registry._client.with_timeout(TIME_LIMIT_S / 2)))
+
+
+def _records(kafka: Kafka, topics: list[str], format_record: RecordFormatter) -> Iterator[str]:
     for topic in topics[:MAX_TOPICS]:
         ends = kafka.offsets(topic)
         yield f"{topic}: end offsets {ends}"

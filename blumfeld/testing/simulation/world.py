@@ -16,7 +16,7 @@ from blumfeld.testing.simulation.cluster import SimulatedNode
 from blumfeld.testing.simulation.service import Service
 
 if TYPE_CHECKING:
-    from blumfeld.testing.helpers.arguments import Configs, Data
+    from blumfeld.testing.helpers.arguments import Configs, Data, Value
     from blumfeld.testing.simulation.cluster import SimulatedCluster
     from blumfeld.testing.simulation.universe import Universe
 
@@ -129,14 +129,14 @@ class World:
         await self._client.create_topic(name, partitions, replication_factor, arguments.configs(config))
         return name
 
-    async def produce(self, topic: str, *values: Data, key: Data = None) -> list[tuple[int, int]]:
+    async def produce(self, topic: str, *values: Value, key: Data = None) -> list[tuple[int, int]]:
         """Produce one record for each value, with acks=all.
 
         The producer is not idempotent, so a retry during a fault can write a record twice.
 
         Args:
             topic: The topic's name.
-            *values: The record values as bytes or text, or None for a tombstone.
+            *values: The record values in any form that `Kafka.produce` accepts, or None for a tombstone.
             key: The key of all the records.
 
         Returns:

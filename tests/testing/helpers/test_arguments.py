@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from uuid import uuid4
 
 import pytest
 
@@ -18,7 +17,7 @@ def test_text_and_bytes_like_data_are_converted_to_bytes(given: object) -> None:
     assert arguments.data("value", given) == "Grüße".encode()
 
 
-@pytest.mark.parametrize("given", [1, 1.5, True, {"a": 1}, ["a"], uuid4(), object()])
+@pytest.mark.parametrize("given", [1, 1.5, True, {"a": 1}, ["a"], object()])
 def test_other_data_types_must_be_serialized_first(given: object) -> None:
     with pytest.raises(TypeError, match=r"key: expected str, bytes or None, got .*serialize it first"):
         arguments.data("key", given)

@@ -1,0 +1,1 @@
+"""Compare records with what a test expects, and explain the differences."""

@@ -1,0 +1,346 @@
+"""Tests the assertions with realistic events, and the ways in which a negative assertion could pass wrongly."""
+
+import enum
+import json
+import time
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
+from unittest.mock import ANY
+from uuid import UUID, uuid4
+
+import pydantic
+import pytest
+from confluent_kafka.schema_registry import (
+    SchemaRegistryClient,
+    header_schema_id_serializer,
+    record_subject_name_strategy,
+)
+from confluent_kafka.schema_registry.avro import AvroSerializer
+from confluent_kafka.schema_registry.json_schema import JSONSerializer
+from confluent_kafka.schema_registry.protobuf import ProtobufSerializer
+from confluent_kafka.serialization import MessageField, SerializationContext
+from dirty_equals import IsNow, IsPartialDict, IsStr, IsUUID
+from google.protobuf.api_pb2 import Api, Method
+
+from blumfeld.testing import Cluster, Kafka, RegistryError, assertions
+from blumfeld.testing.pytest_support.failure_report import describe
+
+NOON = datetime(2024, 5, 1, 12, tzinfo=UTC)
+LINE = {
+    "type": "record",
+    "name": "Line",
+    "fields": [{"name": "sku", "type": "string"}, {"name": "kg", "type": "float"}],
+}
+ORDER = {
+    "type": "record",
+    "name": "Order",
+    "fields": [
+        {"name": "id", "type": "string"},
+        {"name": "placed_at", "type": {"type": "long", "logicalType": "timestamp-millis"}},
+        {"name": "total", "type": {"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}},
+        {"name": "lines", "type": ["null", {"type": "array", "items": LINE}]},
+        {"name": "status", "type": {"type": "enum", "name": "Status", "symbols": ["NEW", "PAID"]}, "default": "NEW"},
+    ],
+}
+PROTO = """syntax = "proto3"; import "google/protobuf/timestamp.proto"; import "google/protobuf/any.proto";
+message Order { string id = 1; google.protobuf.Timestamp placed_at = 2; string total = 3; repeated Line lines = 4;
+  Status status = 5; map<int32, int64> stock = 6; optional int32 tip = 7; google.protobuf.Any extra = 8; }
+message Line { string sku = 1; float kg = 2; }
+enum Status { NEW = 0; PAID = 1; }"""
+JSON_SCHEMA = {
+    "title": "Order",
+    "type": "object",
+    "properties": {name: {} for name in ("placed_at", "lines", "status")}
+    | {"id": {"anyOf": [{"type": "string"}, {"type": "null"}]}, "total": {"type": "number"}},
+    "required": ["id", "total"],
+}
+
+
+class Status(enum.Enum):
+    NEW = "NEW"
+
+
+@dataclass
+class Line:
+    sku: str
+    kg: float
+
+
+@dataclass
+class Order:
+    id: UUID
+    placed_at: datetime
+    total: Decimal
+    lines: list[Line]
+    status: Status = Status.NEW
+
+
+class OrderModel(pydantic.BaseModel):
+    id: UUID
+    placed_at: datetime = pydantic.Field(serialization_alias="placedAt")
+    total: Decimal
+    lines: list[Line]
+    status: Status = Status.NEW
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with Cluster(registry=True, timeout_s=60) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def client(cluster):
+    return cluster.kafka
+
+
+def send(client, serializer_class, schema, value, topic=None, **conf):
+    """Produce a value with one of confluent-kafka's serializers, and return the topic."""
+    topic, headers = topic or client.topic(), []
+    with SchemaRegistryClient(client.registry.confluent) as registry:
+        if serializer_class is ProtobufSerializer:
+            serializer = serializer_class(schema, registry, conf)
+        else:
+            serializer = serializer_class(schema_registry_client=registry, schema_str=json.dumps(schema), conf=conf)
+        data = serializer(value, SerializationContext(topic, MessageField.VALUE, headers))
+    client.produce(topic, data, key="k", headers=headers)
+    return topic
+
+
+def avro_order(**changes):
+    return {"id": "o-1", "placed_at": NOON, "total": Decimal("19.90"), "lines": None, "status": "NEW"} | changes
+
+
+def assert_unproved(client, topic, reason, *value, **options):
+    with pytest.raises(AssertionError, match=f"(?s)cannot prove .*{reason}"):
+        client.assert_not_produced(topic, *value, timeout=0, **options)
+    with pytest.raises(AssertionError, match=f"(?s)cannot prove .*{reason}"):
+        client.assert_produced(topic, *value, times=0, **options)
+
+
+@pytest.mark.parametrize("schema", [None, ORDER, PROTO, JSON_SCHEMA], ids=["json", "avro", "protobuf", "json schema"])
+def test_objects_and_matchers_work_in_every_format(client, schema):
+    topic, now = client.topic(), datetime.now(UTC)
+    if schema:
+        client.registry.register(f"{topic}-value", schema)
+    order = Order(uuid4(), now, Decimal("19.90"), [Line("tea", 0.1)])
+    model = OrderModel(**vars(order))
+    client.produce(topic, order, model, key=order.id, headers={"at": now})
+    line = {"sku": IsStr(regex="t.*"), "kg": pytest.approx(0.1)}
+    recent = IsNow(delta=600)
+    loose = {"id": IsUUID, "placed_at": recent, "total": pytest.approx(Decimal("19.9")), "lines": [line], "status": ANY}
+    for expected in (order, model, loose, IsPartialDict(total=Decimal("19.9")), Order(ANY, ANY, ANY, [ANY])):
+        client.assert_produced(topic, expected, key=order.id, headers={"at": recent}, times=2, timeout=0)
+    client.assert_produced(topic, {"lines": [{"kg": 0.1}], "status": "NEW"}, key=IsUUID, partial=True, times=2)
+    found = client.assert_produced(topic, lambda event: event["status"] == "NEW", decode=True, times=2)
+    assert found[0].value["id"] == str(order.id)
+    for other in ({"total": Decimal("19.91")}, {"id": ~IsStr()}, {"placed_at": now + timedelta(seconds=1)}):
+        client.assert_not_produced(topic, other, partial=True, timeout=0)
+    if schema:
+        assert_unproved(client, topic, "did you mean total", {"totl": 1}, partial=True)
+        assert_unproved(client, topic, "did you mean total", IsPartialDict(totl=1))
+
+
+def test_avro_defaults_and_missing_fields(client):
+    topic = send(client, AvroSerializer, ORDER, avro_order(), **{"schema.id.serializer": header_schema_id_serializer})
+    client.assert_produced(topic, {"id": ANY, "placed_at": NOON.isoformat(), "total": 19.9}, times=1, timeout=0)
+    assert_unproved(client, topic, "value.placed_at: Order requires this field", {"id": "o-1"})
+    with pytest.raises(AssertionError, match=r"expected None, found .*; an omitted field must have its default"):
+        client.assert_produced(
+            send(client, AvroSerializer, ORDER, avro_order(lines=[])),
+            dict.fromkeys(["id", "placed_at", "total"], ANY),
+            timeout=0,
+        )
+    assert_unproved(client, topic, "one of NEW, PAID", avro_order(status="new"))
+    assert_unproved(client, topic, "did you mean sku", avro_order(lines=[{"skus": ANY, "kg": 1}]))
+
+
+def test_the_failure_report_decodes_records(client):
+    with Kafka(client.bootstrap_servers, registry=client.registry) as own:
+        send(own, AvroSerializer, ORDER, avro_order())
+        assert "'total': Decimal('19.90')" in describe(own, None)
+        own.registry = f"{client.registry.url}/wrong/path"
+        assert "(not decoded: The schema registry" in describe(own, None)
+
+
+def test_an_empty_topic_still_checks_the_expected_value(client):
+    topic = client.topic()
+    client.registry.register(f"{topic}-value", ORDER)
+    client.registry.register(f"{topic}-key", '"int"')
+    client.assert_not_produced(topic, avro_order(), key=7, timeout=0)
+    assert_unproved(client, topic, "did you mean id", {"idd": "o-1"}, partial=True)
+    assert_unproved(client, topic, "expected key fits none", key="seven")
+
+
+@pytest.mark.skipif(not hasattr(time, "tzset"), reason="needs time.tzset")
+def test_a_naive_datetime_matches_what_either_serializer_wrote(client, monkeypatch):
+    order = avro_order(placed_at=NOON.replace(tzinfo=None))
+    try:
+        monkeypatch.setenv("TZ", "EST5")
+        time.tzset()
+        topic = send(client, AvroSerializer, ORDER, order)
+        client.produce(topic, order)
+        assert len({record.value for record in client.assert_produced(topic, order, times=2, timeout=0)}) == 2
+    finally:
+        monkeypatch.undo()
+        time.tzset()
+
+
+def test_other_event_types_do_not_match(client):
+    by_record = {"subject.name.strategy": record_subject_name_strategy}
+    topic = send(client, AvroSerializer, ORDER, avro_order(), **by_record)
+    send(client, AvroSerializer, LINE, {"sku": "tea", "kg": 1}, **by_record)
+    client.produce(topic, None, b"plain")
+    client.assert_not_produced(topic, {"sku": "tea", "kg": 1}, timeout=0)
+    client.assert_produced(topic, avro_order(), times=1)
+
+
+def test_protobuf_defaults_spellings_and_generated_messages(client):
+    api = Api(name="shop", methods=[Method(name="order", request_type_url="t")])
+    topic = send(client, ProtobufSerializer, Api, api)
+    method = {"name": ANY, "requestTypeUrl": "t", "request_streaming": False}
+    for expected in (api, {"name": "shop", "version": "", "methods": [method], "syntax": 0}):
+        client.assert_produced(topic, expected, times=1, timeout=0)
+    client.assert_not_produced(topic, {"methods": [{"request_streaming": True}]}, partial=True, timeout=0)
+    client.produce(plain := client.topic(), api.SerializeToString())
+    client.assert_produced(plain, api, times=1, timeout=0)
+
+
+def test_protobuf_maps_presence_and_any(client):
+    client.registry.register(f"{(topic := client.topic())}-value", PROTO)
+    extra = {"@type": "type.googleapis.com/Line", "sku": "tea"}
+    client.produce(topic, {"stock": {1: 0, 2: 2**60}, "extra": extra})
+    expected = {"stock": {1: 0, 2: str(2**60)}, "extra": extra | {"sku": ANY, "kg": 0}, "tip": None}
+    client.assert_produced(topic, expected, times=1, timeout=0)
+    client.assert_not_produced(topic, {"tip": 0}, partial=True, timeout=0)
+    assert_unproved(client, topic, "Use one of NEW, PAID", {"status": "PAYED"}, partial=True)
+    assert_unproved(client, topic, "not a boolean", {"tip": False}, partial=True)
+
+
+def test_a_record_that_violates_its_json_schema_is_still_found(client):
+    topic = send(client, JSONSerializer, JSON_SCHEMA, {"id": "o-1", "total": "much"}, validate=False)
+    client.assert_produced(topic, {"id": "o-1", "total": "much"}, times=1, timeout=0)
+    assert_unproved(client, topic, "'total' is a required property", {"id": "o-1"})
+
+
+def test_json_schema_spelling_follows_references_and_spares_maps(client):
+    properties = {"lines": {"items": {"$ref": "#/definitions/line"}}, "tags": {"type": "object"}}
+    schema = {"type": "object", "properties": properties, "definitions": {"line": {"properties": {"count": {}}}}}
+    client.registry.register(f"{(topic := client.topic())}-value", schema)
+    client.assert_not_produced(topic, {"tags": {"line": "a"}}, timeout=0)
+    assert_unproved(client, topic, r"lines\[0\].counts: .* did you mean count", {"lines": [{"counts": 1}]})
+
+
+def test_undecodable_records_cannot_be_ruled_out(client):
+    topic = send(client, AvroSerializer, ORDER, avro_order())
+    client.produce(topic, client.consume(topic)[0].value[:-2], key="broken")
+    assert_unproved(client, topic, "does not match Avro schema", avro_order(id="o-2"))
+    assert_unproved(client, topic, "cannot be decoded", lambda order: order["id"] == "o-2")
+    with pytest.raises(AssertionError, match=r"cannot prove .* only one record"):
+        client.assert_produced(topic, avro_order(), times=1, quiet=0.01)
+    client.assert_produced(topic, avro_order(), key="k", times=1)
+    client.assert_not_produced(topic, b"other bytes", timeout=0)
+
+
+def test_a_missing_or_unreachable_registry_proves_nothing(client):
+    topic = send(client, AvroSerializer, ORDER, avro_order())
+    with Kafka(client.bootstrap_servers) as plain:
+        assert_unproved(plain, topic, "requires a schema registry", {"id": "o-1"}, partial=True)
+        plain.assert_not_produced(topic, lambda data: b"o-2" in data, timeout=0)
+        plain.registry = f"{client.registry.url}/wrong/path"
+        with pytest.raises(RegistryError, match="registry"):
+            plain.assert_not_produced(topic, avro_order(), timeout=0)
+
+
+def test_plain_json_scalars(kafka, kafka_topic):
+    text = '{"paid": true, "ratio": NaN, "wei": 40.000000000000000001, "fee": "0.50", "at": "2024-05-01T12:00:00Z", '
+    kafka.produce(kafka_topic, text + '"ms": 1714564800000}')
+    for same in ({"ratio": float("nan")}, {"wei": Decimal("40.000000000000000001")}, {"fee": Decimal("0.5")}):
+        kafka.assert_produced(kafka_topic, same | {"at": NOON}, partial=True, timeout=0)
+    for other in ({"paid": 1}, {"wei": Decimal(40)}, {"ms": NOON + timedelta(hours=1)}):
+        kafka.assert_not_produced(kafka_topic, other, partial=True, timeout=0)
+    assert_unproved(kafka, kafka_topic, "time zone", {"at": NOON.replace(tzinfo=None)}, partial=True)
+    assert_unproved(kafka, kafka_topic, "as a number", {"ms": NOON}, partial=True)
+    assert_unproved(kafka, kafka_topic, "is a string", {"fee": pytest.approx(0.5000001)}, partial=True)
+
+
+@pytest.mark.parametrize("never_equal", [object(), {4}, timedelta(1), str])
+def test_a_value_that_could_never_match_is_rejected(kafka, kafka_topic, never_equal):
+    with pytest.raises(TypeError, match=r"value\.table: cannot compare"):
+        kafka.assert_not_produced(kafka_topic, {"table": never_equal})
+
+
+def test_plain_json_is_decoded_on_request(kafka, kafka_topic):
+    kafka.produce(kafka_topic, {"table": 4}, "tea", None, key="42")
+    decoded = [(record.key, record.value) for record in kafka.consume(kafka_topic, decode=True)]
+    assert decoded == [(b"42", {"table": 4}), (b"42", b"tea"), (b"42", None)]
+    kafka.assert_produced(kafka_topic, lambda bill: bill["table"] == 4, decode=True, times=1)
+    with pytest.raises(TypeError, match=r"(?s)while checking the record 0:0.*unless decode=True"):
+        kafka.assert_not_produced(kafka_topic, lambda bill: bill["table"] == 4)
+
+
+def test_times_zero_requires_the_topic(kafka, kafka_topic):
+    with pytest.raises(AssertionError, match=f"did you mean {kafka_topic}"):
+        kafka.assert_produced(f"{kafka_topic}s", times=0)
+
+
+def test_a_transaction_that_ends_during_the_assertion_hides_nothing(kafka, kafka_topic, monkeypatch):
+    read_hidden = assertions._Search._read_hidden
+    with kafka.transaction() as blocking:
+        blocking.produce(kafka_topic, "soup")
+        kafka.produce(kafka_topic, "tea")
+        monkeypatch.setattr(
+            assertions._Search, "_read_hidden", lambda search: (blocking.abort(), read_hidden(search))[1]
+        )
+        with pytest.raises(AssertionError, match="has one record"):
+            kafka.assert_not_produced(kafka_topic, "tea", read_committed=True, timeout=0)
+
+
+def test_a_failure_shows_the_differences_from_the_closest_record(kafka, kafka_topic):
+    order = {"note": "x" * 900 + "a", "lines": [{"sku": "tea", "count": 2}]}
+    kafka.produce(kafka_topic, order | {"paid": True}, {"other": 1}, None, key="k")
+    with pytest.raises(AssertionError) as failure:
+        kafka.assert_produced(
+            kafka_topic, {"note": "x" * 900 + "b", "lines": [{"sku": "tea", "count": "2"}]}, key="j", timeout=0
+        )
+    assert str(failure.value).splitlines()[-5:] == [
+        "the closest record, 0:0, differs in:",
+        "  key: expected b'j', found b'k'",
+        f"  value.note: differs at index 900: expected …'{'x' * 40}b', found …'{'x' * 40}a'",
+        "  value.lines[0].count: expected '2' (a string), found 2 (a number)",
+        "  value.paid: found True, but the expected value has no such field (partial=True ignores it)",
+    ]
+
+
+def test_a_failure_names_aborted_matches(kafka, kafka_topic):
+    with kafka.transaction() as transaction:
+        transaction.produce(kafka_topic, "tea")
+        transaction.abort()
+    with pytest.raises(AssertionError, match="with read_committed=True: 0:0"):
+        kafka.assert_not_produced(kafka_topic, "tea")
+    with pytest.raises(AssertionError, match="read_committed=True excludes matching records"):
+        kafka.assert_produced(kafka_topic, "tea", read_committed=True, timeout=0)
+
+
+def test_similar_groups_are_suggested(kafka, kafka_topic, kafka_group):
+    kafka.produce(kafka_topic, "tea")
+    with kafka.transaction() as transaction:
+        transaction.commit_offsets(kafka_group, {(kafka_topic, 0): 1})
+    for call in (kafka.assert_consumed, kafka.assert_committed, kafka.wait_until_consumed):
+        with pytest.raises((AssertionError, TimeoutError), match=f"did you mean {kafka_group}"):
+            call(f"{kafka_group}s", kafka_topic, timeout=0)
+    with pytest.raises(TimeoutError, match=f"did you mean {kafka_group}"):
+        kafka.wait_for_assignment(f"{kafka_group}s", timeout=0)
+
+
+async def test_only_a_blocking_call_points_to_aio(kafka, kafka_topic):
+    await kafka.aio.produce(kafka_topic, {"table": 4, "id": uuid4()})
+    await kafka.aio.assert_produced(kafka_topic, {"table": 4}, partial=True, times=1)
+    for name, arguments in (("assert_produced", [kafka_topic, "tea"]), ("assert_consumed", ["cooks", kafka_topic])):
+        with pytest.raises(AssertionError, match=r"kafka\.aio"):
+            getattr(kafka, name)(*arguments, timeout=0)
+        with pytest.raises(AssertionError) as failure:
+            await getattr(kafka.aio, name)(*arguments, timeout=0)
+        assert "kafka.aio" not in str(failure.value)
+        assert not [entry for entry in failure.traceback if "concurrent" in str(entry.path)]

@@ -1,0 +1,233 @@
+"""Compares the assertions with a reference model, on seeded random topics.
+
+The model knows each record's event and how it was written, so it neither decodes nor uses the product's comparison.
+"""
+
+import json
+import random
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
+from io import BytesIO
+from unittest.mock import ANY
+from uuid import UUID
+
+import fastavro
+import pytest
+from dirty_equals import IsDatetime, IsInt, IsPartialDict, IsUUID
+
+from blumfeld.testing import Cluster, Message
+
+START = datetime(2024, 5, 1, tzinfo=UTC)
+CHOICES = {
+    "id": [UUID(int=7), UUID(int=8)],
+    "at": [START, START + timedelta(seconds=1)],
+    "count": [0, 1],
+    "paid": [False, True],
+    "price": [Decimal("0.10"), Decimal("19.99")],
+    "weights": [[], [0.5], [0.5, 0.1]],
+}
+AVRO_TYPES = {
+    "id": {"type": "string", "logicalType": "uuid"},
+    "at": {"type": "long", "logicalType": "timestamp-millis"},
+    "count": "long",
+    "paid": "boolean",
+    "price": {"type": "bytes", "logicalType": "decimal", "precision": 6, "scale": 2},
+    "weights": {"type": "array", "items": "float"},
+}
+JSON_TYPES = dict(zip(CHOICES, ["string", "string", "integer", "boolean", "string", "array"], strict=True))
+SCHEMAS = {
+    "avro": {"type": "record", "name": "Order", "fields": [{"name": n, "type": t} for n, t in AVRO_TYPES.items()]},
+    "protobuf": 'syntax = "proto3"; import "google/protobuf/timestamp.proto"; message Order { string id = 1; '
+    "google.protobuf.Timestamp at = 2; int64 count = 3; bool paid = 4; string price = 5; repeated float weights = 6; }",
+    "json schema": {
+        "type": "object",
+        "properties": {name: {"type": kind} for name, kind in JSON_TYPES.items()},
+        "required": list(CHOICES),
+    },
+}
+OTHER_EVENT = {"type": "record", "name": "Refund", "fields": [{"name": "reason", "type": "string"}]}
+KINDS = ["event"] * 6 + ["json", "json", "text", "bytes", "tombstone", "other event", "truncated", "unknown id"]
+
+
+@dataclass
+class Written:
+    kind: str
+    event: dict
+    key: str
+    source: str
+    is_aborted: bool
+    raw: bytes | None = None
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with Cluster(registry=True, timeout_s=60) as cluster:
+        yield cluster
+
+
+def random_event(rng):
+    return {name: rng.choice(choices) for name, choices in CHOICES.items()}
+
+
+def serialize(cluster, form, schema_id, kind, event):
+    text = json.dumps(event, default=lambda item: item.isoformat() if isinstance(item, datetime) else str(item))
+    prefix = b"\0" + schema_id.to_bytes(4)
+    if kind == "other event":
+        return b"\0" + cluster.registry.register("Refund", OTHER_EVENT).to_bytes(4) + b"\x08late"
+    if kind != "event":
+        unknown = b"\0\x7f\0\0\0" + text.encode()
+        fixed = {"text": b"tea", "bytes": b"\xff\xfe", "tombstone": None, "truncated": prefix + b"\x80"}
+        return {**fixed, "json": text.encode(), "unknown id": unknown}[kind]
+    if form == "avro":
+        fastavro.schemaless_writer(stream := BytesIO(), SCHEMAS["avro"], event)
+        return prefix + stream.getvalue()
+    return cluster.registry.encode(schema_id, json.loads(text)) if form == "protobuf" else prefix + text.encode()
+
+
+def write_topic(cluster, rng, form):
+    topic = cluster.kafka.topic(partitions=2)
+    schema_id = cluster.registry.register(f"{topic}-value", SCHEMAS[form]) if form in SCHEMAS else 0
+    kinds = KINDS if schema_id else [kind for kind in KINDS if kind not in ("event", "other event", "truncated")]
+    events, written, batches = [random_event(rng), random_event(rng)], [], {False: [], True: []}
+    for _ in range(rng.randrange(3, 10)):
+        record = Written(rng.choice(kinds), rng.choice(events), rng.choice("ab"), rng.choice("xy"), rng.random() < 0.25)
+        record.raw = value = serialize(cluster, form, schema_id, record.kind, record.event)
+        headers = {"source": record.source}
+        if record.kind == "event" and rng.random() < 0.3:
+            split = 6 if form == "protobuf" else 5
+            headers["__value_schema_id"], record.raw = value[:split], value[split:]
+        written.append(record)
+        batches[record.is_aborted].append(Message(record.raw, record.key, headers))
+    if batches[True]:
+        with cluster.kafka.transaction() as transaction:
+            for message in batches[True]:
+                transaction.produce(topic, message.value, key=message.key, headers=message.headers)
+            transaction.abort()
+    if batches[False]:
+        cluster.kafka.produce_messages(topic, batches[False])
+    return topic, written
+
+
+def random_field(rng, name, value):
+    """Return what a test expects of one field, and the model's test for that field."""
+    loose = {
+        "id": (IsUUID, lambda _: True),
+        "at": (IsDatetime(gt=START), lambda at: at > START),
+        "count": (IsInt(gt=0), lambda count: count > 0),
+        "paid": (lambda paid: not paid, lambda paid: not paid),
+        "price": (pytest.approx(Decimal(20), abs=Decimal("0.1")), lambda price: price > 1),
+        "weights": ([ANY, pytest.approx(0.1)], lambda weights: len(weights) == 2),
+    }
+    exact = value, lambda found: found == value
+    return rng.choice([exact, exact, exact, (ANY, lambda _: True), loose[name]])
+
+
+def random_value(rng, written):
+    """Return an expected value, its options, the model's verdict on a record, and whether it fits a schema.
+
+    The verdict is True, False, or None if the record cannot be ruled out.
+    """
+    sample = rng.choice(written)
+    style = rng.choice(["all", "all", "some", "some", "dirty", "misspelled", "predicate", "raw", "text", "any"])
+    if style == "any":
+        return ..., {}, lambda _: True, True
+    if style == "raw":
+        return sample.raw, {}, lambda record: record.raw == sample.raw, True
+
+    def on_decoded(test):
+        return lambda record: None if record.kind in ("truncated", "unknown id") else test(record)
+
+    def on_events(test):
+        return on_decoded(lambda record: record.kind in ("event", "json") and test(record.event))
+
+    if style == "text":
+        return "tea", {}, on_decoded(lambda record: record.kind == "text"), False
+    if style == "predicate":
+        return lambda event: event.get("count") == 0, {"decode": True}, on_events(lambda e: e["count"] == 0), True
+    if style == "misspelled":
+        return {"cuont": sample.event["count"]}, {"partial": True}, on_events(lambda _: False), False
+    event = sample.event if rng.random() < 0.8 else random_event(rng)
+    names = list(event) if style == "all" else rng.sample(list(event), rng.randrange(1, 4))
+    fields = {name: random_field(rng, name, event[name]) for name in names}
+    expected = {name: field for name, (field, _) in fields.items()}
+    verdict = on_events(lambda found: all(test(found[name]) for name, (_, test) in fields.items()))
+    return IsPartialDict(expected) if style == "dirty" else expected, {"partial": style == "some"}, verdict, True
+
+
+def check_seed(cluster, seed, form, questions):
+    rng = random.Random(f"{form} {seed}")
+    topic, written = write_topic(cluster, rng, form)
+    outcomes = set()
+    for _ in range(questions):
+        value, options, verdict, fits = random_value(rng, written)
+        key, source, committed = rng.choice([..., "a"]), rng.choice([..., ..., "x"]), rng.random() < 0.4
+        verdicts = [
+            verdict(record)
+            for record in written
+            if key in (..., record.key) and source in (..., record.source) and not (committed and record.is_aborted)
+        ]
+        matches = verdicts.count(True)
+        times = rng.choice([None, "never", 0, 1, matches, matches])
+        if times is None:
+            should_pass = matches > 0
+        else:
+            is_meaningful = fits or form not in SCHEMAS or matches > 0
+            should_pass = matches == (0 if times == "never" else times) and None not in verdicts and is_meaningful
+        options |= {"key": key, "headers": {"source": source}, "read_committed": committed, "timeout": 0}
+        message = None
+        try:
+            if times == "never":
+                cluster.kafka.assert_not_produced(topic, value, **options)
+            else:
+                quiet = 0.001 if times and rng.random() < 0.2 else 0
+                found = cluster.kafka.assert_produced(topic, value, times=times, quiet=quiet, **options)
+        except AssertionError as error:
+            message = str(error)
+        assert (message is None) == should_pass, (value, options, times, written, message)
+        assert message or times == "never" or len(found) == matches
+        outcomes.add(should_pass)
+    assert outcomes == {False, True}
+    cluster.kafka.delete_topic(topic)
+
+
+@pytest.mark.parametrize("form", ["plain", *SCHEMAS])
+@pytest.mark.parametrize("seed", range(2))
+def test_verdicts_agree_with_the_model(cluster, form, seed):
+    check_seed(cluster, seed, form, 25)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("form", ["plain", *SCHEMAS])
+def test_verdicts_agree_with_the_model_for_more_seeds(cluster, form):
+    for seed in range(2, 8):
+        check_seed(cluster, seed, form, 40)
+
+
+def passes(assertion, *arguments):
+    try:
+        assertion(*arguments, timeout=0)
+    except AssertionError:
+        return False
+    return True
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_offset_verdicts_agree_with_the_model(cluster, seed):
+    rng, kafka = random.Random(seed), cluster.kafka
+    topic, visible = kafka.topic(), []
+    for _ in range(3):
+        with kafka.transaction() as transaction:
+            written = transaction.produce(topic, *rng.choices(["tea", None], k=rng.randrange(1, 3)))
+            if rng.random() < 0.5:
+                transaction.abort()
+            else:
+                visible += [offset for _, offset in written]
+    end = kafka.offsets(topic)[0]
+    for position in rng.sample(range(end + 1), 4):
+        with kafka.transaction() as transaction:
+            transaction.commit_offsets(topic, {(topic, 0): position})
+        is_done, guess = all(offset < position for offset in visible), position + rng.choice([-1, 0, 1])
+        assert passes(kafka.assert_consumed, topic, topic) == is_done
+        assert passes(kafka.assert_committed, topic, topic) == is_done
+        assert passes(kafka.assert_committed, topic, topic, guess) == (guess == position)
