@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import sys
+from collections.abc import Callable
+from typing import Any
 
 from blumfeld.env.clock import real_time
 from blumfeld.env.platform import system
@@ -12,7 +15,40 @@ class RealTimeEventLoop(asyncio.SelectorEventLoop):
     """A selector event loop that reads the operating system's clock even if `time.monotonic` is patched."""
 
     def __init__(self) -> None:
-        super().__init__(system.new_selector())
+        selector = system.new_selector()
+        self._outer_loop: asyncio.AbstractEventLoop | None = None
+        monkey = sys.modules.get("gevent.monkey")
+        self._is_greenlet = monkey is not None and monkey.is_module_patched("threading")
+        if self._is_greenlet:
+            selector.select = self._hidden_during(selector.select)  # type: ignore[method-assign]
+        super().__init__(selector)
+
+    def run_forever(self) -> None:
+        if not self._is_greenlet:
+            return super().run_forever()
+        self._outer_loop = asyncio._get_running_loop()
+        asyncio._set_running_loop(None)
+        try:
+            return super().run_forever()
+        finally:
+            asyncio._set_running_loop(self._outer_loop)
+
+    def _hidden_during(self, select: Callable[..., Any]) -> Callable[..., Any]:
+        """Wrap the selector's wait so that this loop does not count as running while other greenlets run.
+
+        Under gevent's monkey patching, all threads are greenlets of one operating system thread, for which asyncio
+        records a single running loop. Without this wrapper, a second loop could not start.
+        """
+
+        def wait(timeout: float | None = None) -> Any:
+            asyncio._set_running_loop(self._outer_loop)
+            try:
+                return select(timeout)
+            finally:
+                self._outer_loop = asyncio._get_running_loop()
+                asyncio._set_running_loop(self)
+
+        return wait
 
     def time(self) -> float:
         return real_time.monotonic()

@@ -1,8 +1,10 @@
 """Tests for an installation without extras. The development extras would hide these faults."""
 
 import importlib.util
+import re
 import subprocess
 import sys
+from pathlib import Path
 
 from confluent_kafka import Consumer, Producer
 
@@ -71,3 +73,11 @@ with Cluster() as cluster:
 
 def test_a_cluster_stops_under_gevent():
     subprocess.run([sys.executable, "-c", UNDER_GEVENT], check=True, timeout=120)
+
+
+def test_the_fixture_example_of_the_readme_under_gevent(tmp_path):
+    blocks = re.findall(r"```python\n(.*?)```", Path(__file__).with_name("README.md").read_text("utf-8"), re.DOTALL)
+    (tmp_path / "test_readme.py").write_text(next(block for block in blocks if "(kafka):" in block))
+    command = [sys.executable, "-m", "gevent.monkey", "--module", "pytest"]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120)
+    assert done.returncode == 0, done.stdout + done.stderr
