@@ -51,7 +51,7 @@ def versions(state: State, subject: str, *, deleted: bool = False) -> list[Versi
 
 def version(state: State, subject: str, number: int, *, deleted: bool = False) -> Version:
     """Return one version of a subject. `number` may be LATEST."""
-    found = state.subjects.get(subject, {}).get(number)
+    found = state.find(subject, number)
     if found is not None and (deleted or not found.deleted):
         return found
     existing = versions(state, subject, deleted=deleted)
@@ -68,7 +68,7 @@ def by_id(state: State, schema_id: int, hint: str) -> Version:
     subjects that have the name in `hint`.
     """
     context, name = split(hint)
-    found = state.by_id.first((context, schema_id))
+    found = state.by_id.first((context, schema_id)) or state.retired.get((context, schema_id))
     if found is not None:
         return found
     if name and context == DEFAULT_CONTEXT:
@@ -87,7 +87,8 @@ def users_of_id(state: State, schema_id: int, hint: str, *, deleted: bool) -> li
 
 def by_guid(state: State, guid: str) -> Version:
     """Return a schema version that has this GUID, from any context."""
-    found = state.by_guid.first(guid.lower())
+    retired = (found for found in reversed(state.retired.values()) if found.guid == guid.lower())
+    found = state.by_guid.first(guid.lower()) or next(retired, None)
     if found is None:
         raise RegistryError(Code.SCHEMA_NOT_FOUND, f"Schema {guid} not found.")
     return found

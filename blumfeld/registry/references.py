@@ -67,7 +67,7 @@ def resolve(state: State, subject: str, content: Content) -> Source:
 
 
 def _target(state: State, referrer: str, reference: Reference) -> Version:
-    target = state.subjects.get(qualify(reference.subject, context_of(referrer)), {}).get(reference.version)
+    target = state.find(qualify(reference.subject, context_of(referrer)), reference.version)
     if target is None:
         raise _missing(reference)
     return target

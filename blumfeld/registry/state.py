@@ -1,9 +1,10 @@
 """The registry's state, which results from applying the records of `_schemas` in order.
 
 Invariants:
-- Only `apply` changes the state. The same code runs for live records and on replay.
+- Only `apply` changes subjects, configs and modes. The same code runs for live records and on replay.
 - Applying a record parses no schema. After compaction, a schema can precede the versions that it references.
 - The highest ID of a context never decreases.
+- A retired schema belongs to no listed subject, so it affects neither compatibility checks nor registrations.
 """
 
 from __future__ import annotations
@@ -67,7 +68,38 @@ class State:
         self.by_guid: Index[str] = Index()
         self.by_reference: Index[tuple[str, int]] = Index()
         """For each (subject, version), the schema versions that reference it."""
+        self.retired: dict[tuple[str, int], Version] = {}
+        """The schemas that disappeared with an earlier `_schemas` topic but still resolve, by (context, schema ID)."""
+        self._unlisted: dict[str, Version] = {}
+        """The schemas that retired schemas may reference, each as version 1 of a subject of its own."""
         self._key_bytes: dict[Key, tuple[bytes, ...]] = {}
+
+    def retire_missing(self, previous: State) -> None:
+        """Keep the schema IDs of `previous` resolvable if this state does not have them.
+
+        A later schema can take the subject and version that a retired schema references. Each reference is therefore
+        redirected to an unlisted subject, which holds the schema that it originally referred to.
+        """
+        self._unlisted = dict(previous._unlisted)
+        candidates = dict(previous.retired)
+        for versions in previous.subjects.values():
+            for version in versions.values():
+                context = context_of(version.subject)
+                references = []
+                for reference in version.content.references:
+                    target = previous.find(qualify(reference.subject, context), reference.version)
+                    references.append(
+                        reference if target is None else reference._replace(subject=_unlisted_name(target), version=1)
+                    )
+                content = version.content._replace(references=tuple(references))
+                retired = version._replace(subject=_unlisted_name(version), version=1, content=content, deleted=False)
+                candidates[context, version.id] = self._unlisted[retired.subject] = retired
+        self.retired = {key: version for key, version in candidates.items() if self.by_id.first(key) is None}
+
+    def find(self, subject: str, number: int) -> Version | None:
+        """Return one version of a subject, even if it is soft-deleted or the subject is unlisted."""
+        found = self.subjects.get(subject, {}).get(number)
+        return self._unlisted.get(subject) if found is None and number == 1 else found
 
     def versions(self, subject: str, *, deleted: bool = False) -> list[Version]:
         """Return a subject's versions in ascending order, including soft-deleted versions if `deleted` is true."""
@@ -163,6 +195,7 @@ class State:
         self._remove(version.subject, version.version)
         self.subjects.setdefault(version.subject, {})[version.version] = version
         self._use_id(context_of(version.subject), version.id)
+        self.retired.pop((context_of(version.subject), version.id), None)
         for index, value in self._index_entries(version):
             index.add(value, version)
 
@@ -183,6 +216,10 @@ class State:
             (self.by_guid, version.guid),
             *((self.by_reference, (qualify(r.subject, context), r.version)) for r in version.content.references),
         ]
+
+
+def _unlisted_name(version: Version) -> str:
+    return qualify(f"__blumfeld_retired_{version.id}", context_of(version.subject))
 
 
 _NOT_CONFIGS = ("subject", "offset", "ts")

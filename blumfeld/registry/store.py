@@ -97,6 +97,7 @@ class Store:
     Args:
         replication_factor: The replication factor with which the topic is created, capped at the number of brokers.
         default_level: The compatibility level that applies if no config sets one.
+        keeps_ids: Whether schema IDs still resolve after the topic has been deleted or replaced by a test.
     """
 
     def __init__(
@@ -106,12 +107,14 @@ class Store:
         *,
         replication_factor: int = REPLICATION_FACTOR,
         default_level: str = "BACKWARD",
+        keeps_ids: bool = False,
     ) -> None:
         self.topic = topic
         self.state = State(default_level)
         self.caught_up_at = float("-inf")
         """The monotonic time at which the last successful read started."""
         self._cluster = cluster
+        self._keeps_ids = keeps_ids
         self._consumer = Consumer(cluster, read_committed=True)
         self._replication_factor = replication_factor
         self._leader: _Leader | None = None
@@ -241,6 +244,8 @@ class Store:
         while position < end:
             consumed, position = await self._fetch(leader, position)
             self._apply(state, consumed)
+        if self._keeps_ids:
+            state.retire_missing(self.state)
         self.state, self._leader, self._position, self._is_truncated = state, leader, position, False
 
     async def _list_offset(self, leader: _Leader, timestamp: int) -> int:

@@ -313,6 +313,8 @@ class Cluster:
         self._uses_registry = registry or bool(self._seed and self._seed.schemas)
         self._registry: SchemaRegistry | None = None
         self._registry_process: RegistryProcess | None = None
+        self._keeps_schema_ids = False
+        """Whether schema IDs still resolve after a reset. The pytest plugin sets it for clusters that tests share."""
         directory = None if data is None else os.fspath(data)
         self._scratch = os.path.join(tempfile.gettempdir(), unique_name("blumfeld"))
         """A temporary directory that `start` creates and `stop` removes."""
@@ -472,6 +474,7 @@ class Cluster:
             servers = self.bootstrap_servers
             prefixes = ("SCHEMA_REGISTRY_", "BLUMFELD_REGISTRY_")  # these are meant for the application's own registry
             environment = {name: value for name, value in os.environ.items() if not name.startswith(prefixes)}
+            environment["BLUMFELD_REGISTRY_KEEP_IDS"] = str(self._keeps_schema_ids)
             process = RegistryProcess(HOST, 0, self._security(), environment, is_quiet=True)
             try:
                 process.start(servers)

@@ -117,6 +117,7 @@ class _Server:
     help="Write the registry's URL to FILE once the registry is ready, and remove FILE on shutdown.",
 )
 @click.option("--socket", "descriptor", type=int, hidden=True, help="File descriptor of an inherited listening socket.")
+@click.option("--keep-ids", is_flag=True, hidden=True, envvar="BLUMFELD_REGISTRY_KEEP_IDS")  # for test clusters
 @click.option("--stop-with-stdin", is_flag=True, hidden=True)
 def command(
     servers: str | None,
@@ -135,6 +136,7 @@ def command(
     ready_files: tuple[str, ...],
     url_file: str | None,
     descriptor: int | None,
+    keep_ids: bool,
     stop_with_stdin: bool,
 ) -> None:
     """Serve a schema registry for Avro, Protobuf and JSON Schema, with Confluent's REST API. Press Ctrl-C to stop.
@@ -160,6 +162,7 @@ def command(
             topic or default_topic,
             replication_factor=variables.positive_integer("KAFKASTORE_TOPIC_REPLICATION_FACTOR", REPLICATION_FACTOR),
             default_level=variables.compatibility_level(),
+            keeps_ids=keep_ids,
         )
         listener = variables.listener()
         tls, requires_certificate = _tls(tls_cert, tls_key, listener, variables)
