@@ -45,6 +45,8 @@ ENDPOINTS: Final[Mapping[str, str]] = {
     "cluster-faults/remove": "endpoints.cluster_faults:remove",
     "reset": "endpoints.state:reset",
     "state/clear": "endpoints.state:clear",
+    "state/evict": "endpoints.evictions:evict",
+    "state/evicted": "endpoints.evictions:evicted",
     "state/hold": "endpoints.state:hold",
     "state/release": "endpoints.state:release",
     "snapshots": "endpoints.snapshots:list_snapshots",

@@ -19,7 +19,10 @@ def heartbeat(broker: Broker, context: Context, request: HeartbeatRequest) -> En
 
     Unlike Apache Kafka, the broker does not wait for the coordinator's pending writes.
     """
-    return _encoded_response(broker.groups.heartbeat(request), context.header.request_api_version)
+    error = broker.groups.heartbeat(request)
+    if error:
+        broker.groups.note_if_reset(request.group_id, context.connection_id)
+    return _encoded_response(error, context.header.request_api_version)
 
 
 @cache

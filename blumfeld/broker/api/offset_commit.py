@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from blumfeld.broker.metadata.response_cache import maybe_await
 from blumfeld.broker.request_slices import has_many_partitions, split_by_partitions
+from blumfeld.coordinator.group.offsets import commit_response
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
 
@@ -28,6 +29,8 @@ _TopicResponse = OffsetCommitResponse.Topic
 
 def offset_commit(broker: Broker, context: Context, request: OffsetCommitRequest) -> Reply[OffsetCommitResponse]:
     """Commit the offsets of existing partitions and respond once the records are replicated."""
+    if broker.groups.is_stale_commit(request, context.connection_id):
+        return commit_response(request, ErrorCode.UNKNOWN_MEMBER_ID)
     rejected: list[_TopicResponse] = []
     request.topics = _existing_topics(broker.image.topics, request.topics, context.api_version, rejected)
     if rejected and not request.topics:

@@ -15,6 +15,7 @@ from blumfeld.broker.metadata.published_image import wait_for_metadata
 from blumfeld.cluster.controller.decision import Decision
 from blumfeld.cluster.controller.min_isr import static_min_isr_record
 from blumfeld.cluster.metadata.configs import ConfigResourceType
+from blumfeld.control.endpoints.evictions import Evictions
 from blumfeld.control.node import BadRequest
 from blumfeld.protocol.messages.metadata_log import ClientQuotaRecord, ConfigRecord, RemoveTopicRecord
 
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
     from blumfeld.protocol.schema import Record
 
 MAX_HOLD_S = 30.0
+OFFSETS_TOPIC_WAIT_MS = 3_000
 POLL_S = 0.001
 
 
@@ -35,11 +37,13 @@ class RequestHold:
     def __init__(self, node: Node) -> None:
         self._node = node
         self._timer: asyncio.TimerHandle | None = None
+        self.had_members = False
+        """Whether this broker coordinated any consumers when the last hold began."""
 
     def hold(self) -> None:
         """Keep receiving client requests, but do not start handling them."""
         if self._node.clock_moved is not None:
-            cast("Broker", self._node.member).groups.config.groups_reset.happened = True
+            self.had_members = self._node.component(Evictions).before_reset()
         for listener in self._node.listeners:
             listener.hold()
         self._cancel()
@@ -68,6 +72,10 @@ async def release(node: Node, *, offset: int = -1) -> None:
     try:
         await wait_for_offset(node, offset)
         broker = cast("Broker", node.member)
+        if node.component(RequestHold).had_members:
+            # Without its topic, the coordinator rejects commits with NOT_COORDINATOR. librdkafka then waits for another
+            # broker to become the coordinator, which never happens.
+            await broker.groups.topic.ensure(OFFSETS_TOPIC_WAIT_MS)
         # loading takes milliseconds
         while node.clock_moved is not None and broker.groups.runtime.is_loading:  # noqa: ASYNC110
             await asyncio.sleep(POLL_S)

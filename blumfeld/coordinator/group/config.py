@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.coordinator.group.causes import RebalanceHistory
+from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
     from blumfeld.config.kafka_config import Config
@@ -51,10 +53,19 @@ class GroupsResetFlag:
     GROUP_ID_NOT_FOUND, as in Apache Kafka. Some clients treat GROUP_ID_NOT_FOUND as fatal.
     """
 
-    __slots__ = ("happened",)
+    __slots__ = ("happened", "notified", "stale_connections")
 
     def __init__(self) -> None:
         self.happened = False
+        self.notified: deque[str] = deque(maxlen=1_000)
+        """The IDs of the latest members whose requests were rejected because they are no longer in their group."""
+        self.stale_connections: dict[int, str] = {}
+        """The group ID of each connection whose member a test has removed, until that client joins again."""
+
+    def on_response(self, member_id: str, error: ErrorCode) -> None:
+        """Record a member as notified if the error of its response makes it give up its partitions."""
+        if self.happened and error in (ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.ILLEGAL_GENERATION):
+            self.notified.append(member_id)
 
 
 class GroupConfig(NamedTuple):

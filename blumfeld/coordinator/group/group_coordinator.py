@@ -170,6 +170,7 @@ class GroupCoordinator:
 
         This applies only if a disconnect grace period is configured.
         """
+        self.config.groups_reset.stale_connections.pop(connection_id, None)
         if self._heartbeats is not None:
             self._heartbeats.on_connection_closed(connection_id)
         if self._disconnect_grace_ms is None:
@@ -201,6 +202,7 @@ class GroupCoordinator:
         In a classic group that is rebalancing, the response is delayed until the join phase completes.
         """
         config = self.config
+        config.groups_reset.stale_connections.pop(client.connection_id, None)
         if not request.group_id:
             return join_error(ErrorCode.INVALID_GROUP_ID, request.member_id)
         if not config.min_session_timeout_ms <= request.session_timeout_ms <= config.max_session_timeout_ms:
@@ -237,6 +239,7 @@ class GroupCoordinator:
         machine = self.runtime.machine(index)
         if machine is not None:
             result = machine.heartbeat(request)
+            self.config.groups_reset.on_response(request.member_id, result)
             if self._heartbeats is not None and result is ErrorCode.NONE:
                 self._heartbeats.on_heartbeat(request)
             return result
@@ -253,7 +256,25 @@ class GroupCoordinator:
             lambda error: LeaveGroupResponse(error_code=error),
         )
 
+    def note_if_reset(self, group_id: str, connection_id: int) -> None:
+        """Mark a member's connection as stale if a test has removed its group, possibly from another broker."""
+        reset = self.config.groups_reset
+        if reset.happened and self.read(
+            group_id, lambda machine: group_id not in machine.groups and group_id not in machine.modern, lambda _: False
+        ):
+            reset.stale_connections[connection_id] = group_id
+
     # --- Offsets ---
+
+    def is_stale_commit(self, request: OffsetCommitRequest, connection_id: int) -> bool:
+        """Return whether a commit without a generation comes from a member that a test has removed.
+
+        Before aiokafka rejoins, it commits its old positions in this way, which an empty group would accept.
+        """
+        if request.generation_id_or_member_epoch >= 0:
+            self.note_if_reset(request.group_id, connection_id)
+            return False
+        return self.config.groups_reset.stale_connections.get(connection_id) == request.group_id
 
     def commit_offsets(self, request: OffsetCommitRequest, version: int) -> Reply[OffsetCommitResponse]:
         """Handle an OffsetCommit request.

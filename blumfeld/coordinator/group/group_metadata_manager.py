@@ -25,7 +25,7 @@ from blumfeld.coordinator.group.rebalance import Rebalances
 from blumfeld.coordinator.group.records import CommittedOffset
 from blumfeld.coordinator.group.state import GroupState
 from blumfeld.coordinator.group.sync import SyncHandler
-from blumfeld.coordinator.runtime.decision import NOTHING, Decision, LogRecord, Ticket, Timers
+from blumfeld.coordinator.runtime.decision import NOTHING, Completion, Decision, LogRecord, Ticket, Timers
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.offsets_log import (
     GroupMetadataKey,
@@ -267,6 +267,21 @@ class GroupMachine:
         member = None if group is None else group.members.get(member_id)
         if group is not None and member is not None and not member.is_static:
             self._rebalances.renew_session(group, member, min(timeout_ms, member.session_timeout_ms))
+
+    def evict(self, group_id: str, reason: str, now_ms: int) -> Decision:
+        """Remove all members of a classic or consumer group, as if their sessions had expired."""
+        consumer_group = self._consumer_group(group_id)
+        if consumer_group is not None:
+            return self.consumer.fence(consumer_group, [*consumer_group.members.values()], [], reason, now_ms)
+        group = self.groups[group_id]
+        responses: list[Completion] = []
+        for member_id in [*group.members]:
+            self._rebalances.remove_member(group, member_id, responses)
+        return self._rebalances.prepare_or_complete(group, now_ms, responses, reason)
+
+    def rebalance(self, group_id: str, reason: str, now_ms: int) -> Decision:
+        """Start a rebalance of a stable classic group."""
+        return self._rebalances.prepare(self.groups[group_id], now_ms, [], reason)
 
     # --- Timers ---
 

@@ -90,6 +90,7 @@ class Offsets:
         """
         error = self._validate_commit(request, version) or self._validate_size(request)
         if error is not ErrorCode.NONE:
+            self._config.groups_reset.on_response(request.member_id, error)
             return Decision(responses=[Completion(ticket, commit_response(request, error))])
         retention_ms = request.retention_time_ms
         expire_timestamp_ms = -1 if retention_ms == -1 else min(now_ms + retention_ms, _FOREVER)

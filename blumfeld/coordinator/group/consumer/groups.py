@@ -92,6 +92,7 @@ class ConsumerGroups(ModernGroups[ConsumerGroup]):
                 return self._leave(request, ticket, now_ms)
             return self._handle_heartbeat(request, client, ticket, now_ms)
         except RequestRejected as rejection:
+            self._shard.config.groups_reset.on_response(request.member_id, rejection.error)
             return Decision(responses=[Completion(ticket, heartbeat_error(rejection.error, rejection.message))])
 
     def fast_heartbeat(

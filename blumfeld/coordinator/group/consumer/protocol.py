@@ -34,6 +34,15 @@ def subscription(metadata: bytes) -> ConsumerProtocolSubscription:
     return ConsumerProtocolSubscription.decode(memoryview(metadata)[2:], _version(metadata))
 
 
+def assigned_topics(data: bytes) -> set[str]:
+    """Return the topics in a classic member's assignment. The result is empty if the assignment is malformed."""
+    try:
+        decoded = ConsumerProtocolAssignment.decode(memoryview(data)[2:], _version(data))
+    except ProtocolError:
+        return set()
+    return {part.topic for part in decoded.assigned_partitions if part.partitions}
+
+
 def partitions(metadata: Metadata, data: bytes) -> dict[bytes, tuple[int, ...]]:
     """Decode a classic member's assignment and return its partitions by topic ID.
 

@@ -1,0 +1,184 @@
+"""The endpoints that make subscribed consumers start again at offset 0 after a test has removed their topics.
+
+A consumer keeps its position when a topic is recreated, and would skip the new records below that position. An ordinary
+rebalance does not help: the consumer first commits the old position, and kafka-python also keeps it in memory. Every
+client discards its positions without committing them if it gets UNKNOWN_MEMBER_ID, so the members are removed from
+their groups. A member only gets that error at its next heartbeat, and can fetch until then. The caller therefore waits
+for `state/evicted` before it lets the next test produce.
+
+A classic member that rejoins while one of its topics is missing would not look for that topic again for minutes. Its
+group is rebalanced once the topic exists. The coordinator already does that for the consumer protocol. A rebalance does
+not help librdkafka if it has rejoined with only some of its topics, because it then keeps that subscription until its
+periodic metadata refresh.
+
+Invariant: clients receive only responses that Apache Kafka sends after a session timeout or during a rebalance.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
+
+from blumfeld.control.node import BadRequest
+from blumfeld.coordinator.group.consumer.protocol import assigned_topics
+from blumfeld.coordinator.group.state import GroupState
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from blumfeld.broker.context import Broker
+    from blumfeld.control.node import Node
+    from blumfeld.coordinator.group.group_metadata_manager import GroupMachine
+
+CLASSIC_WAIT_S: Final = 5.0
+"""How long to wait for a classic member's next heartbeat. Clients send one every 3 seconds by default."""
+HEARTBEAT_SLACK_S: Final = 1.5
+CHECK_INTERVAL_S: Final = 0.1
+
+
+class _Member(NamedTuple):
+    """A removed member that may still have fetch positions. Its connection is known only in a classic group."""
+
+    member_id: str
+    connection_id: int | None
+    deadline_s: float
+
+
+class Evictions:
+    """The group members that this broker removed between two tests."""
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._broker = cast("Broker", node.member)
+        self._loop = asyncio.get_running_loop()
+        self._members: list[_Member] = []
+        self._awaited: dict[tuple[str, int], dict[str, bytes | None]] = {}
+        """The subscribed topics by group and connection, each with the last topic ID that needs no more rebalance."""
+        self._timer: asyncio.TimerHandle | None = None
+        node.on_stop.append(self._stop)
+
+    def _stop(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def before_reset(self) -> bool:
+        """Record the members of all groups, which a reset is about to remove. Return whether there are any."""
+        self._begin()
+        groups = list(self._groups())
+        for machine, group_id in groups:
+            self._record(machine, group_id)
+        return bool(groups)
+
+    def evict(self, topics: list[str]) -> list[str]:
+        """Remove the members of the groups that subscribe to one of `topics`, and return the subscribed topics."""
+        self._begin()
+        subscribed: set[str] = set()
+        evicted, stale = set(), self._broker.groups.config.groups_reset.stale_connections
+        for machine, group_id in self._groups():
+            group = machine.groups.get(group_id) or machine.modern[group_id]
+            if names := set(filter(group.is_subscribed_to, topics)):
+                self._record(machine, group_id)
+                if classic := machine.groups.get(group_id):
+                    stale.update((member.connection_id, group_id) for member in classic.members.values())
+                subscribed |= names
+                evicted.add(group_id)
+        runtime, now_ms = self._broker.groups.runtime, self._broker.env.clock.time_ms()
+        for machine, shard in list(runtime.machines()):
+            for group_id in sorted(evicted.intersection([*machine.groups, *machine.modern])):
+                shard.execute(machine.evict(group_id, "a subscribed topic was deleted after a test", now_ms))
+        # A member may have recreated a topic automatically, and committed its old position for the new topic.
+        recreated = [(name, topic.id) for name in subscribed if (topic := self._broker.image.topics.get(name))]
+        if recreated:
+            runtime.execute_all(lambda machine, _: machine.on_topics_deleted(recreated))
+        return sorted(subscribed)
+
+    def status(self) -> dict[str, list[str]]:
+        """Return the removed members that can still send a heartbeat in time, and the members that were notified."""
+        connections, now_s = self._connections(), self._loop.time()
+        return {
+            "expected": [
+                member.member_id
+                for member in self._members
+                if now_s < member.deadline_s and (member.connection_id is None or member.connection_id in connections)
+            ],
+            "notified": list(self._broker.groups.config.groups_reset.notified),
+        }
+
+    def _begin(self) -> None:
+        flag = self._broker.groups.config.groups_reset
+        flag.happened = True
+        flag.notified.clear()
+        self._members = []
+
+    def _groups(self) -> Iterator[tuple[GroupMachine, str]]:
+        """Yield the classic and consumer groups that have consumers as members."""
+        for machine, _ in self._broker.groups.runtime.machines():
+            for group in machine.groups.values():
+                if group.members and group.is_consumer_group:
+                    yield machine, group.group_id
+            for modern in machine.modern.values():
+                if modern.members and modern.KIND == "consumer":
+                    yield machine, modern.group_id
+
+    def _record(self, machine: GroupMachine, group_id: str) -> None:
+        now_s = self._loop.time()
+        group = machine.groups.get(group_id)
+        if group is None:
+            interval_s = self._broker.groups.config.settings["consumer.heartbeat.interval.ms"] / 1000
+            for member_id, modern in machine.modern[group_id].members.items():
+                wait_s = CLASSIC_WAIT_S if modern.classic else interval_s + HEARTBEAT_SLACK_S
+                self._members.append(_Member(member_id, None, now_s + wait_s))
+            return
+        for member in group.members.values():
+            if not member.is_awaiting_response and assigned_topics(member.assignment):
+                self._members.append(_Member(member.member_id, member.connection_id, now_s + CLASSIC_WAIT_S))
+            # librdkafka leaves missing topics out of its subscription, so earlier subscriptions still count.
+            awaited = self._awaited.setdefault((group_id, member.connection_id), {})
+            awaited.update(dict.fromkeys([*awaited, *(group.subscribed_topics() or ())]))
+        if self._timer is None:
+            self._timer = self._loop.call_later(CHECK_INTERVAL_S, self._rebalance_for_new_topics)
+
+    def _connections(self) -> set[int]:
+        return {peer.connection_id for listener in self._node.listeners for peer in listener.peers}
+
+    def _rebalance_for_new_topics(self) -> None:
+        """Rebalance each stable group that has not assigned a recreated topic, once for each topic ID."""
+        connections = self._connections()
+        self._awaited = {key: topics for key, topics in self._awaited.items() if key[1] in connections}
+        self._timer = self._loop.call_later(CHECK_INTERVAL_S, self._rebalance_for_new_topics) if self._awaited else None
+        for machine, shard in list(self._broker.groups.runtime.machines()):
+            for (group_id, _), awaited in self._awaited.items():
+                group = machine.groups.get(group_id)
+                if group is None or group.state is not GroupState.STABLE:
+                    continue
+                existing = filter(None, map(self._broker.image.topics.get, awaited))
+                new = {topic.name: topic.id for topic in existing if awaited[topic.name] != topic.id}
+                awaited.update(new)
+                if new and set(new).difference(*(assigned_topics(m.assignment) for m in group.members.values())):
+                    now_ms = self._broker.env.clock.time_ms()
+                    shard.execute(machine.rebalance(group_id, "a subscribed topic was created again", now_ms))
+
+
+def evict(node: Node, *, topics: list[Any]) -> list[str]:
+    """Make the consumers that subscribe to these deleted topics rejoin, and delete the offsets of those topics.
+
+    Return the topics that a consumer subscribes to or that exist again. Call `state/evicted` on every broker next.
+    """
+    if not all(isinstance(name, str) for name in topics):
+        raise BadRequest("topics must be a list of topic names")
+    subscribed = _evictions(node).evict(topics)
+    return [name for name in topics if name in subscribed or node.member.image.topics.get(name) is not None]
+
+
+def evicted(node: Node) -> dict[str, list[str]]:
+    """List the consumers that `state/evict` or a reset has removed from their groups.
+
+    All have discarded their positions once each `expected` member is `notified` on some broker.
+    """
+    return _evictions(node).status()
+
+
+def _evictions(node: Node) -> Evictions:
+    if node.clock_moved is None:
+        raise BadRequest(f"node {node.member.node_id} is a controller-only node: send this request to a broker")
+    return node.component(Evictions)
