@@ -132,7 +132,7 @@ class Config(Mapping[str, Value]):
         if self._warnings is None:  # computed lazily, because the spelling suggestions are slow
             unknown = [(n, layer.origin) for layer in self._layers for n in layer.properties if n not in BROKER_OPTIONS]
             self._warnings = [warning for layer in self._layers for warning in layer.warnings]
-            self._warnings += [_unknown_warning(name, origin) for name, origin in unknown if not is_known(name)]
+            self._warnings += [unknown_property_warning(name, origin) for name, origin in unknown if not is_known(name)]
             self._warnings += [
                 f"{name} ({setting.origin}) has a value that contains `#`: {COMMENT_HINT}"
                 for name, (setting, *_) in self._settings.items()
@@ -326,7 +326,8 @@ def _without(names: Container[str], layer: Layer) -> Layer:
     return layer._replace(properties={name: text for name, text in layer.properties.items() if name not in names})
 
 
-def _unknown_warning(name: str, origin: str) -> str:
+def unknown_property_warning(name: str, origin: str) -> str:
+    """Describe an unknown property, and suggest a similar name if there is one."""
     from difflib import get_close_matches
 
     close = get_close_matches(name, BROKER_OPTIONS, n=1, cutoff=0.85)

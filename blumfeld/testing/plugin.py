@@ -269,7 +269,9 @@ def _kafka_made_so(request: pytest.FixtureRequest) -> Iterator[Callable[[dict[st
             )
         description = marks.cluster_key(arguments)
         if description not in clusters:
-            clusters[description] = Cluster(**{"requests": True, **arguments}).start()
+            created = Cluster(**{"requests": True, **arguments})
+            created._keeps_schema_ids = True  # before `start`, which may start the registry
+            clusters[description] = created.start()
             request.config.stash.setdefault(SHARED, []).append(clusters[description])
             request.config.stash[ISOLATION].register(description, clusters[description], request)
         return clusters[description]
@@ -284,6 +286,8 @@ def _kafka_of_mark(request: pytest.FixtureRequest) -> Cluster | None:
     """Return the cluster that the test's `kafka` mark configures, or None if no mark has `Cluster` arguments."""
     request.config.stash[ISOLATION].prepare(request.node)  # for a test that requests the fixtures dynamically
     arguments = marks.cluster_arguments(request.node)
+    if arguments is not None:
+        marks.warn_about_unknown_properties(request.node, arguments)
     return None if arguments is None else request.getfixturevalue("_kafka_made_so")(arguments)
 
 
@@ -330,7 +334,8 @@ def blumfeld(request: pytest.FixtureRequest, _kafka_of_mark: Cluster | None) -> 
     found: Kafka = request.getfixturevalue("_kafka_session") if _kafka_of_mark is None else _kafka_of_mark.kafka
     found._controlled = broker
     new_topics = found.topics if broker else found.created_topics
-    before = set(new_topics())
+    isolation = request.config.stash[ISOLATION]
+    before = set(new_topics()) - isolation.take_recreated_topics(broker)
     found.registry = broker._own_registry() if broker else None
     has_schemas = broker and (broker._registry or SCHEMAS_TOPIC in before)
     schemas = registry_cleanup.save(found) if has_schemas else None
@@ -342,7 +347,9 @@ def blumfeld(request: pytest.FixtureRequest, _kafka_of_mark: Cluster | None) -> 
         broker.start()
         if broker._registry:
             registry_cleanup.restore(found, schemas)
-    for name in set(new_topics()) - before:
+    created = set(new_topics()) - before
+    isolation.on_topics_deleted(broker, created)
+    for name in created:
         with contextlib.suppress(RequestFailed):
             found.delete_topic(name)
 
@@ -351,8 +358,8 @@ def blumfeld(request: pytest.FixtureRequest, _kafka_of_mark: Cluster | None) -> 
 def blumfeld_registry(request: pytest.FixtureRequest) -> Iterator[SchemaRegistry]:
     """A `SchemaRegistry` client. In a test that uses it, the `kafka` fixture encodes and decodes records with schemas.
 
-    The test's changes to the registry are undone afterwards, and schema IDs are not reused. If `--kafka-registry` names
-    an external registry, the cleanup only deletes the subjects that this client's `register` method created.
+    The test's changes to the registry are undone afterwards, but its schema IDs still resolve. If `--kafka-registry`
+    names an external registry, the cleanup only deletes the subjects that this client's `register` method created.
     """
     from blumfeld.launch.processes import registry_environment as variables
     from blumfeld.testing.registry import SchemaRegistry

@@ -4,6 +4,9 @@ With `kafka_isolation = reset`, a snapshot is taken just after the cluster start
 With any other setting, the state that earlier tests left in the cluster is recorded before each test and shown if the
 test fails.
 
+In both modes, consumers that outlive a test are removed from their groups, so that they discard their positions in the
+deleted topics. That happens just before the next test, when the consumers of narrower fixtures have already closed.
+
 Invariant: only a `Cluster` that this process started is reset. An external cluster is never registered here.
 """
 
@@ -22,6 +25,7 @@ if TYPE_CHECKING:
     from blumfeld.testing.cluster import Cluster
 
 SNAPSHOT: Final = "pytest-baseline"
+_MAX_EVICTION_WAIT_S: Final = 20.0
 _SHARING_FIXTURES: Final = frozenset(
     prefix + suffix
     for prefix in (short_names.SHORT, short_names.LONG)
@@ -45,7 +49,12 @@ class _SharedCluster:
         from blumfeld.testing.pytest_support.leaked_state import end_offsets
 
         self.cluster = cluster
+        cluster._keeps_schema_ids = True
         self.is_used = False
+        self.deleted_topics: set[str] = set()
+        """The topics that were deleted after a test, and whose consumers have not been evicted yet."""
+        self.recreated_topics: set[str] = set()
+        """The deleted topics that a long-lived client has created again, or is about to. The next test owns them."""
         self.initial_offsets = end_offsets(cluster)
         if needs_snapshot:
             self._save()
@@ -55,6 +64,36 @@ class _SharedCluster:
 
         with suppress(ControlError):  # `reset` then starts the cluster again
             self.cluster.snapshot(SNAPSHOT)
+
+    def evict_consumers(self) -> None:
+        """Make the consumers of the deleted topics discard their positions."""
+        topics, self.deleted_topics = sorted(self.deleted_topics), set()
+        if topics:
+            for found in self._call_brokers("state/evict", topics=topics):
+                self.recreated_topics.update(found)
+            self._wait_for_evicted()
+
+    def _wait_for_evicted(self) -> None:
+        """Wait until the evicted consumers have been notified. The brokers limit how long they expect each one."""
+        from blumfeld.testing.helpers.polling import poll
+
+        def are_notified() -> bool:
+            statuses = self._call_brokers("state/evicted")
+            notified = {member for status in statuses for member in status["notified"]}
+            return all(notified.issuperset(status["expected"]) for status in statuses)
+
+        poll(are_notified, _MAX_EVICTION_WAIT_S)
+
+    def _call_brokers(self, endpoint: str, **arguments: Any) -> list[Any]:
+        """Call a control endpoint on each broker that can respond, and return the responses."""
+        from blumfeld.launch.cluster_control.client import ControlError
+
+        responses = []
+        for node_id, broker in self.cluster.brokers.items():
+            if broker.is_running:
+                with suppress(ControlError):  # the broker is paused, or its control port is disabled
+                    responses.append(self.cluster.control(node_id).call(endpoint, **arguments))
+        return responses
 
     def reset(self) -> None:
         """Restore the shared cluster to its initial state from a snapshot.
@@ -67,6 +106,7 @@ class _SharedCluster:
         from blumfeld.launch.cluster_control.snapshots import restore
 
         cluster = self.cluster.start()
+        self.deleted_topics, self.recreated_topics = set(), set()
         try:
             restore(cluster._controls(), SNAPSHOT)  # `Cluster.restore` would make an idle registry create its topic
         except ControlError as error:
@@ -78,11 +118,13 @@ class _SharedCluster:
                     pytrace=False,
                 )
             client, cluster._kafka = cluster._kafka, None  # fixtures may hold the client, so it stays open
-            process, cluster._registry_process = cluster._registry_process, None  # it remembers the highest schema ID
+            process, cluster._registry_process = cluster._registry_process, None  # it holds the issued schema IDs
             cluster.stop()
             cluster._kafka, cluster._registry_process = client, process
             cluster.start()
             self._save()
+        else:
+            self._wait_for_evicted()
 
 
 class Isolation:
@@ -123,10 +165,27 @@ class Isolation:
         for key, shared in self._clusters.items():
             if shared.is_used and level == marks.RESET and key in ("", own_key):
                 shared.reset()
-            elif shared.is_used and key == own_key:
+                continue
+            if key in ("", own_key):
+                shared.evict_consumers()
+            if shared.is_used and key == own_key:
                 from blumfeld.testing.pytest_support.leaked_state import find_leftovers
 
                 item.stash[_LEFTOVERS] = find_leftovers(shared.cluster, shared.initial_offsets)
+
+    def take_recreated_topics(self, cluster: Cluster | None) -> set[str]:
+        """Return the topics that belong to the current test even if they exist before it starts."""
+        for shared in self._clusters.values():
+            if shared.cluster is cluster:
+                topics, shared.recreated_topics = shared.recreated_topics, set()
+                return topics
+        return set()
+
+    def on_topics_deleted(self, cluster: Cluster | None, topics: set[str]) -> None:
+        """Record the topics that were deleted after a test."""
+        for shared in self._clusters.values():
+            if shared.cluster is cluster:
+                shared.deleted_topics |= topics
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_fixture_setup(self, fixturedef: Any, request: pytest.FixtureRequest) -> Generator[None, Any, None]:

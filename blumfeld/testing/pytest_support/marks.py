@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 import pytest
@@ -26,6 +26,17 @@ def cluster_arguments(item: pytest.Item) -> dict[str, Any] | None:
         if found := {name: value for name, value in mark.kwargs.items() if name != ISOLATION}:
             return found
     return None
+
+
+def warn_about_unknown_properties(item: pytest.Item, arguments: dict[str, Any]) -> None:
+    """Issue a pytest warning for each name in a mark's `config` that is not a broker property."""
+    from blumfeld.config.kafka_config import unknown_property_warning
+    from blumfeld.config.options import BROKER_OPTIONS, is_known
+
+    config = arguments.get("config")
+    for name in config if isinstance(config, Mapping) else ():  # `Cluster` rejects other types
+        if isinstance(name, str) and name not in BROKER_OPTIONS and not is_known(name):
+            item.warn(pytest.PytestWarning(unknown_property_warning(name, "@pytest.mark.kafka")))
 
 
 def cluster_key(arguments: dict[str, Any] | None) -> str:

@@ -1,8 +1,8 @@
 """Undo a test's changes to the schema registry of a shared cluster.
 
 The registry's whole state is in its topic, so replacing the topic also undoes deletions and changes to compatibility
-levels and modes. The registry process keeps running and never reuses a schema ID, so an ID that a client has cached
-cannot refer to a different schema later.
+levels and modes. The registry process keeps running and never reuses a schema ID. It also still resolves the IDs of
+the removed schemas, so an ID that a client has cached keeps referring to the same schema.
 """
 
 from __future__ import annotations
