@@ -94,7 +94,7 @@ class Evictions:
 
     def status(self) -> dict[str, list[str]]:
         """Return the removed members that can still send a heartbeat in time, and the members that were notified."""
-        connections, now_s = self._connections(), self._loop.time()
+        connections, now_s = self._connections(), self._broker.env.clock.monotonic()
         return {
             "expected": [
                 member.member_id
@@ -121,7 +121,7 @@ class Evictions:
                     yield machine, modern.group_id
 
     def _record(self, machine: GroupMachine, group_id: str) -> None:
-        now_s = self._loop.time()
+        now_s = self._broker.env.clock.monotonic()
         group = machine.groups.get(group_id)
         if group is None:
             interval_s = self._broker.groups.config.settings["consumer.heartbeat.interval.ms"] / 1000
