@@ -20,7 +20,7 @@ from confluent_kafka.schema_registry.avro import AvroSerializer
 from confluent_kafka.schema_registry.json_schema import JSONSerializer
 from confluent_kafka.schema_registry.protobuf import ProtobufSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
-from dirty_equals import IsNow, IsPartialDict, IsStr, IsUUID
+from dirty_equals import Contains, IsFloatNan, IsNow, IsPartialDict, IsStr, IsUUID
 from google.protobuf.api_pb2 import Api, Method
 
 from blumfeld.testing import Cluster, Kafka, RegistryError, assertions
@@ -216,6 +216,22 @@ def test_protobuf_maps_presence_and_any(client):
     client.assert_not_produced(topic, {"tip": 0}, partial=True, timeout=0)
     assert_unproved(client, topic, "Use one of NEW, PAID", {"status": "PAYED"}, partial=True)
     assert_unproved(client, topic, "not a boolean", {"tip": False}, partial=True)
+
+
+def test_matchers_for_containers_and_special_values(client):
+    schema = (
+        'syntax = "proto2"; message M { optional double d = 1; optional int32 n = 2 [default = 5]; repeated M m = 3; }'
+    )
+    client.registry.register(f"{(topic := client.topic())}-value", schema)
+    client.produce(topic, {"d": float("nan"), "m": [{"d": 1.5}]})
+    for expected in ({"d": IsFloatNan}, {"d": float("nan")}, {"n": 5}, {"m": Contains({"d": 1.5})}):
+        client.assert_produced(topic, expected, partial=True, times=1, timeout=0)
+    client.registry.register(
+        f"{(topic := client.topic())}-value", {"type": "array", "items": ORDER["fields"][2]["type"]}
+    )
+    client.produce(topic, [Decimal("19.99")])
+    for expected in (pytest.approx([19.99]), Contains(19.99), [pytest.approx(20, abs=0.1)]):
+        client.assert_produced(topic, expected, times=1, timeout=0)
 
 
 def test_a_record_that_violates_its_json_schema_is_still_found(client):

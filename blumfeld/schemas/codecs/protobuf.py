@@ -6,6 +6,8 @@ names of the `.proto` file. The Python form is the same, except that 64-bit inte
 
 from __future__ import annotations
 
+import json
+import math
 from base64 import b64decode, b64encode
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -121,6 +123,8 @@ def _to_json(value: Any) -> Any:
             return b64encode(value).decode()
         case datetime():
             return (value if value.tzinfo else value.replace(tzinfo=UTC)).isoformat()
+        case float() if not math.isfinite(value):
+            return json.dumps(value)
         case date() | time() | Decimal() | UUID():
             return str(value)
     return value

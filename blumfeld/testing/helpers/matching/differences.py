@@ -10,7 +10,7 @@ from __future__ import annotations
 import json
 import operator
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from datetime import UTC, date, datetime, time
 from decimal import Decimal
@@ -44,6 +44,12 @@ class Difference(NamedTuple):
 
     def __str__(self) -> str:
         return f"{self.path}: {self.text}"
+
+
+class WithDefaults(dict[str, Any]):
+    """A decoded message to which its unset fields were added. `stored` names the fields that the record contains."""
+
+    stored: frozenset[str]
 
 
 class _JsonNumber(float):
@@ -144,6 +150,11 @@ def check(pattern: Check, actual: Any, path: str, other_forms: Sequence[object] 
 
 def _other_forms(actual: object) -> Iterator[object]:
     """Yield the forms that a value would have in other formats, so that one matcher works for all formats."""
+    if isinstance(actual, dict | list):
+        yield _converted(actual, Decimal, float)
+        yield _converted(actual, values.TextScalar, values.to_text)
+        yield _converted(actual, str, lambda text: next(_other_forms(text), text))
+        yield _converted(actual, WithDefaults, lambda message: {name: message[name] for name in message.stored})
     if isinstance(actual, Decimal):
         yield float(actual)
     if isinstance(actual, datetime) and actual.tzinfo:
@@ -159,6 +170,14 @@ def _other_forms(actual: object) -> Iterator[object]:
         with suppress(ValueError):
             yield (parsed := (date if len(actual) == len("2000-01-01") else datetime).fromisoformat(actual))
             yield from _other_forms(parsed)
+
+
+def _converted(value: Any, kind: Any, convert: Callable[[Any], Any]) -> Any:
+    """Convert the values of one type at any depth."""
+    value = convert(value) if isinstance(value, kind) else value
+    if isinstance(value, dict):
+        return {name: _converted(item, kind, convert) for name, item in value.items()}
+    return [_converted(item, kind, convert) for item in value] if isinstance(value, list) else value
 
 
 def _to_decimal(number: float | str | Decimal) -> Decimal:

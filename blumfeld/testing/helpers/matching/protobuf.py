@@ -1,7 +1,7 @@
 """Adapt a pattern to a Protobuf message type.
 
 Protobuf does not store default values. The pattern and the decoded message are therefore both completed with every
-field: an unset field is None if it tracks presence, and has its default value otherwise.
+field: an unset field is None if it tracks presence and declares no default, and has its default value otherwise.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import re
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from blumfeld.testing.helpers.matching.differences import show
+from blumfeld.testing.helpers.matching.differences import WithDefaults, show
 from blumfeld.testing.helpers.matching.patterns import (
     Check,
     Default,
@@ -36,25 +36,30 @@ _WRAPPED_LONGS: Final = ("google.protobuf.Int64Value", "google.protobuf.UInt64Va
 
 def complete(codec: ProtobufCodec, descriptor: Any, value: Any) -> Any:
     """Add the unset fields to a decoded message, at any depth."""
-    if descriptor is None:
-        return value
     if packed := _packed_type(codec, descriptor, value):
         fields = {name: item for name, item in value.items() if name != "@type"}
         return {"@type": value["@type"], **complete(codec, packed, codec.round_trip(packed, fields))}
     if _HAS_OWN_JSON_FORM.fullmatch(descriptor.full_name):
         return int(value) if descriptor.full_name in _WRAPPED_LONGS else value
-    completed = dict(value)
+    completed = WithDefaults(value)
+    completed.stored = frozenset(value)
     for field in descriptor.fields:
         item = value.get(field.name)
         if item is None:
             completed[field.name] = _default(field)
         elif (entry := _map_value(field)) is not None:
-            completed[field.name] = {key: complete(codec, entry.message_type, each) for key, each in item.items()}
+            completed[field.name] = {key: _complete_item(codec, entry, each) for key, each in item.items()}
         elif _has_label(field, "repeated"):
-            completed[field.name] = [complete(codec, field.message_type, each) for each in item]
+            completed[field.name] = [_complete_item(codec, field, each) for each in item]
         else:
-            completed[field.name] = complete(codec, field.message_type, item)
+            completed[field.name] = _complete_item(codec, field, item)
     return completed
+
+
+def _complete_item(codec: ProtobufCodec, field: Any, value: Any) -> Any:
+    if field.message_type is not None:
+        return complete(codec, field.message_type, value)
+    return float(value) if field.type in (field.TYPE_FLOAT, field.TYPE_DOUBLE) else value  # NaN is decoded as text
 
 
 def adapt(codec: ProtobufCodec, descriptor: Any, pattern: Any, path: str) -> Any:
@@ -121,7 +126,7 @@ def _adapt_item(codec: ProtobufCodec, field: Any, pattern: Any, path: str) -> An
         raise Misfit(path, f"the schema does not allow {show(pattern)}: {error}{symbols}") from None
     if field.name not in stored:
         return _default(field)
-    return complete(codec, message, stored[field.name][0] if is_repeated else stored[field.name])
+    return _complete_item(codec, field, stored[field.name][0] if is_repeated else stored[field.name])
 
 
 def _packed_type(codec: ProtobufCodec, descriptor: Any, value: Any) -> Any:
@@ -138,7 +143,7 @@ def _packed_type(codec: ProtobufCodec, descriptor: Any, value: Any) -> Any:
 def _default(field: Any) -> Any:
     if _has_label(field, "repeated"):
         return [] if _map_value(field) is None else {}
-    if field.has_presence:
+    if field.has_presence and not field.has_default_value:
         return None
     return field.enum_type.values_by_number[field.default_value].name if field.enum_type else field.default_value
 
