@@ -141,6 +141,7 @@ def test_rebalance_benchmark_fills_every_row(
     assert all(found.values())
 
 
+@pytest.mark.slow
 def test_protocol_benchmark_evaluates_the_decode_goal(capsys: pytest.CaptureFixture[str]) -> None:
     assert protocol.main(["--scale", "0.001"]) == 0
     lines = capsys.readouterr().out.splitlines()

@@ -35,6 +35,7 @@ def test_broker_serves_valid_requests_after_each_mutated_frame(tmp_path: Path) -
     assert len(tally.mutations) == 12
 
 
+@pytest.mark.slow
 def test_controller_survives_mutated_frames() -> None:
     if not Path("/proc/self/status").exists():
         pytest.skip("the memory of a process is read from /proc")

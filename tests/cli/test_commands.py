@@ -83,6 +83,7 @@ def test_consume_follow_prints_new_records(shell: Shell, kafka: Kafka) -> None:
         assert following.wait(TIMEOUT_S) == 0
 
 
+@pytest.mark.slow
 def test_consume_follow_resumes_after_broker_restart(tmp_path: Path) -> None:
     with Cluster(data=tmp_path / "data") as cluster:
         topic = cluster.kafka.topic()
@@ -103,6 +104,7 @@ def test_consume_follow_resumes_after_broker_restart(tmp_path: Path) -> None:
             assert following.wait(TIMEOUT_S) == 0
 
 
+@pytest.mark.slow
 def test_produce_streams_lines_with_arbitrary_bytes(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic()
     with subprocess.Popen(
@@ -266,6 +268,8 @@ def test_an_unknown_property_is_a_warning(shell: Shell) -> None:
     )
 
 
+@pytest.mark.readme
+@pytest.mark.slow
 def test_up_serves_until_interrupted(tmp_path: Path) -> None:
     ready = tmp_path / "ready.json"
     with subprocess.Popen(

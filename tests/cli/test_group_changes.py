@@ -68,6 +68,7 @@ def test_offsets_and_groups_are_deleted(shell: Shell, kafka: Kafka, read: tuple[
     assert f"Group {group} does not exist" in shell.fails("groups", group, "--delete")
 
 
+@pytest.mark.slow
 def test_share_group_offsets_are_reset_and_deleted(shell: Shell, kafka: Kafka) -> None:
     topic, group = kafka.topic(), unique_name("group")
     kafka.produce(topic, "one", "two")

@@ -71,6 +71,7 @@ def test_kafka_topics_creates_lists_describes_and_deletes(tools: Tools) -> None:
     assert lost.stdout == "Error while executing the command: gone.properties: No such file or directory\n"
 
 
+@pytest.mark.slow
 def test_health_check_tools_succeed_only_for_a_running_broker(tools: Tools) -> None:
     assert "(id: 1 rack: null isFenced: false) -> (\n\tProduce(0): " in tools(
         "./opt/bitnami/kafka/bin/kafka-broker-api-versions.sh --bootstrap-server $B"
@@ -84,6 +85,7 @@ def test_health_check_tools_succeed_only_for_a_running_broker(tools: Tools) -> N
     assert (late.returncode, nobody in late.stdout or "not ready" in late.stdout) == (1, True)
 
 
+@pytest.mark.slow
 def test_console_producer_and_consumer_round_trip(tools: Tools) -> None:
     name = unique_name("console")
     keyed = "--property parse.key=true --property key.separator=:"

@@ -89,6 +89,7 @@ def test_a_throttled_reassignment_is_listed_cancelled_and_resumed(three: Shell) 
     wait_until(lambda: not throttles())
 
 
+@pytest.mark.slow
 def test_the_preferred_leader_is_elected(three: Shell) -> None:
     create(three, "led", "1,2")
     wait_until(lambda: partitions(three, "led")[0]["leader"] == 1)

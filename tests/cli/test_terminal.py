@@ -141,6 +141,7 @@ def test_ctrl_c_stops_make_run_without_an_error(tmp_path: Path) -> None:
         assert "Error" not in terminal.text
 
 
+@pytest.mark.slow
 def test_own_foreground_has_no_effect_without_a_terminal(tmp_path: Path) -> None:
     with subprocess.Popen(
         [sys.executable, "-m", "blumfeld", "up", "--port", "0", "--own-foreground"],

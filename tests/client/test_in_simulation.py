@@ -90,6 +90,7 @@ def run(seed: int) -> Harness:
     return world
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_every_record_is_written_once_and_read(seed: int) -> None:
     world = run(seed)
@@ -107,6 +108,7 @@ def test_every_record_is_written_once_and_read(seed: int) -> None:
     assert in_order == sorted(in_order)
 
 
+@pytest.mark.slow
 def test_same_seed_gives_the_same_run() -> None:
     first, second = run(9), run(9)
     assert first.events == second.events

@@ -57,6 +57,8 @@ VICTIMS_WITH_FULL_MARKS = [
 ]
 
 
+@pytest.mark.readme
+@pytest.mark.slow
 @pytest.mark.parametrize("choose", VICTIMS)
 def test_kill_9_fails_over_quickly_without_losing_records(
     cluster: Cluster, choose: Callable[[Cluster], tuple[int, str]]

@@ -279,6 +279,7 @@ async def test_record_can_be_produced_and_resent(surfer: Surfer, kafka: Kafka) -
     assert contents(kafka.consume(odd, offset=len(originals))) == contents(originals)
 
 
+@pytest.mark.slow
 async def test_avro_and_protobuf_are_decoded_with_uploaded_schemas(
     surfer: Surfer, kafka: Kafka, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -385,6 +386,7 @@ async def test_automatic_refresh_fetches_no_records(surfer: Surfer, kafka: Kafka
     assert not page.soup.select_one("#records")
 
 
+@pytest.mark.slow
 @simulated(brokers=3)
 async def test_partitions_without_a_leader_are_skipped(world: World) -> None:
     env = world.universe.host("console").env()
@@ -419,6 +421,7 @@ async def test_unknown_topic_partition_offset_or_format_is_reported(surfer: Surf
     assert "Unknown format" in (await surfer.get(f"/topics/{name}/messages/download?format=exe")).main
 
 
+@pytest.mark.slow
 async def test_slow_search_returns_partial_progress_and_can_continue(
     surfer: Surfer, kafka: Kafka, monkeypatch: pytest.MonkeyPatch
 ) -> None:

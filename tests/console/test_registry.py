@@ -68,6 +68,7 @@ async def test_an_unreachable_registry_does_not_hide_records(kafka: Kafka, refus
     assert all("Cannot reach the schema registry" in page.main and "s3cret" not in page.html for page in pages)
 
 
+@pytest.mark.slow
 async def test_a_read_only_console_checks_but_does_not_register(kafka: Kafka, registry: RegistryClient) -> None:
     subject = f"{kafka.topic()}/a b"
     async with console(kafka, registry, is_read_only=True) as surfer:

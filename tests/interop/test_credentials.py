@@ -158,6 +158,7 @@ def properties(path: Path, mechanism: str, password: str) -> Path:
     return path
 
 
+@pytest.mark.slow
 def test_blumfeld_commands_authenticate_with_command_config(guarded: Broker, tmp_path: Path) -> None:
     topic = guarded.cluster.kafka.topic()
 

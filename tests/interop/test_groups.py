@@ -123,6 +123,7 @@ def test_static_member_regains_its_assignment_after_restart(client: Client, topi
     first.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [kind for kind in GROUP_CLIENTS if kind.can_cooperate], ids=lambda kind: kind.name)
 def test_cooperative_rebalance_on_join_and_leave(
     kind: type[Client], durable_broker: Cluster, topic: str, group: str
@@ -143,6 +144,7 @@ def test_cooperative_rebalance_on_join_and_leave(
         member.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wait", [True, False], ids=["sync", "async"])
 def test_new_member_resumes_from_committed_offset(client: Client, topic: str, group: str, wait: bool) -> None:
     client.produce(topic, [ProducerRecord(str(n).encode(), partition=0) for n in range(10)])

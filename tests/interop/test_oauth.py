@@ -64,6 +64,7 @@ def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[OAuthBroker]:
     found.process.stop()
 
 
+@pytest.mark.slow
 def test_clients_authenticate_with_the_generated_config_files(guarded: OAuthBroker) -> None:
     producer = Producer({"bootstrap.servers": guarded.servers, **guarded.properties})
     producer.produce("orders", b"of librdkafka")
@@ -77,6 +78,7 @@ def test_clients_authenticate_with_the_generated_config_files(guarded: OAuthBrok
     reader.close()
 
 
+@pytest.mark.slow
 async def test_aiokafka_authenticates_with_output_of_token_command(guarded: OAuthBroker) -> None:
     printed = guarded.run("token", "bob", "--expires", "10m", "--scope", "a")
 

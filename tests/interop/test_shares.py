@@ -102,6 +102,7 @@ def test_only_released_records_are_redelivered_up_to_the_delivery_limit(
     member.close()
 
 
+@pytest.mark.slow
 def test_records_are_redelivered_after_acquisition_lock_expires(client: Client) -> None:
     with Cluster(timeout_s=TIMEOUT_S) as cluster:
         kafka, servers, group = cluster.kafka, cluster.bootstrap_servers, "group"
@@ -140,6 +141,7 @@ def test_records_are_released_immediately_when_a_member_leaves(kafka: Kafka, cli
     staying.close()
 
 
+@pytest.mark.slow
 def test_read_committed_share_group_skips_aborted_and_open_transactions(
     kafka: Kafka, client: Client, group: str
 ) -> None:

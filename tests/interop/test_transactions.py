@@ -103,6 +103,7 @@ def test_consume_transform_produce_is_exactly_once(kafka: Kafka, start: Start) -
         assert len(read(servers, target, committed=False)) >= len(values) + 15
 
 
+@pytest.mark.slow
 def test_second_instance_fences_the_first(kafka: Kafka, start: Start) -> None:
     name = unique_name("app")
     topic = kafka.topic(name)

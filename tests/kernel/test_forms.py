@@ -62,6 +62,7 @@ def test_a_failing_compiler_is_reported(tmp_path: Path, monkeypatch: pytest.Monk
         compile_kernel(tmp_path)
 
 
+@pytest.mark.slow
 @needs_extension
 def test_the_storage_simulation_passes_with_the_interpreted_form() -> None:
     script = "from tests.sim.storage.__main__ import run_seeds; print(run_seeds(0, 5)[1])"

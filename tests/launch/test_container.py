@@ -212,6 +212,7 @@ def test_health_check_passes_only_for_a_running_node(local: Local) -> None:
     assert code(nobody, *patient) == 1
 
 
+@pytest.mark.slow
 def test_health_check_finds_the_port_through_the_ready_file(tmp_path: Path) -> None:
     ready, port = tmp_path / "ready.json", free_port("127.0.0.1")
     environment = {**os.environ, "BLUMFELD_READY_FILE": str(ready), "KAFKA_LISTENERS": "PLAINTEXT://127.0.0.1:1"}

@@ -92,6 +92,7 @@ def test_file_in_place_of_log_directory_is_rejected(tmp_path: Path) -> None:
     assert (tmp_path / "data" / "1").read_text() == "mine"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", ["4k", "20k", "24k"])
 def test_disk_too_small_for_a_new_broker_fails_the_start(tmp_path: Path, size: str) -> None:
     with small_disk(tmp_path / "disk", size) as mounts:

@@ -46,6 +46,7 @@ def is_open(port: int) -> bool:
         return probe.connect_ex((HOST, port)) == 0
 
 
+@pytest.mark.slow
 def test_listener_changes_open_and_close_ports_and_survive_restart(tmp_path: Path) -> None:
     main, old, new = (free_port(HOST) for _ in range(3))
     address, first = f"{HOST}:{main}", f"PLAINTEXT://{HOST}:{main}"
@@ -109,6 +110,7 @@ def test_an_added_sasl_listener_authenticates_clients(broker: RunningBroker) -> 
     alter(address, {"listeners": None, JAAS: None, "listener.name.login.sasl.enabled.mechanisms": None})
 
 
+@pytest.mark.slow
 def test_a_tls_listener_is_advertised_under_its_host_name(tmp_path: Path) -> None:
     certificates, port = Certificates(tmp_path), free_port(HOST)
     settings = [

@@ -102,6 +102,7 @@ def test_invalid_initial_controllers_are_rejected(tmp_path: Path) -> None:
     assert "KAFKA_INITIAL_CONTROLLERS" in error
 
 
+@pytest.mark.slow
 def test_kafka_initial_controllers_variable_sets_the_initial_voters(tmp_path: Path) -> None:
     with Trio(tmp_path, ("PLAINTEXT", "CONTROLLER"), {}) as trio:
         voters = ",".join(f"{n}@{HOST}:{trio.ports[n, 'CONTROLLER']}:{DIRECTORY_IDS[n]}" for n in NODES)

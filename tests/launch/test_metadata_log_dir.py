@@ -58,6 +58,7 @@ def test_format_formats_the_metadata_directory_of_a_controller(tmp_path):
     assert resolved(environment).plan.cluster_id == "shop"
 
 
+@pytest.mark.slow
 def test_data_survives_a_restart_and_a_move(tmp_path):
     with running(tmp_path, "--set", f"metadata.log.dir={tmp_path / 'first'}") as broker:
         broker.kafka.produce("orders", b"coffee")

@@ -187,6 +187,7 @@ def test_separate_brokers_and_controllers_survive_failover(tmp_path: Path, how: 
         assert "Traceback" not in logs
 
 
+@pytest.mark.slow
 def test_controller_only_node_is_healthy_once_it_listens(tmp_path: Path) -> None:
     port = free_port(HOST)
     node = {"node.id": "9", "process.roles": "controller", "listeners": f"{NAME}://:{port}", "log.dirs": str(tmp_path)}
@@ -210,6 +211,7 @@ def test_controller_only_node_is_healthy_once_it_listens(tmp_path: Path) -> None
         assert process.stop() == 0
 
 
+@pytest.mark.slow
 def test_roles_that_contradict_the_quorum_are_rejected(tmp_path: Path) -> None:
     def output(**properties: str) -> str:
         given = {"node.id": "1", "log.dirs": str(tmp_path / "data"), "controller.listener.names": NAME}
@@ -276,6 +278,7 @@ def test_a_cluster_id_need_not_be_a_uuid(tmp_path: Path, cluster_id: str) -> Non
     assert decode_properties((tmp_path / "meta.properties").read_bytes())["cluster.id"] == cluster_id
 
 
+@pytest.mark.slow
 def test_ssl_listener_without_key_store_is_rejected_before_writing_data(tmp_path: Path) -> None:
     node = {"node.id": "1", "log.dirs": str(tmp_path / "data"), "listeners": "SSL://127.0.0.1:0"}
     output = failed_start_output("--profile", "durable", *options({**node, "security.inter.broker.protocol": "SSL"}))

@@ -148,6 +148,7 @@ def test_key_entry_in_trust_store_trusts_only_its_own_certificate(services: Serv
     assert not produces(external, tls(files, files.issue("sibling.pem", "sibling")))
 
 
+@pytest.mark.slow
 def test_escapes_in_jaas_pem_and_mapping_rules(services: Services, tmp_path: Path) -> None:
     files = Certificates(tmp_path)
     issued = files.authority.issue("localhost", ["localhost"])
@@ -195,6 +196,7 @@ class HostedBroker(MountedBroker):
         return self.hosts.command("kafka", super().command())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("environment", "addresses"),
     [

@@ -25,6 +25,7 @@ def broker() -> Iterator[Cluster]:
         yield cluster
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("committed", "expected"), [(2, 3), (9, 0)], ids=["behind", "beyond the end"])
 async def test_all_views_show_the_same_lag(broker: Cluster, committed: int, expected: int) -> None:
     group, shell = f"at-{committed}", Shell(broker)

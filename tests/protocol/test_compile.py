@@ -19,6 +19,7 @@ MANY = settings(
 )
 
 
+@pytest.mark.slow
 @MANY
 @given(messages())
 def test_any_message_matches_the_reference_encoder_and_round_trips(made: tuple[Message, int]) -> None:
@@ -30,6 +31,7 @@ def test_any_message_matches_the_reference_encoder_and_round_trips(made: tuple[M
     assert decoded.encode(version) == encoded
 
 
+@pytest.mark.slow
 @MANY
 @given(messages(), st.sampled_from([bytes, bytearray, memoryview]))
 def test_every_buffer_type_decodes_the_same(made: tuple[Message, int], kind: type) -> None:
@@ -37,6 +39,7 @@ def test_every_buffer_type_decodes_the_same(made: tuple[Message, int], kind: typ
     assert type(message).decode(kind(message.encode(version)), version) == message
 
 
+@pytest.mark.slow
 @MANY
 @given(messages(), st.data())
 def test_truncated_or_padded_message_raises_protocol_error(made: tuple[Message, int], data: st.DataObject) -> None:
@@ -50,6 +53,7 @@ def test_truncated_or_padded_message_raises_protocol_error(made: tuple[Message, 
         type(message).decode(encoded + b"\0", version)
 
 
+@pytest.mark.slow
 @MANY
 @given(messages(), st.lists(st.tuples(st.integers(0, 400), st.integers(0, 255)), min_size=1, max_size=8))
 def test_corrupted_bytes_decode_or_raise_protocol_error(

@@ -128,6 +128,7 @@ def test_message_is_limited_to_a_million_elements() -> None:
         MetadataRequest.decode(names(MAX_ELEMENTS + 1), 4)
 
 
+@pytest.mark.slow
 def test_nested_elements_and_tagged_fields_count_toward_the_limit() -> None:
     half = b"\0\1a" + (500_000).to_bytes(4) + bytes(500_000 * 8)
     with pytest.raises(ProtocolError, match="500000 elements exceed the limit of 499998"):

@@ -53,6 +53,8 @@ def assert_incompatible(topic: str, serializer: Any, value: Any, field: str) -> 
     assert raised.value.http_status_code == 409
 
 
+@pytest.mark.readme
+@pytest.mark.slow
 def test_avro(broker: Cluster, connect: Connect, topic: str) -> None:
     customer = {"type": "record", "name": "shop.Customer", "fields": [{"name": "name", "type": "string"}]}
     connect().register_schema("customer", Schema(json.dumps(customer), "AVRO"))
@@ -76,6 +78,7 @@ def test_avro(broker: Cluster, connect: Connect, topic: str) -> None:
     assert AvroDeserializer(connect())(data, context) == value
 
 
+@pytest.mark.slow
 def test_json_schema(broker: Cluster, connect: Connect, topic: str) -> None:
     customer = {"type": "object", "properties": {"name": {"type": "string"}}}
     connect().register_schema("customer.json", Schema(json.dumps(customer), "JSON"))
@@ -113,6 +116,7 @@ def order_class(directory: Path, more: str) -> Any:
     return message_factory.GetMessageClass(pool.FindMessageTypeByName("shop.Order"))
 
 
+@pytest.mark.slow
 def test_protobuf(broker: Cluster, connect: Connect, topic: str, tmp_path: Path) -> None:
     old, new, broken = (order_class(tmp_path, more) for more in ("", "int32 amount = 5;", "string amount = 5;"))
     fields = {"customer": {"first_name": "Ada"}, "items": {"tea": 2}, "at": {"seconds": 1}, "note": ""}

@@ -145,6 +145,7 @@ def test_shared_definitions_are_compared_once() -> None:
     assert 0 < len(problems(narrow, wide)) <= MAX_MESSAGES
 
 
+@pytest.mark.slow
 def test_comparisons_end_at_their_limits() -> None:
     deep = [chain(MAX_COMPARISON_DEPTH * 20, lambda item: opened(a=item), last) for last in (NUMBER, INTEGER)]
     assert problems(deep[0], deep[0]) == []

@@ -128,6 +128,7 @@ def random_file(rng: random.Random) -> str:
     return "\n".join([P3 if proto3 else "", *statements])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seeds", [range(8), pytest.param(range(8, 80), marks=pytest.mark.full)])
 def test_random_files_survive_the_trip_to_a_descriptor_and_back(seeds: range, tmp_path: Path) -> None:
     for seed in seeds:

@@ -9,6 +9,7 @@ from tests.sim.storage.moves import PLANTS, REQUIRED_EVENTS, find, run_seeds
 CHUNK = 40
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", range(0, 80, CHUNK))
 def test_move_invariants_hold_and_required_events_occur(first: int) -> None:
     occurrences, failures = run_seeds(first, CHUNK)

@@ -100,6 +100,7 @@ def test_times_zero_watches_for_an_explicit_timeout(kafka: Kafka, kafka_topic: s
         kafka.assert_produced(kafka_topic, times=0, timeout=60)
 
 
+@pytest.mark.slow
 def test_not_produced(kafka: Kafka) -> None:
     orders = kafka.topic(partitions=2)
     with kafka.transaction() as transaction:

@@ -96,6 +96,7 @@ def test_start_is_idempotent() -> None:
         assert cluster.start().kafka.topics() == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "guarded",
     [

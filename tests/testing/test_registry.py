@@ -30,6 +30,7 @@ def cluster() -> Iterator[Cluster]:
         yield cluster
 
 
+@pytest.mark.slow
 def test_avro_records_are_encoded_compared_and_decoded(cluster: Cluster) -> None:
     kafka, topic = cluster.kafka, cluster.kafka.topic()
     time = {"name": "at", "type": {"type": "long", "logicalType": "timestamp-millis"}}

@@ -203,6 +203,7 @@ def test_empty_future_directory_left_by_a_crash_loses_no_records() -> None:
     LogDirCluster(1).run(scenario)
 
 
+@pytest.mark.slow
 def test_follower_replica_can_be_moved() -> None:
     async def scenario(harness: LogDirCluster) -> None:
         await harness.write(50)

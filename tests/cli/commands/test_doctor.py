@@ -8,6 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+import pytest
 from click.testing import CliRunner
 
 from blumfeld.cli.diagnosis import Diagnosis, Finding
@@ -40,6 +41,7 @@ def test_reachable_broker_passes_all_checks(kafka_broker: Cluster) -> None:
     assert "blumfeld-doctor" not in "".join(kafka_broker.logs)
 
 
+@pytest.mark.slow
 def test_required_security_settings_are_reported(tmp_path: Path) -> None:
     with Cluster(user="alice:secret", tls=True) as cluster:
         server = cluster.bootstrap_servers

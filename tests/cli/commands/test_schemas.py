@@ -88,6 +88,7 @@ def test_an_unreachable_registry_is_an_error(shell: Shell, kafka: Kafka):
         assert "needs a password" in shell.fails("console", option)
 
 
+@pytest.mark.slow
 def test_the_shared_variable_changes_no_data(shell: Shell, kafka: Kafka, registry: RegistryClient):
     def run(*arguments: str) -> str:
         done = blumfeld(*arguments, bootstrap=shell.servers, SCHEMA_REGISTRY_URL=registry.url)

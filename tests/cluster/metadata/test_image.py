@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -148,6 +149,7 @@ def test_image_round_trips_through_its_records(records: list[Record]) -> None:
     check_round_trip(image)
 
 
+@pytest.mark.slow
 @given(data=st.data())
 @settings(max_examples=60, deadline=None)
 def test_image_round_trips_after_random_cluster_operations(data: st.DataObject) -> None:

@@ -36,6 +36,7 @@ def cyclic_garbage():
         gc.garbage.clear()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("brokers", [1, 3])
 def test_deleted_topic_leaves_nothing_for_the_garbage_collector(brokers):
     @simulated(brokers=brokers)  # The collector is disabled during a simulation.

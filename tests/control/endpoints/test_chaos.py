@@ -80,6 +80,7 @@ def test_idempotent_producers_write_each_record_once_and_in_order(cluster: Clust
     assert faults or seed == 3
 
 
+@pytest.mark.slow
 @seeds(0)
 def test_librdkafka_pipelines_to_several_partitions_without_duplicates(cluster: Cluster, seed: int) -> None:
     from confluent_kafka import Producer
@@ -192,6 +193,7 @@ def test_a_kafka_python_consumer_rejoins_after_a_rebalance(cluster: Cluster, see
     assert "rebalance" in faults or seed != REBALANCE
 
 
+@pytest.mark.slow
 @seeds(REBALANCE)
 def test_an_exactly_once_processor_writes_each_result_once(cluster: Cluster, seed: int) -> None:
     from confluent_kafka import Consumer, KafkaException, Producer

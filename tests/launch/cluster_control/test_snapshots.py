@@ -54,6 +54,7 @@ def test_members_rejoin_after_reset_or_restore() -> None:
         consumer.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("brokers", [1, pytest.param(3, marks=pytest.mark.full)])
 def test_restore_returns_to_the_same_state_each_time(brokers: int) -> None:
     with Cluster(brokers=brokers) as cluster:
@@ -105,6 +106,7 @@ def test_restore_returns_to_the_same_state_each_time(brokers: int) -> None:
         assert by_http.post(cluster, "snapshots") == []
 
 
+@pytest.mark.slow
 def test_snapshot_command_saves_restores_and_lists(tmp_path: Path) -> None:
     with Cluster(data=tmp_path) as cluster:  # snapshots also work with data on disk
         cluster.kafka.produce("orders", "two coffees")

@@ -54,6 +54,7 @@ def test_seeded_schemas_are_served_shown_in_the_console_and_kept(tmp_path: Path,
             assert SchemaRegistry(ready.registry).subjects() == ["names-value"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "security",
     [
@@ -95,6 +96,7 @@ def test_console_command_authenticates_to_the_registry(tmp_path: Path, brokers: 
         assert json.loads(done.stdout)["value"] == "Ada"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("security", [(), pytest.param(("--user", "alice:secret"), marks=pytest.mark.full)])
 def test_run_exports_the_registry(security: tuple[str, ...], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SCHEMA_REGISTRY_URL", "http://127.0.0.1:1")

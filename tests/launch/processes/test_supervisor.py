@@ -298,6 +298,7 @@ def test_exit_code_is_nonzero_when_all_children_failed(tmp_path: Path, monkeypat
     assert parent.stop() == 70
 
 
+@pytest.mark.slow
 def test_busy_port_of_one_node_is_reported_immediately(tmp_path: Path) -> None:
     data = tmp_path / "data"
     plan = Plan.create(brokers=2, data=str(data))

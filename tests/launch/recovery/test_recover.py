@@ -97,6 +97,7 @@ def test_single_broker_reports_a_flipped_bit_and_recover_corrects_it(data: Path,
         assert "is in use" in recover("quorum", "--data", data, "--execute", exit_code=1)
 
 
+@pytest.mark.slow
 def test_a_topic_whose_metadata_is_destroyed_is_recreated_from_its_logs(data: Path, tmp_path: Path) -> None:
     segment = data / "1" / METADATA / SEGMENT
     segment.write_bytes(segment.read_bytes().replace(b"orders", bytes(6)))
@@ -105,6 +106,7 @@ def test_a_topic_whose_metadata_is_destroyed_is_recreated_from_its_logs(data: Pa
         assert values(broker.kafka) == VALUES
 
 
+@pytest.mark.slow
 def test_strays_are_restored_without_replacing_a_live_log(data: Path, tmp_path: Path) -> None:
     shutil.rmtree(data / "1" / METADATA)
     with running(tmp_path, "--data", str(data)) as broker:
@@ -121,6 +123,7 @@ def test_strays_are_restored_without_replacing_a_live_log(data: Path, tmp_path: 
         assert values(broker.kafka, "old-orders") == [VALUES[0], b"more"]
 
 
+@pytest.mark.slow
 def test_a_permanent_stray_is_preferred_and_each_cause_is_shown(data: Path, tmp_path: Path) -> None:
     expiring = shutil.copytree(data / "1" / "orders-0", data / "1" / f"orders-1.0-expires-{4 * 10**12}-stray")
     (expiring / "stray-cause").write_text("the leader lacks these uncommitted records\n")
@@ -244,6 +247,7 @@ def test_a_copy_gets_the_new_cluster_id_in_a_separate_metadata_directory(data: P
     assert [cluster_id in path.read_text() for path in data.glob("*/meta.properties")] == [True, True]
 
 
+@pytest.mark.slow
 def test_copy_using_the_metadata_directory_of_its_running_original_is_rejected(tmp_path: Path) -> None:
     setting = f"metadata.log.dir={tmp_path / 'metadata'}"
     with started(tmp_path / "original", "--port", "0", "--set", setting):

@@ -49,6 +49,7 @@ def test_partition_directory_is_rejected_as_data_directory(tmp_path: Path) -> No
         found(data=str(copy))
 
 
+@pytest.mark.slow
 def test_missing_plan_file_is_not_recreated_over_existing_logs(tmp_path: Path) -> None:
     with running(tmp_path, "--data", str(tmp_path / "data")) as broker:
         broker.kafka.produce("t", b"kept")

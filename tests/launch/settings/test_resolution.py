@@ -173,6 +173,7 @@ def test_multi_node_config_does_not_start_as_separate_clusters(tmp_path: Path) -
         found({"KAFKA_CONTROLLER_QUORUM_VOTERS": "1@a:9093,2@b:9093"}, brokers=3)
 
 
+@pytest.mark.slow
 def test_data_directory_with_a_comma_keeps_its_records(tmp_path: Path) -> None:
     data = tmp_path / "a,b"
     for count in 1, 2:

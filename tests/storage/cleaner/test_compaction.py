@@ -440,6 +440,7 @@ def play(history: History, actions: list[tuple[object, ...]], checkpoint: list[i
                 assert_indexes_agree(history.log)
 
 
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None)
 @given(st.lists(_action, max_size=40))
 def test_compaction_matches_the_model_for_any_history(actions: list[tuple[object, ...]]) -> None:

@@ -109,6 +109,7 @@ STEPS = st.tuples(
 """The kind of write, producer ID, producer epoch, and distance from the expected sequence."""
 
 
+@pytest.mark.slow
 @settings(max_examples=300, deadline=None)
 @given(st.lists(STEPS, max_size=16))
 def test_both_paths_handle_transactions_equally(steps: list[tuple[str, int, int, int]]) -> None:

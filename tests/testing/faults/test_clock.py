@@ -62,6 +62,7 @@ def test_advancing_the_clock_expires_only_members_without_heartbeats(
     silent.close()
 
 
+@pytest.mark.slow
 def test_unreachable_member_expires_and_rejoins(kafka_broker: Cluster, kafka: Kafka, kafka_group: str) -> None:
     """Use only the HTTP control port, with the consumer group protocol."""
     orders = kafka.topic()

@@ -118,6 +118,7 @@ def test_isolated_controller_is_replaced_and_rejoins(three: Cluster) -> None:
     )
 
 
+@pytest.mark.slow
 def test_consumer_follows_leader_moves(three: Cluster) -> None:
     orders = topic_on(three, 1, 2)
     consumer = KafkaConsumer(
@@ -274,6 +275,7 @@ def test_invalid_cluster_faults_are_rejected(three: Cluster, verb: str, argument
         three.control(1).ask(verb, **arguments)
 
 
+@pytest.mark.slow
 def test_undo_all_removes_faults_but_does_not_restart_a_stopped_cluster() -> None:
     """Call `undo_all` as the plugin does after each test, both before and after the cluster stops."""
     with Cluster(brokers=2) as two:

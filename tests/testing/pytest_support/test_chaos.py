@@ -101,6 +101,7 @@ def test_a_failure_shows_the_faults_and_the_seed(tmp_path: Path, workers: str) -
     assert re.search(rf"injected \d+ fault\(s\) into 1 test\(s\) with --kafka-chaos={seed}", output)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [

@@ -108,6 +108,7 @@ def test_reset_never_applies_to_an_external_cluster(kafka: Kafka, kafka_topic: s
     assert len(kafka.consume(kafka_topic)) == 1
 
 
+@pytest.mark.slow
 def test_invalid_ini_option(tmp_path: Path) -> None:
     assert "kafka_isolation: expected topics or reset" in run(tmp_path, "-o", "kafka_isolation=rest", code=4)
 
