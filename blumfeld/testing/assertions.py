@@ -69,14 +69,14 @@ class _Search:
                 self._undecided.append((record, differences))
         return found
 
-    def prove_count(self, times: int) -> None:
+    def prove_count(self, times: int, *, needs_topic: bool) -> None:
         """Raise AssertionError unless exactly `times` records match and all others are ruled out."""
         __tracebackhide__ = True
         hidden: list[Consumed] = []
         if self._read_committed and self._missing_topic is None and len(self.found) == times:
             hidden = self._read_hidden()
             self.count()  # this read comes second, so that it sees the records of a transaction that ends in between
-        if len(self.found) != times or self._missing_topic is not None:
+        if len(self.found) != times or (needs_topic and self._missing_topic is not None):
             raise self.failure(times)
         seen = {(record.partition, record.offset) for record in self._records}
         if blocked := self._select([record for record in hidden if (record.partition, record.offset) not in seen]):
@@ -200,7 +200,7 @@ def assert_produced(
     if quiet_s and len(search.found) == times:
         poll(lambda: search.count() != times, quiet_s)
     if times is not None:
-        search.prove_count(times)
+        search.prove_count(times, needs_topic=False)  # a dead letter topic may be created only on first use
     elif not search.found:
         raise search.failure(times)
     return search.found
@@ -214,7 +214,7 @@ def assert_not_produced(kafka: Kafka, topic: str, matcher: Matcher, *, timeout_s
     __tracebackhide__ = True
     search = _Search(kafka, topic, matcher, read_committed)
     poll(search.count, timeout_s)
-    search.prove_count(0)
+    search.prove_count(0, needs_topic=True)
 
 
 def assert_committed(kafka: Kafka, group: str, topic: str, offset: int | None, partition: int, timeout_s: float) -> int:

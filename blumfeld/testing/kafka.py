@@ -633,7 +633,7 @@ class Kafka:
                 a record with a schema, and otherwise the bytes.
             key: The expected key, in the same forms as `value`.
             headers: The headers that a record must have, with values in the same forms. It may have others too.
-            times: The exact number of matching records. The default is at least one.
+            times: The exact number of matching records. The default is at least one. With 0, the topic need not exist.
             read_committed: Whether to ignore the records of open and aborted transactions.
             timeout: How long to wait for missing records, in seconds or as a timedelta. The default is 5 seconds.
                 With `times=0`, this is how long to watch for an unwanted record, and the default is a single check.

@@ -110,6 +110,12 @@ def pytest_configure(config: pytest.Config) -> None:
     for hooks in (chaos, run_notice):
         hooks.configure(config, is_external=config.option.blumfeld != BUILTIN)
     short_names.register(config, sys.modules[__name__])
+    if getattr(config.option, "verbose", 0) >= 2:
+        from blumfeld.testing.helpers.matching import differences
+
+        patch = pytest.MonkeyPatch()
+        patch.setattr(differences, "is_verbose", True)
+        config.add_cleanup(patch.undo)
     isolation = config.stash[ISOLATION] = Isolation(config)
     config.pluginmanager.register(isolation, "blumfeld-isolation")
     config.pluginmanager.register(UnfiredFaults(isolation), "blumfeld-unfired-faults")
@@ -393,7 +399,7 @@ def blumfeld_cluster(request: pytest.FixtureRequest) -> Iterator[Callable[..., C
         pytest.skip("this test controls its brokers, so it cannot use the external cluster given by --kafka")
     with contextlib.ExitStack() as stack:
 
-        def start(brokers: int = 1, *, requests: bool = True, **arguments: Any) -> Cluster:
+        def start(brokers: int | None = None, *, requests: bool = True, **arguments: Any) -> Cluster:
             cluster = stack.enter_context(Cluster(brokers, requests=requests, **arguments))
             request.node.stash[USED] = cluster.kafka, cluster
             return cluster

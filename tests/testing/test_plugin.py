@@ -487,3 +487,20 @@ def test_unreachable_external_cluster_is_reported_without_a_traceback(tmp_path: 
     said = run(tmp_path, "--kafka", servers, code=1, test_suite="def test_it(kafka): pass")
     assert f"--kafka {servers}: no broker could be reached: {servers}: connection refused" in said
     assert "Error" not in said
+
+
+@pytest.mark.slow
+def test_very_verbose_failures_show_long_values(tmp_path: Path) -> None:
+    text = """
+        def test_long(kafka):
+            kafka.produce("orders", "x" * 3000 + "y", "z" * 200_000)
+            kafka.assert_produced("orders", "tea", timeout=0)
+    """
+    output = run(tmp_path, "-vvv", code=1, test_suite=text)
+    assert f"value b'{'x' * 3000}y'" in output
+    assert "(100003 more characters)" in output
+
+
+@pytest.mark.slow
+def test_node_ids_set_the_size_of_a_cluster_from_the_factory(kafka_cluster) -> None:
+    assert list(kafka_cluster(node_ids=[0, 5]).brokers) == [0, 5]

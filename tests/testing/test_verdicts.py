@@ -3,7 +3,7 @@
 import enum
 import json
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from unittest.mock import ANY
@@ -156,6 +156,24 @@ def test_avro_defaults_and_missing_fields(client):
     assert_unproved(client, topic, "did you mean sku", avro_order(lines=[{"skus": ANY, "kg": 1}]))
 
 
+def test_avro_union_branches_with_the_same_fields_differ(client):
+    fields = [{"name": "door", "type": "string"}]
+    union = ["null", *({"type": "record", "name": name, "fields": fields} for name in ("Locked", "Unlocked"))]
+    history = {"type": "array", "items": ["Locked", "Unlocked", "Status"]}
+    parts = {"status": ORDER["fields"][-1]["type"], "change": union, "history": history}
+    schema = {"type": "record", "name": "house.Event", "fields": [{"name": n, "type": t} for n, t in parts.items()]}
+    client.registry.register(f"{(topic := client.topic())}-value", schema)
+    front = {"door": "front"}
+    event = {"status": "NEW", "change": {"house.Unlocked": front}, "history": [{"house.Locked": front}, "PAID"]}
+    client.produce(topic, event, {"status": "NEW", "change": None, "history": []})
+    for same in (event, {"change": front}, {"change": {"house.Unlocked": ANY}}):
+        client.assert_produced(topic, same, partial=True, times=1, timeout=0)
+    for other in ({"change": {"house.Locked": ANY}}, {"history": [{"house.Unlocked": front}, "PAID"]}):
+        client.assert_not_produced(topic, other, partial=True, timeout=0)
+    with pytest.raises(AssertionError, match=r"expected the union branch house\.Locked, found house\.Unlocked"):
+        client.assert_produced(topic, event | {"change": {"house.Locked": front}}, timeout=0)
+
+
 def test_the_failure_report_decodes_records(client):
     with Kafka(client.bootstrap_servers, registry=client.registry) as own:
         send(own, AvroSerializer, ORDER, avro_order())
@@ -296,9 +314,30 @@ def test_plain_json_is_decoded_on_request(kafka, kafka_topic):
         kafka.assert_not_produced(kafka_topic, lambda bill: bill["table"] == 4)
 
 
-def test_times_zero_requires_the_topic(kafka, kafka_topic):
+def test_only_times_zero_accepts_a_topic_that_was_never_created(kafka, kafka_topic):
+    dead_letters = f"{kafka_topic}.DLT"
+    for options in ({}, {"read_committed": True}, {"timeout": 0.01}):
+        assert kafka.assert_produced(dead_letters, times=0, **options) == []
     with pytest.raises(AssertionError, match=f"did you mean {kafka_topic}"):
-        kafka.assert_produced(f"{kafka_topic}s", times=0)
+        kafka.assert_not_produced(dead_letters, timeout=0)
+    with pytest.raises(AssertionError, match=f"did you mean {kafka_topic}"):
+        kafka.assert_produced(dead_letters, times=1, timeout=0)
+
+
+def test_a_commit_whose_markers_are_late_hides_nothing(kafka, kafka_topic, monkeypatch):
+    with kafka.transaction() as transaction:
+        transaction.produce(kafka_topic, "tea")
+        (ongoing,) = [each for each in kafka.transactions() if each.name == transaction.transactional_id]
+
+        def listings():  # the markers of a single broker cannot be delayed, so the commit happens at the third listing
+            yield from [[replace(ongoing, state="PrepareCommit")]] * 2
+            monkeypatch.undo()
+            transaction.commit()
+            yield kafka.transactions()
+
+        monkeypatch.setattr(kafka, "transactions", listings().__next__)
+        with pytest.raises(AssertionError, match="has one record"):
+            kafka.assert_not_produced(kafka_topic, "tea", read_committed=True, timeout=0)
 
 
 def test_a_transaction_that_ends_during_the_assertion_hides_nothing(kafka, kafka_topic, monkeypatch):

@@ -73,6 +73,10 @@ class AvroCodec(Codec):
         except ArithmeticError as error:  # a time that Python cannot represent
             raise ValueError(str(error)) from None
 
+    def decode_with_branches(self, payload: bytes) -> Any:
+        """Decode a valid payload. A record in a union becomes a tuple of its full name and its fields."""
+        return payload if self._is_bytes else self._read(BytesIO(payload), self.definition, None, True)
+
     def decode(self, payload: bytes, message: str = "", *, as_json: bool = False) -> Any:
         stream = BytesIO(payload)
         try:

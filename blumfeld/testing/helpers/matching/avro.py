@@ -7,8 +7,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.testing.helpers import values
-from blumfeld.testing.helpers.matching.differences import instants, show
+from blumfeld.testing.helpers.matching.differences import UnionRecord, instants, show
 from blumfeld.testing.helpers.matching.patterns import (
+    Branch,
     Check,
     Default,
     Misfit,
@@ -21,6 +22,22 @@ from blumfeld.testing.helpers.matching.patterns import (
 
 if TYPE_CHECKING:
     from blumfeld.schemas.codecs.avro import AvroCodec
+
+
+def mark_branches(value: Any) -> Any:
+    """Replace the tuples from `AvroCodec.decode_with_branches` with their values, and mark the records among them."""
+    match value:
+        case tuple((name, dict() as fields)):
+            record = UnionRecord(mark_branches(fields))
+            record.branch = name
+            return record
+        case tuple((_, item)):  # an enum or a fixed type
+            return item
+        case dict():
+            return {name: mark_branches(item) for name, item in value.items()}
+        case list():
+            return list(map(mark_branches, value))
+    return value
 
 
 def adapt(codec: AvroCodec, schema: Any, pattern: Any, path: str) -> Any:
@@ -75,11 +92,17 @@ def _adapt_record(codec: AvroCodec, schema: Any, pattern: dict[str, Any], path: 
 
 def _adapt_union(codec: AvroCodec, union: list[Any], pattern: Any, path: str) -> Any:
     branches = sorted(map(codec.resolve, union), key=lambda branch: branch["type"] == "null")
-    attempts = [(branch, pattern) for branch in branches]
+    attempts = [partial(adapt, codec, branch, pattern, path) for branch in branches]
     if isinstance(pattern, dict) and len(pattern) == 1:  # Avro's JSON encoding names the branch
-        names = [branch.get("name", branch["type"]) for branch in branches]
-        attempts += [(branch, pattern[name]) for branch, name in zip(branches, names, strict=True) if name in pattern]
-    adapted = fitting(partial(adapt, codec, branch, value, path) for branch, value in attempts)
+        ((name, value),) = pattern.items()
+        named = [branch for branch in branches if branch.get("name", branch["type"]) == name]
+        attempts += [partial(_adapt_branch, codec, branch, value, path) for branch in named]
+    adapted = fitting(attempts)
     # A serializer does not round a value that another branch can hold exactly.
     is_exact = isinstance(adapted, OneOf) and isinstance(pattern, int | float) and pattern in adapted.options
     return pattern if is_exact else adapted
+
+
+def _adapt_branch(codec: AvroCodec, branch: Any, pattern: Any, path: str) -> Any:
+    adapted = adapt(codec, branch, pattern, path)
+    return Branch(branch["name"], adapted) if branch["type"] == "record" else adapted

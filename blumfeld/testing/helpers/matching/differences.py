@@ -19,9 +19,12 @@ from typing import Any, Final, NamedTuple
 from uuid import UUID
 
 from blumfeld.testing.helpers import values
-from blumfeld.testing.helpers.matching.patterns import Check, Default, OneOf, SomeFields
+from blumfeld.testing.helpers.matching.patterns import Branch, Check, Default, OneOf, SomeFields
 
 MAX_SHOWN_CHARS: Final = 500
+MAX_VERBOSE_CHARS: Final = 100_000
+is_verbose = False
+"""Whether values are shown up to `MAX_VERBOSE_CHARS`. The pytest plugin sets it for `-vv`."""
 _CONTEXT_CHARS: Final = 40
 _DECIMAL: Final = re.compile(r"-?\d+\.\d+")
 _KINDS: Final = {
@@ -50,6 +53,12 @@ class WithDefaults(dict[str, Any]):
     """A decoded message to which its unset fields were added. `stored` names the fields that the record contains."""
 
     stored: frozenset[str]
+
+
+class UnionRecord(dict[str, Any]):
+    """A decoded record in an Avro union. `branch` is the record's full name."""
+
+    branch: str
 
 
 class _JsonNumber(float):
@@ -83,6 +92,8 @@ def size(pattern: Any) -> int:
     """Return one more than the number of values in a pattern, so that a wrong type outweighs any wrong fields."""
     if isinstance(pattern, OneOf):
         return size(pattern.options[0])
+    if isinstance(pattern, Branch):
+        return size(pattern.value)
     children = pattern.values() if isinstance(pattern, dict) else pattern if isinstance(pattern, list) else ()
     return 1 + sum(map(size, children))
 
@@ -97,6 +108,11 @@ def compare(pattern: Any, actual: Any, path: str) -> list[Difference]:
     if isinstance(pattern, Default):
         note = "; an omitted field must have its default value, unless partial=True"
         return [each._replace(text=each.text + note) for each in compare(pattern.value, actual, path)]
+    if isinstance(pattern, Branch):
+        if isinstance(actual, UnionRecord) and actual.branch == pattern.name:
+            return compare(pattern.value, actual, path)
+        other = actual.branch if isinstance(actual, UnionRecord) else show(actual)
+        return [Difference(path, f"expected the union branch {pattern.name}, found {other}", weight=size(pattern))]
     found: list[Difference] = []
     if isinstance(pattern, dict) and isinstance(actual, dict):
         for name, item in pattern.items():
@@ -244,13 +260,14 @@ def show(value: object, limit: int = MAX_SHOWN_CHARS) -> str:
         text = _format(value)
     except RecursionError:
         return "<deeply nested data>"
+    limit = MAX_VERBOSE_CHARS if is_verbose else limit
     return text if len(text) <= limit else f"{text[:limit]}… ({len(text) - limit} more characters)"
 
 
 def _format(value: object) -> str:
     if isinstance(value, OneOf):
         return _format(value.options[0])
-    if isinstance(value, Default):
+    if isinstance(value, Default | Branch):
         return _format(value.value)
     if isinstance(value, dict):
         fields = [f"{name!r}: {_format(item)}" for name, item in value.items()]

@@ -1,7 +1,7 @@
 """Convert a test's expected value to a pattern.
 
-A pattern consists of dicts, lists, scalars, `SomeFields`, `OneOf`, `Default` and `Check`. An object that could never
-equal decoded data is rejected, because it would make every negative assertion pass.
+A pattern consists of dicts, lists, scalars, `SomeFields`, `OneOf`, `Default`, `Branch` and `Check`. An object that
+could never equal decoded data is rejected, because it would make every negative assertion pass.
 """
 
 from __future__ import annotations
@@ -46,6 +46,14 @@ class OneOf:
 class Default:
     """The value that a schema supplies for a field that the test omitted."""
 
+    value: Any
+
+
+@dataclass(frozen=True, slots=True)
+class Branch:
+    """The pattern of a record in an Avro union, whose branch the test named."""
+
+    name: str
     value: Any
 
 

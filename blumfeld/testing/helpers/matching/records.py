@@ -204,6 +204,8 @@ class _Part:
         actual, codec = data.value, cast("Any", data.loaded.codec)
         if self.is_predicate and not self.decodes:
             return check(self.pattern, actual, self.name)
+        if codec.schema_type == "AVRO" and not self.is_predicate:
+            actual = avro.mark_branches(codec.decode_with_branches(data.payload))
         if codec.schema_type == "PROTOBUF":
             actual = protobuf.complete(codec, codec.message_type(data.message), actual)
         if codec.schema_type == "JSON":
