@@ -70,9 +70,14 @@ class Evictions:
         return bool(groups)
 
     def evict(self, topics: list[str]) -> list[str]:
-        """Remove the members of the groups that subscribe to one of `topics`, and return the subscribed topics."""
+        """Remove the members of the groups that subscribe to one of `topics`.
+
+        Return the topics that a member may create again. A member whose connection has closed cannot.
+        """
         self._begin()
         subscribed: set[str] = set()
+        wanted: set[str] = set()
+        connections = self._connections()
         evicted, stale = set(), self._broker.groups.config.groups_reset.stale_connections
         for machine, group_id in self._groups():
             group = machine.groups.get(group_id) or machine.modern[group_id]
@@ -80,6 +85,8 @@ class Evictions:
                 self._record(machine, group_id)
                 if classic := machine.groups.get(group_id):
                     stale.update((member.connection_id, group_id) for member in classic.members.values())
+                if not classic or any(member.connection_id in connections for member in classic.members.values()):
+                    wanted |= names
                 subscribed |= names
                 evicted.add(group_id)
         runtime, now_ms = self._broker.groups.runtime, self._broker.env.clock.time_ms()
@@ -90,7 +97,7 @@ class Evictions:
         recreated = [(name, topic.id) for name in subscribed if (topic := self._broker.image.topics.get(name))]
         if recreated:
             runtime.execute_all(lambda machine, _: machine.on_topics_deleted(recreated))
-        return sorted(subscribed)
+        return sorted(wanted)
 
     def status(self) -> dict[str, list[str]]:
         """Return the removed members that can still send a heartbeat in time, and the members that were notified."""
@@ -162,7 +169,8 @@ class Evictions:
 def evict(node: Node, *, topics: list[Any]) -> list[str]:
     """Make the consumers that subscribe to these deleted topics rejoin, and delete the offsets of those topics.
 
-    Return the topics that a consumer subscribes to or that exist again. Call `state/evicted` on every broker next.
+    Return the topics that a connected consumer subscribes to or that exist again. Then call `state/evicted` on every
+    broker.
     """
     if not all(isinstance(name, str) for name in topics):
         raise BadRequest("topics must be a list of topic names")

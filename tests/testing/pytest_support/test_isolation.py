@@ -163,3 +163,26 @@ def test_faults_that_never_fired(tmp_path: Path, options: tuple[str, ...], code:
     assert "PytestWarning: the fault on kafka_broker never fired" in output
     summary = output.partition("Kafka faults that never fired")[2].partition("\n=")[0].splitlines()[1:]
     assert [line.split("::")[1].partition(":")[0] for line in summary] == ["test_other_cluster", "test_unused"]
+
+
+@pytest.mark.slow
+def test_an_abandoned_consumer_does_not_claim_the_topic_of_a_wider_fixture(tmp_path):
+    suite = """
+        import confluent_kafka
+        import pytest
+
+        def test_without_close(kafka):
+            kafka.produce("orders", "tea")
+            consumer = confluent_kafka.Consumer({"bootstrap.servers": kafka.bootstrap_servers, "group.id": "cooks"})
+            consumer.subscribe(["orders"])
+            kafka.wait_until(lambda: consumer.poll(0.01) or consumer.assignment())
+
+        @pytest.fixture(scope="module")
+        def orders(kafka_broker):
+            kafka_broker.kafka.produce("orders", "soup")
+
+        @pytest.mark.parametrize("attempt", [1, 2])
+        def test_with_the_fixture(kafka, orders, attempt):
+            assert [record.value for record in kafka.consume("orders")] == [b"soup"]
+    """
+    assert "3 passed" in run(tmp_path, test_suite=suite)
