@@ -133,7 +133,7 @@ def log_of(manager: LogManager, topic: str, overrides: Mapping[str, str] | None 
     log = manager.get(topic, 0)
     assert log is not None
     if overrides is not None:
-        manager.update_topic_config(topic, overrides)
+        manager.create(topic, 0, log.topic_id, overrides)  # This gives an existing log its configuration.
     return log
 
 
