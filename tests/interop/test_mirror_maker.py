@@ -171,6 +171,7 @@ def test_topics_and_group_offsets_are_mirrored_in_both_directions(clusters: Clus
         Mirror(theirs, ours, "heartbeats", "kafka.heartbeats"),
     ]
     with mirror_maker(tmp_path, clusters):
+        theirs.wait_until(lambda: mirrors[0].copy in theirs.topics(), "MirrorMaker has started its connectors")
         for mirror in mirrors:
             for partition in (0, 1):
                 mirror.wait_until_copied(partition)
