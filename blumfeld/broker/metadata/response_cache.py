@@ -63,6 +63,8 @@ class ResponseCache:
         if not self._basis or any(old is not new for old, new in zip(self._basis, basis, strict=True)):
             self._basis, self._cached, self._cached_bytes = basis, {}, 0
         key = (version, cache_key)
+        if (finished := self._builds.get(key)) is not None and finished.future.done():
+            self._finish(key, finished, finished.future)  # Its callback runs only in the loop's next iteration.
         cached = self._cached.get(key)
         if cached is not None:
             return cached
@@ -90,8 +92,9 @@ class ResponseCache:
         return self._thread.do(lambda: EncodedResponse(response, version))
 
     def _finish(self, key: Hashable, pending: _PendingBuild, future: asyncio.Future[EncodedResponse]) -> None:
-        if self._builds.get(key) is pending:
-            del self._builds[key]
+        if self._builds.get(key) is not pending:
+            return
+        del self._builds[key]
         if future.cancelled() or future.exception() is not None or pending.basis is not self._basis:
             return
         result = self._cached[key] = future.result()
@@ -121,8 +124,6 @@ class _PendingBuild:
         A job that has not started yet is switched to that metadata. A running job cannot be switched, so the result is
         True only if it already uses that metadata.
         """
-        if self.future.cancelled():
-            return False
         if self.basis is not basis:
             try:
                 self._to_do[0] = build  # atomic: the thread pops either the old function or the new one

@@ -55,6 +55,20 @@ async def test_concurrent_requests_share_one_response() -> None:
     assert (code(later), harness.builds) == (1, 1)
 
 
+async def test_build_that_has_just_failed_is_not_shared(monkeypatch: pytest.MonkeyPatch) -> None:
+    harness = CacheHarness()
+    failed, built = (asyncio.get_running_loop().create_future() for _ in range(2))
+    builds = [failed, built]
+    monkeypatch.setattr(module.ThreadPool, "do", lambda _pool, _work: builds.pop(0))
+    first = harness.get_pending()
+    failed.set_exception(ZeroDivisionError())
+    second = harness.get_pending()  # The callbacks of the failed build have not run yet.
+    built.set_result(EncodedResponse(ListGroupsResponse(error_code=1, groups=[]), VERSION))
+    with pytest.raises(ZeroDivisionError):
+        await first
+    assert code(await second) == 1
+
+
 async def test_topic_change_invalidates_the_cache_but_a_new_offset_does_not() -> None:
     harness = CacheHarness()
     harness.release.set()
