@@ -83,6 +83,16 @@ def ranges(records: Buffer) -> list[tuple[int, int]]:
     return [(batch.base_offset, batch.last_offset) for batch in iterate_batches(records)]
 
 
+def read(log: Log, offset: int, max_bytes: int = 1 << 20, **options: Any) -> ReadResult:
+    """Read from a log. `Log.read` alone returns no records if they may not be in the page cache."""
+    while (result := log.read(offset, max_bytes, **options)).blocking_read is not None:
+        hint = log.hints.get(offset)
+        result = result.blocking_read()
+        if len(result.records) or log.hints.get(offset) == hint:  # A new hint skips a gap between two segments.
+            break
+    return result
+
+
 def look_up(log: Log, timestamp: int | None) -> TimestampOffset | None:
     """Return the first record at or after `timestamp`, or for None the one with the largest. May block on the disk."""
     result = log.offset_of_max_timestamp() if timestamp is None else log.offset_for_timestamp(timestamp)
@@ -194,8 +204,7 @@ class LogHarness:
 
     def read(self, offset: int, max_bytes: int = 1 << 20, **options: Any) -> ReadResult:
         """Read from the log, blocking on the disk if needed."""
-        result = self.log.read(offset, max_bytes, **options)
-        return result.blocking_read() if result.blocking_read is not None else result
+        return read(self.log, offset, max_bytes, **options)
 
     def look_up(self, timestamp: int | None) -> TimestampOffset | None:
         """Look up an offset by timestamp in this log."""

@@ -14,7 +14,7 @@ from blumfeld.env.entropy import SeededEntropy
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.log.unified_log import Log
 from blumfeld.storage.log_manager import LogManager
-from tests.storage.builders import offsets, sized_batch
+from tests.storage.builders import offsets, read, sized_batch
 
 CLUSTER = "cluster-of-the-tests"
 ID_A, ID_B = bytes([0xA]) * 16, bytes([0xB]) * 16
@@ -102,6 +102,6 @@ def fill(log: Log, count: int = 3, *, clock: ManualClock, size: int = 1000) -> N
 
 def all_offsets(log: Log) -> list[int]:
     found: list[int] = []
-    while len(records := log.read(found[-1] + 1 if found else log.log_start_offset, 1 << 20).records):
+    while len(records := read(log, found[-1] + 1 if found else log.log_start_offset).records):
         found += offsets(records)
     return found

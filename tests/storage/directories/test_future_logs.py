@@ -18,6 +18,7 @@ from blumfeld.storage.directories import future_logs
 from blumfeld.storage.directories.strays import expiry_ms, list_strays
 from blumfeld.storage.errors import StorageError
 from blumfeld.storage.log.unified_log import Log
+from tests.storage.builders import read
 from tests.storage.manager_harness import ID_A, ID_B, MINUTE_MS, LogManagerHarness, all_offsets, fill
 
 
@@ -34,7 +35,7 @@ def moving(two: LogManagerHarness, count: int = 5, copied: int = 3) -> tuple[Log
     log = two.manager.create("t", 0, ID_A, directory_id=first.id)
     fill(log, copied, clock=two.clock)
     future = two.manager.create_future(log, second)
-    future_logs.append_from(future, log, log.read(0, 1 << 20).records)
+    future_logs.append_from(future, log, read(log, 0).records)
     fill(log, count - copied, clock=two.clock)
     return log, future
 
@@ -200,7 +201,7 @@ def test_future_log_with_records_that_the_source_lost_becomes_a_stray(two: LogMa
     log.roll()
     fill(log, 3, clock=two.clock)
     if copied == 6:
-        future_logs.append_from(future, log, log.read(3, 1 << 20).records)
+        future_logs.append_from(future, log, read(log, 3).records)
     two.manager.close(1)
     two.disk.remove(log.active.data.path)
     two.open().damaged.accept_loss("t", 0)

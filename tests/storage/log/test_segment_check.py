@@ -10,7 +10,7 @@ import pytest
 from blumfeld.env.disk import RealDisk, RealFile
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.errors import CorruptLog, IncompleteLog
-from tests.storage.builders import sized_batch
+from tests.storage.builders import read, sized_batch
 from tests.storage.manager_harness import ID_A, ID_B, MINUTE_MS, LogManagerHarness, ManualExecutor, all_offsets, fill
 
 
@@ -82,7 +82,7 @@ def test_accepting_the_loss_keeps_the_records_before_the_truncation(harness):
 def test_future_log_is_kept_as_a_stray_log(harness):
     log = filled(harness)
     future = harness.manager.create_future(log, harness.manager.directories[1])
-    future.append_as_follower(log.read(0, 1 << 20).records)
+    future.append_as_follower(read(log, 0).records)
     os.remove(log.active.data.path)
     harness.advance(5 * MINUTE_MS)
     harness.advance()
