@@ -20,6 +20,8 @@ if TYPE_CHECKING:
     from blumfeld.storage.producer_state.state_manager import Verification
 
 _ALL_IN_SYNC = -1
+_MAX_READ_ATTEMPTS = 10
+"""A read in a thread returns no records if compaction has replaced its segment or left a gap at the segment's end."""
 
 
 class ReplicaLog:
@@ -81,12 +83,16 @@ class ReplicaLog:
             self._replicas.notify_waiters(partition)
 
     async def read(self, offset: int, max_bytes: int) -> Buffer:
-        partition = self._find()
-        if partition is None:
-            raise OSError("the replica was removed")
-        result = partition.log.read(offset, max_bytes)
-        if result.blocking_read is not None:
+        for _ in range(_MAX_READ_ATTEMPTS):
+            partition = self._find()
+            if partition is None:
+                raise OSError("the replica was removed")
+            result = partition.log.read(offset, max_bytes)
+            if result.blocking_read is None:
+                break
             result = await run_in_thread(result.blocking_read)
+            if len(result.records) or result.error is not ErrorCode.NONE:
+                break
         if result.error is not ErrorCode.NONE:
             raise OSError(f"reading at offset {offset} failed: {result.error.name}")
         return result.records

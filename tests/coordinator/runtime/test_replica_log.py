@@ -55,6 +55,13 @@ async def test_a_read_that_would_block_happens_in_a_thread(make_brokers: Make, m
     assert threads != [threading.main_thread()]
 
 
+async def test_a_read_that_compaction_overtook_is_repeated(make_brokers: Make, monkeypatch: pytest.MonkeyPatch) -> None:
+    log = log_of(make_brokers())
+    results = [ReadResult(), ReadResult(BATCH)]
+    monkeypatch.setattr(Log, "read", lambda *_: ReadResult(blocking_read=lambda: results.pop(0)))
+    assert bytes(await log.read(0, 1_000)) == bytes(BATCH)
+
+
 async def test_flush_policy_is_applied(make_brokers: Make, monkeypatch: pytest.MonkeyPatch) -> None:
     append = Partition.append_as_leader
     flushed: list[int] = []
