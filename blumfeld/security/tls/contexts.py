@@ -57,7 +57,7 @@ def server_context(config: Config, keys: KeyStore, *, client_auth: str | None = 
     _set_versions(context, config, ceiling=None)
     _set_suites(context, config)
     context.verify_mode = _VERIFY_MODES[client_auth or config.str("ssl.client.auth")]
-    _load_key_store(context, config, keys, may_allow_sha1=context.verify_mode == ssl.CERT_NONE)
+    _load_key_store(context, config, keys)
     if context.verify_mode != ssl.CERT_NONE:
         _load_trust_store(context, config, ssl.Purpose.CLIENT_AUTH)
     return context
@@ -150,22 +150,26 @@ def _set_suites(context: ssl.SSLContext, config: Config) -> None:
     context.minimum_version, context.maximum_version = oldest, newest
 
 
-def _load_key_store(context: ssl.SSLContext, config: Config, keys: KeyStore, *, may_allow_sha1: bool = False) -> None:
+def _load_key_store(context: ssl.SSLContext, config: Config, keys: KeyStore) -> None:
     """Load the private key and certificate chain into the context.
 
-    SHA-1 is allowed only after OpenSSL has refused the signature, because it checks the size of the key first.
+    The security level is lowered for SHA-1 only after OpenSSL has refused the signature, because it checks the size of
+    the key first, and newer versions do not check the signature at all.
     """
     pem = keys.key + "".join(as_pem("CERTIFICATE", item) for item in keys.chain)
     name = "ssl.keystore.location" if config.is_given("ssl.keystore.location") else "ssl.keystore.key"
+    digests = weak_digests(keys.chain)
+    if refusal := _weak_signature_error(context, digests):
+        raise config_error(config, name, reason=refusal)
     with temporary_key_file(pem.encode()) as path:
         try:
             context.load_cert_chain(path, password=lambda: keys.password or "")
         except ssl.SSLError as error:
             if error.reason == "CA_MD_TOO_WEAK":
-                digests = weak_digests(keys.chain)
-                if may_allow_sha1 and digests == {"SHA-1"} and allow_sha1(context):
+                if digests and context.security_level > 0 and allow_sha1(context):
                     return _load_key_store(context, config, keys)
-                raise config_error(config, name, reason=_explain_weak_signature(context, digests)) from error
+                reason = f"The certificate chain has a signature that is too weak for this system's OpenSSL. {REISSUE}"
+                raise config_error(config, name, reason=reason) from error
             if error.reason in ("EE_KEY_TOO_SMALL", "CA_KEY_TOO_SMALL"):
                 reason = "A key in the certificate chain is too short. Reissue it with an RSA key of 2048 bits or more"
                 raise config_error(config, name, reason=reason) from error
@@ -186,14 +190,18 @@ def _load_key_store(context: ssl.SSLContext, config: Config, keys: KeyStore, *, 
             ) from error
 
 
-def _explain_weak_signature(context: ssl.SSLContext, digests: set[str]) -> str:
-    problem = f"The certificate chain is signed with {' and '.join(sorted(digests)) or 'a weak digest'}"
-    if digests != {"SHA-1"} or (context.protocol == ssl.PROTOCOL_TLS_SERVER and context.verify_mode == ssl.CERT_NONE):
-        return f"{problem}, which OpenSSL refuses. {REISSUE}"
+def _weak_signature_error(context: ssl.SSLContext, digests: set[str]) -> str | None:
+    """Return why the context may not use a chain that is signed with the weak `digests`, or None if it may."""
+    if not digests:
+        return None
+    problem = f"The certificate chain is signed with {' and '.join(sorted(digests))}"
+    if digests != {"SHA-1"}:
+        return f"{problem}, which is insecure. {REISSUE}"
     if context.protocol == ssl.PROTOCOL_TLS_SERVER:
+        if context.verify_mode == ssl.CERT_NONE:
+            return None
         return (
-            f"{problem}. Serving it would make the listener accept weak client certificates too. {REISSUE}, or set "
-            "ssl.client.auth=none"
+            f"{problem}, so a listener with client authentication cannot use it. {REISSUE}, or set ssl.client.auth=none"
         )
     return f"{problem}, so it cannot be used for connections to brokers or controllers. {REISSUE}"
 

@@ -1,7 +1,8 @@
 """Serve a certificate that is signed with SHA-1, as Apache Kafka does.
 
-OpenSSL presents such a certificate only at security level 0. That level would also accept weak client certificates,
-cipher suites and protocol versions.
+Older OpenSSL versions present such a certificate only at security level 0. That level would also accept weak client
+certificates, cipher suites and protocol versions. Newer versions present a certificate with any signature, so this
+module reads the signature algorithms itself.
 
 Invariant: only a listener that never asks for a client certificate lowers the level, and it accepts no cipher suite or
 protocol version that it would refuse with a stronger certificate.
@@ -19,6 +20,9 @@ from blumfeld.security.tls.der import children, object_identifier
 REISSUE: Final = "Reissue the certificate with a SHA-256 signature, for example with `openssl x509 -req -sha256`"
 SHA1_WARNING: Final = f"has a SHA-1 signature in its chain, which many clients reject. {REISSUE}"
 
+_SHA1: Final = "1.3.14.3.2.26"
+_RSA_PSS: Final = "1.2.840.113549.1.1.10"
+_PSS_DIGEST_TAG: Final = 0xA0
 _DIGESTS: Final = {
     "1.2.840.113549.1.1.2": "MD2",
     "1.2.840.113549.1.1.3": "MD4",
@@ -27,8 +31,10 @@ _DIGESTS: Final = {
     "1.3.14.3.2.29": "SHA-1",
     "1.2.840.10040.4.3": "SHA-1",
     "1.2.840.10045.4.1": "SHA-1",
+    _SHA1: "SHA-1",
+    "1.2.840.113549.2.5": "MD5",
 }
-"""The weak digests, by the object identifier of the signature algorithm."""
+"""The weak digests, by the object identifier of the signature algorithm or, for RSA-PSS, of the digest."""
 _DEFAULT_LEVEL: Final = 2
 _MIN_STRENGTH_BITS: Final = 112
 
@@ -39,12 +45,24 @@ def weak_digests(chain: Sequence[bytes]) -> set[str]:
     for data in chain:
         try:
             certificate = read_certificate(data)
-            algorithm = object_identifier(children(children(data)[1].whole)[0].content)
+            algorithm = _signature_algorithm(data)
         except (ValueError, IndexError):  # OpenSSL reports a malformed certificate
             continue
-        if certificate.subject != certificate.issuer and algorithm in _DIGESTS:
+        if certificate.subject.lower() != certificate.issuer.lower() and algorithm in _DIGESTS:
             found.add(_DIGESTS[algorithm])
     return found
+
+
+def _signature_algorithm(certificate: bytes) -> str:
+    """Return the object identifier of the signature algorithm or, for RSA-PSS, of the digest in its parameters."""
+    identifier, *parameters = children(children(certificate)[1].whole)
+    algorithm = object_identifier(identifier.content)
+    if algorithm != _RSA_PSS:
+        return algorithm
+    for field in children(parameters[0].whole):
+        if field.tag == _PSS_DIGEST_TAG:
+            return object_identifier(children(field.content)[0].content)
+    return _SHA1  # the default in RFC 4055
 
 
 def allow_sha1(context: ssl.SSLContext) -> bool:

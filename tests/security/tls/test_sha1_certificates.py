@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shutil
 import ssl
+import subprocess
 from contextlib import suppress
 
 import pytest
@@ -104,6 +105,36 @@ def test_weaker_certificates_are_always_refused(files, digest, bits, words):
     files.issue_weak("weaker.pem", digest, bits)
     with pytest.raises(ConfigError, match=words):
         Credentials(configured(files, "weaker"), "SSL")
+
+
+def test_refusal_does_not_depend_on_openssl_checking_signatures(files, monkeypatch):
+    files.issue_weak("md5.pem", "md5")
+    monkeypatch.setattr(ssl.SSLContext, "load_cert_chain", lambda *args, **kwargs: None)
+    with pytest.raises(ConfigError, match="signed with MD5"):
+        Credentials(configured(files, "md5"), "SSL")
+    with pytest.raises(ConfigError, match="signed with SHA-1"):
+        Credentials(configured(files, "sha1", "ssl.client.auth=required"), "SSL")
+    with pytest.raises(ConfigError, match="signed with SHA-1"):
+        client_context(configured(files, "sha1"))
+
+
+def test_rsa_pss_digest_counts_and_the_signature_of_a_root_does_not(files):
+    def openssl(command, stdin=None):
+        arguments = ["openssl", *command.split()]
+        done = subprocess.run(arguments, input=stdin, cwd=files.directory, capture_output=True, check=True, text=True)
+        return done.stdout
+
+    key = openssl("pkey -in sha256.pem")
+    openssl("req -x509 -sha1 -key sha1.pem -subj /CN=root -out root.pem")
+    root = (files.directory / "root.pem").read_text()
+    request = openssl("req -new -key sha256.pem -subj /CN=localhost")
+    for digest in ("sha1", "sha256"):
+        signing = f"x509 -req -{digest} -sigopt rsa_padding_mode:pss -CA root.pem -CAkey sha1.pem -set_serial 7"
+        files.write(f"pss-{digest}.pem", key + openssl(signing, request) + root)
+    assert not Credentials(configured(files, "pss-sha256", "ssl.client.auth=required"), "SSL").has_sha1_signature
+    assert Credentials(configured(files, "pss-sha1"), "SSL").has_sha1_signature
+    with pytest.raises(ConfigError, match="signed with SHA-1"):
+        Credentials(configured(files, "pss-sha1", "ssl.client.auth=required"), "SSL")
 
 
 def test_schema_registry_serves_a_sha1_certificate_with_a_warning(files, caplog):
