@@ -18,8 +18,6 @@ def pytest_configure(config: pytest.Config) -> None:
         suppress_health_check=[HealthCheck.too_slow],
     )
     settings.load_profile("blumfeld")
-    # Hypothesis looks for references to its generator with gc.get_referrers, which skips what conftest.py has frozen.
-    config.addinivalue_line("filterwarnings", "ignore:It looks like `register_random` was passed")
     if is_fixed:
         # Hypothesis also draws the constants of all imported modules, which depend on the tests that a worker ran
         # before. It has no public setting for this.

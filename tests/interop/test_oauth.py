@@ -117,10 +117,12 @@ def test_token_endpoint_rejects_cross_site_requests_and_wrong_secrets(
     form = f"grant_type=client_credentials&client_id=x&client_secret={secret}".encode()
     with urlopen(Request(guarded.url, form)) as response:
         assert json.load(response)["token_type"] == "Bearer"
-    with pytest.raises(HTTPError, match="403"):
+    with pytest.raises(HTTPError, match="403") as cross_site:
         urlopen(Request(guarded.url, form, headers))
-    with pytest.raises(HTTPError, match="401"):
+    cross_site.value.close()
+    with pytest.raises(HTTPError, match="401") as wrong_secret:
         urlopen(Request(guarded.url, form.replace(secret.encode(), b"guessed")))
+    wrong_secret.value.close()
 
 
 @pytest.mark.java

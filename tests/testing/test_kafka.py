@@ -105,6 +105,7 @@ def _names(connection: object) -> None:
     connection.send([unique_name() for _ in range(3)])  # type: ignore[attr-defined]
 
 
+@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded:DeprecationWarning")
 def test_names_are_unique_in_forked_processes_too() -> None:
     context = multiprocessing.get_context("fork")
     names = [unique_name() for _ in range(3)]

@@ -34,9 +34,12 @@ def watched(monkeypatch: pytest.MonkeyPatch, meanwhile: Callable[[int], None]) -
     times: list[int] = []
     loop, work_out = asyncio.get_running_loop(), precompute.precompute_decision
 
+    async def interrupt() -> None:
+        meanwhile(len(times))
+
     def work(*arguments: Any) -> precompute.PrecomputedDecision:
         times.append(len(times) + 1)
-        loop.call_soon_threadsafe(meanwhile, len(times))
+        asyncio.run_coroutine_threadsafe(interrupt(), loop).result()  # Otherwise the thread could finish first.
         return work_out(*arguments)
 
     monkeypatch.setattr(precompute, "precompute_decision", work)

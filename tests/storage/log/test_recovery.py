@@ -158,6 +158,8 @@ def test_missing_and_corrupt_indexes_are_rebuilt(bench: LogHarness, name: str, d
     log = bench.open(clean=stop == "clean", recovery_point=35)
     assert bench.read_all(max_bytes=1) == list(range(40))
     if name == ".index" and damage != "empty":
+        for segment in log.segments:  # A read from a cold file runs in a thread, which does not rebuild the index.
+            segment.start_position(segment.base_offset)
         assert [segment.offset_index.all() for segment in log.segments] == expected
     if name == ".timeindex" and damage == "garbage":
         assert [segment.max_timestamp for segment in log.segments] == times

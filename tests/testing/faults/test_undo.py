@@ -23,7 +23,7 @@ def test_undo_all_undoes_actions_outside_blocks_in_reverse_order() -> None:
 def test_failing_undo_does_not_prevent_the_others() -> None:
     done: list[str] = []
     UndoHandle("first", lambda: done.append("first"))
-    UndoHandle("second", lambda: done.index("second"))
+    UndoHandle("second", lambda: int("second"))
     with pytest.raises(ValueError, match="second"):
         undo_all()
     assert done == ["first"]
