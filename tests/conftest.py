@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import gc
+import os
 import signal
-from collections.abc import Generator
+from collections.abc import Generator, Iterator
 from contextlib import suppress
 from importlib import import_module
 from pathlib import Path
@@ -55,6 +56,15 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     unstable_ids = [item.nodeid for item in items if " at 0x" in item.nodeid]
     if unstable_ids:
         raise pytest.UsageError(f"Test IDs contain memory addresses; pass ids= to parametrize: {unstable_ids[:3]}")
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _own_runtime_directory(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """Keep brokers in a user namespace, where the user's ID is 0, out of the real root user's runtime directory."""
+    with pytest.MonkeyPatch.context() as patch:
+        if os.name == "posix" and os.getuid() != 0:
+            patch.setenv("XDG_RUNTIME_DIR", str(tmp_path_factory.mktemp("runtime")))
+        yield
 
 
 @pytest.hookimpl(wrapper=True)
