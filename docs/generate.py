@@ -184,9 +184,10 @@ def parse(source_file: str | Path | None) -> ast.Module:
     return ast.parse(Path(str(source_file)).read_text(encoding="utf-8"))
 
 
-def docstring_blocks(node: ast.ClassDef | Function, *, with_arguments: bool = True) -> Iterator[str]:
+def docstring_blocks(node: ast.Module | ast.ClassDef | Function, *, with_arguments: bool = True) -> Iterator[str]:
     """Convert a Google-style docstring to Markdown."""
-    for paragraph in filter(None, (ast.get_docstring(node) or "").split("\n\n")):
+    # A blank line between two indented lines belongs to a code example.
+    for paragraph in re.findall(r"(?m)^    .+(?:\n+    .+)*|^.+(?:\n.+)*", ast.get_docstring(node) or ""):
         heading, _, body = paragraph.partition(":\n")
         if heading == "Returns":
             yield wrap(f"**Returns:** {escape(body)}")
@@ -273,7 +274,7 @@ def first_paragraph(node: Function) -> str:
 def package_blocks(package: ModuleType, *, also: tuple[str, ...] = ()) -> Iterator[str]:
     """Yield the sections of a package's exports, of the package's classes that they return, and of those in `also`."""
     yield f"## {package.__name__}"
-    yield from (wrap(escape(paragraph)) for paragraph in str(inspect.getdoc(package)).split("\n\n"))
+    yield from docstring_blocks(parse(package.__file__))
     definitions = {}
     for name in package.__all__:
         for node in parse(inspect.getsourcefile(getattr(package, name))).body:

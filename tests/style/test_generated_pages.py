@@ -1,5 +1,7 @@
 """The pages that docs/generate.py writes match the code."""
 
+import ast
+import re
 import runpy
 from pathlib import Path
 
@@ -19,6 +21,13 @@ def pages():
 def test_generated_pages_are_current(pages):
     stale = [name for name, text in pages.items() if (DOCS / "reference" / name).read_text(encoding="utf-8") != text]
     assert stale == [], "run `make docs` to regenerate these pages"
+
+
+def test_the_examples_in_package_docstrings_stay_code(pages):
+    for package in ("blumfeld.testing", "blumfeld.testing.simulation"):
+        introduction = pages["testing-api.md"].partition(f"\n## {package}\n")[2].partition("\nContents:")[0]
+        (example,) = re.findall(r"(?s)```python\n(.*?)```", introduction)
+        assert ast.parse(example).body[-1].body
 
 
 def test_every_command_and_exported_name_has_a_section(pages):

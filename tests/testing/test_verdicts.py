@@ -3,6 +3,7 @@
 import enum
 import json
 import time
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
@@ -20,7 +21,19 @@ from confluent_kafka.schema_registry.avro import AvroSerializer
 from confluent_kafka.schema_registry.json_schema import JSONSerializer
 from confluent_kafka.schema_registry.protobuf import ProtobufSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
-from dirty_equals import Contains, IsFloatNan, IsNow, IsPartialDict, IsStr, IsUUID
+from dirty_equals import (
+    Contains,
+    FunctionCheck,
+    IsApprox,
+    IsFloatNan,
+    IsInt,
+    IsNow,
+    IsOneOf,
+    IsPartialDict,
+    IsPositive,
+    IsStr,
+    IsUUID,
+)
 from google.protobuf.api_pb2 import Api, Method
 
 from blumfeld.testing import Cluster, Kafka, RegistryError, assertions
@@ -140,6 +153,95 @@ def test_objects_and_matchers_work_in_every_format(client, schema):
     if schema:
         assert_unproved(client, topic, "did you mean total", {"totl": 1}, partial=True)
         assert_unproved(client, topic, "did you mean total", IsPartialDict(totl=1))
+
+
+def verdict(client, topic, expected):
+    """Return True for a match, False for a proved absence, and None if both assertions fail."""
+    passed = []
+    for result, assertion in ((True, client.assert_produced), (False, client.assert_not_produced)):
+        with suppress(AssertionError):
+            assertion(topic, expected, partial=True, timeout=0)
+            passed.append(result)
+    assert len(passed) < 2
+    return passed[0] if passed else None
+
+
+@pytest.mark.parametrize("schema", [None, ORDER, PROTO, JSON_SCHEMA], ids=["json", "avro", "protobuf", "json schema"])
+def test_a_negated_matcher_has_the_opposite_verdict(client, schema):
+    topic, order = client.topic(), Order(uuid4(), datetime.now(UTC), Decimal("7.50"), [])
+    if schema:
+        client.registry.register(f"{topic}-value", schema)
+    client.produce(topic, order, key="7")
+    for name, matcher, is_match in [
+        ("total", IsPositive(), True),
+        ("total", IsOneOf(Decimal(8)), False),
+        ("placed_at", IsNow(delta=600, tz=UTC), True),
+        ("placed_at", IsNow(delta=600), True),
+        ("id", IsOneOf(order.id, uuid4()), True),
+        ("id", IsOneOf(uuid4()), False),
+        ("id", IsStr(), True),
+    ]:
+        assert verdict(client, topic, {name: matcher}) is is_match, name
+        assert verdict(client, topic, {name: ~matcher}) is (not is_match), name
+    client.assert_produced(topic, key=IsPositive(), timeout=0)
+    client.assert_not_produced(topic, key=~IsPositive(), timeout=0)
+
+
+@pytest.mark.parametrize(
+    ("stored", "expected", "result"),
+    [
+        ("7.50", 7.5, None),
+        ("7.50", 7.6, False),
+        ("7.50", "7.5", False),
+        (7.5, "7.50", None),
+        ("2", 2, None),
+        ("02", 2, False),
+        ("1", True, False),
+        ("1714564800000", NOON, None),
+        (1714564800 * 10**9, NOON, None),
+        (1714564800000, NOON.isoformat(), None),
+        (NOON, 1714564800000, None),
+        ("2", IsPositive(), None),
+        ("2", IsStr(), True),
+        (2, IsStr(), False),
+        (UUID(int=7).hex, IsStr(min_length=36), False),
+        (2, IsInt(), True),
+        (2, IsOneOf("1", "2"), None),
+        ("7.50", IsApprox(7.4, delta=0.2), None),
+        (1714564800000, IsOneOf(NOON), None),
+        (NOON.replace(tzinfo=None), IsOneOf(NOON), None),
+        (NOON.time(), IsOneOf(NOON.time()), True),
+        (NOON, FunctionCheck(lambda at: at.year == 2024), True),
+        ("tea", FunctionCheck(lambda at: at.year == 2024), None),
+        ([0.1], Contains(Decimal("0.1")), True),
+        ([UUID(int=7)], Contains(UUID(int=7)), True),
+        (["7.50"], Contains(~IsPositive()), False),
+        (["7.50", "-1.00"], Contains(~IsPositive()), True),
+        ([UUID(int=7), NOON], IsOneOf([str(UUID(int=7)), NOON]), True),
+    ],
+)
+def test_forms_and_possible_meanings_of_a_json_field(client, stored, expected, result):
+    client.produce(topic := client.topic(), {"field": stored})
+    assert verdict(client, topic, {"field": expected}) is result
+    if hasattr(expected, "equals"):
+        assert verdict(client, topic, {"field": ~expected}) is (None if result is None else not result)
+
+
+def test_a_field_predicate_receives_the_type_of_its_format(client):
+    proto = 'syntax = "proto3"; message M { int64 n = 1; bytes b = 2; optional int32 tip = 3; }'
+    order = avro_order(lines=[])
+    for schema, value, expected in [
+        (None, order, {"placed_at": NOON.isoformat(), "total": "19.90"}),
+        (ORDER, order, {"placed_at": NOON, "total": Decimal("19.90"), "status": "NEW"}),
+        (PROTO, order, {"placed_at": "2024-05-01T12:00:00Z", "status": "NEW"}),
+        (proto, {"n": 2**60, "b": "dGVh"}, {"n": 2**60, "b": b"tea", "tip": None}),
+    ]:
+        topic, seen = client.topic(), []
+        if schema:
+            client.registry.register(f"{topic}-value", schema)
+        client.produce(topic, value)
+        client.assert_not_produced(topic, dict.fromkeys(expected, seen.append), partial=True, timeout=0)
+        assert seen[: len(expected)] == list(expected.values())
 
 
 def test_avro_defaults_and_missing_fields(client):
@@ -363,7 +465,7 @@ def test_a_failure_shows_the_differences_from_the_closest_record(kafka, kafka_to
         "the closest record, 0:0, differs in:",
         "  key: expected b'j', found b'k'",
         f"  value.note: differs at index 900: expected …'{'x' * 40}b', found …'{'x' * 40}a'",
-        "  value.lines[0].count: expected '2' (a string), found 2 (a number)",
+        "  value.lines[0].count: expected '2' (a string), found 2 (a number); only one of the two is a string",
         "  value.paid: found True, but the expected value has no such field (partial=True ignores it)",
     ]
 

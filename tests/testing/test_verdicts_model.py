@@ -14,7 +14,7 @@ from uuid import UUID
 
 import fastavro
 import pytest
-from dirty_equals import IsDatetime, IsInt, IsPartialDict, IsUUID
+from dirty_equals import IsDatetime, IsInt, IsOneOf, IsPartialDict, IsUUID
 
 from blumfeld.testing import Cluster, Message
 
@@ -120,16 +120,24 @@ def random_field(rng, name, value):
         "weights": ([ANY, pytest.approx(0.1)], lambda weights: len(weights) == 2),
     }
     exact = value, lambda found: found == value
-    return rng.choice([exact, exact, exact, (ANY, lambda _: True), loose[name]])
+    choices = [exact, exact, exact, (ANY, lambda _: True), loose[name]]
+    if name in ("id", "at", "count", "price"):
+        choices += [(IsOneOf(value), exact[1]), (~IsOneOf(value), lambda found: found != value)]
+    if name in ("id", "at", "count"):
+        matcher, test = loose[name]
+        choices.append((~matcher, lambda found: not test(found)))
+    return rng.choice(choices)
 
 
-def random_value(rng, written):
+def random_value(rng, written, form):
     """Return an expected value, its options, the model's verdict on a record, and whether it fits a schema.
 
     The verdict is True, False, or None if the record cannot be ruled out.
     """
     sample = rng.choice(written)
-    style = rng.choice(["all", "all", "some", "some", "dirty", "misspelled", "predicate", "raw", "text", "any"])
+    style = rng.choice(
+        ["all", "all", "some", "some", "dirty", "misspelled", "predicate", "raw", "text", "any", "float"]
+    )
     if style == "any":
         return ..., {}, lambda _: True, True
     if style == "raw":
@@ -145,6 +153,14 @@ def random_value(rng, written):
         return "tea", {}, on_decoded(lambda record: record.kind == "text"), False
     if style == "predicate":
         return lambda event: event.get("count") == 0, {"decode": True}, on_events(lambda e: e["count"] == 0), True
+    if style == "float" and form == "plain":  # the record has the price as a string
+        price = sample.event["price"]
+        return (
+            {"price": float(price)},
+            {"partial": True},
+            on_events(lambda e: None if e["price"] == price else False),
+            True,
+        )
     if style == "misspelled":
         return {"cuont": sample.event["count"]}, {"partial": True}, on_events(lambda _: False), False
     event = sample.event if rng.random() < 0.8 else random_event(rng)
@@ -152,7 +168,12 @@ def random_value(rng, written):
     fields = {name: random_field(rng, name, event[name]) for name in names}
     expected = {name: field for name, (field, _) in fields.items()}
     verdict = on_events(lambda found: all(test(found[name]) for name, (_, test) in fields.items()))
-    return IsPartialDict(expected) if style == "dirty" else expected, {"partial": style == "some"}, verdict, True
+    return (
+        IsPartialDict(expected) if style == "dirty" else expected,
+        {"partial": style in ("some", "float")},
+        verdict,
+        True,
+    )
 
 
 def check_seed(cluster, seed, form, questions):
@@ -160,7 +181,7 @@ def check_seed(cluster, seed, form, questions):
     topic, written = write_topic(cluster, rng, form)
     outcomes = set()
     for _ in range(questions):
-        value, options, verdict, fits = random_value(rng, written)
+        value, options, verdict, fits = random_value(rng, written, form)
         key, source, committed = rng.choice([..., "a"]), rng.choice([..., ..., "x"]), rng.random() < 0.4
         verdicts = [
             verdict(record)

@@ -7,7 +7,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.testing.helpers import values
-from blumfeld.testing.helpers.matching.differences import UnionRecord, instants, show
+from blumfeld.testing.helpers.matching.differences import UnionRecord, show
+from blumfeld.testing.helpers.matching.forms import instants
 from blumfeld.testing.helpers.matching.patterns import (
     Branch,
     Check,

@@ -9,16 +9,15 @@ from __future__ import annotations
 
 import json
 import operator
-import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
-from datetime import UTC, date, datetime, time
+from datetime import date, datetime, time
 from decimal import Decimal
 from itertools import takewhile
 from typing import Any, Final, NamedTuple
 from uuid import UUID
 
-from blumfeld.testing.helpers import values
+from blumfeld.testing.helpers.matching import forms
 from blumfeld.testing.helpers.matching.patterns import Branch, Check, Default, OneOf, SomeFields
 
 MAX_SHOWN_CHARS: Final = 500
@@ -26,7 +25,6 @@ MAX_VERBOSE_CHARS: Final = 100_000
 is_verbose = False
 """Whether values are shown up to `MAX_VERBOSE_CHARS`. The pytest plugin sets it for `-vv`."""
 _CONTEXT_CHARS: Final = 40
-_DECIMAL: Final = re.compile(r"-?\d+\.\d+")
 _KINDS: Final = {
     "a boolean": bool,
     "a number": int | float | Decimal,
@@ -49,29 +47,17 @@ class Difference(NamedTuple):
         return f"{self.path}: {self.text}"
 
 
-class WithDefaults(dict[str, Any]):
-    """A decoded message to which its unset fields were added. `stored` names the fields that the record contains."""
-
-    stored: frozenset[str]
-
-
 class UnionRecord(dict[str, Any]):
     """A decoded record in an Avro union. `branch` is the record's full name."""
 
     branch: str
 
 
-class _JsonNumber(float):
-    """A JSON number that keeps its digits, for comparison with a Decimal."""
-
-    digits: str
-
-
 def parse_json(data: bytes) -> Any:
     """Parse JSON for `compare`. Raises ValueError or RecursionError."""
 
     def number(digits: str) -> float:
-        parsed = _JsonNumber(digits)
+        parsed = forms.JsonNumber(digits)
         parsed.digits = digits
         return parsed
 
@@ -143,61 +129,15 @@ def compare(pattern: Any, actual: Any, path: str) -> list[Difference]:
 
 
 def check(pattern: Check, actual: Any, path: str, other_forms: Sequence[object] = ()) -> list[Difference]:
-    """Apply a matcher or predicate to a value and, if the matcher is selective, to the value's other forms."""
+    """Apply a predicate to a value, or a matcher to the value and its other forms."""
     __tracebackhide__ = True
-    text = f"expected {pattern}, found {show(actual)}"
-    if not pattern.is_selective:
-        return [] if pattern.accepts(actual) else [Difference(path, text)]
-    errors = []
-    forms = [actual, *other_forms, *_other_forms(actual)]
-    for form in forms:
-        try:
-            if pattern.accepts(form):
-                return []
-        except Exception as error:  # noqa: BLE001  the matcher may accept another form
-            errors.append(error)
-    if len(errors) == len(forms):
-        return [Difference(path, f"{text}; the comparison raised {errors[0]!r}", is_certain=False)]
-    with suppress(Exception):
-        if isinstance(actual, str) and _DECIMAL.fullmatch(actual) and pattern.accepts(float(actual)):
-            return [Difference(path, f"{text}, which is a string; compare it with a Decimal", is_certain=False)]
-    return [Difference(path, text)]
-
-
-def _other_forms(actual: object) -> Iterator[object]:
-    """Yield the forms that a value would have in other formats, so that one matcher works for all formats."""
-    if isinstance(actual, dict | list):
-        yield _converted(actual, Decimal, float)
-        yield _converted(actual, values.TextScalar, values.to_text)
-        yield _converted(actual, str, lambda text: next(_other_forms(text), text))
-        yield _converted(actual, WithDefaults, lambda message: {name: message[name] for name in message.stored})
-    if isinstance(actual, Decimal):
-        yield float(actual)
-    if isinstance(actual, datetime) and actual.tzinfo:
-        with suppress(ValueError, OverflowError, OSError):
-            yield actual.astimezone().replace(tzinfo=None)
-    if isinstance(actual, values.TextScalar):
-        yield values.to_text(actual)
-    elif isinstance(actual, float):
-        yield _to_decimal(actual)
-    elif isinstance(actual, str) and _DECIMAL.fullmatch(actual):
-        yield Decimal(actual)
-    elif isinstance(actual, str) and actual[4:5] == "-":
-        with suppress(ValueError):
-            yield (parsed := (date if len(actual) == len("2000-01-01") else datetime).fromisoformat(actual))
-            yield from _other_forms(parsed)
-
-
-def _converted(value: Any, kind: Any, convert: Callable[[Any], Any]) -> Any:
-    """Convert the values of one type at any depth."""
-    value = convert(value) if isinstance(value, kind) else value
-    if isinstance(value, dict):
-        return {name: _converted(item, kind, convert) for name, item in value.items()}
-    return [_converted(item, kind, convert) for item in value] if isinstance(value, list) else value
-
-
-def _to_decimal(number: float | str | Decimal) -> Decimal:
-    return Decimal(number.digits if isinstance(number, _JsonNumber) else str(number))
+    try:
+        is_match = (
+            forms.matches(pattern.accepts, actual, other_forms) if pattern.is_matcher else pattern.accepts(actual)
+        )
+    except forms.Undecided as doubt:
+        return [Difference(path, f"expected {pattern}, found {show(actual)}; {doubt}", is_certain=False)]
+    return [] if is_match else [Difference(path, f"expected {pattern}, found {show(actual)}")]
 
 
 def _is_equal(expected: Any, actual: Any) -> bool:
@@ -206,7 +146,7 @@ def _is_equal(expected: Any, actual: Any) -> bool:
         return False
     with suppress(ValueError, ArithmeticError):
         if isinstance(expected, Decimal) and isinstance(actual, str | int | float):
-            actual = _to_decimal(actual)
+            actual = forms.to_decimal(actual)
         elif isinstance(expected, UUID) and isinstance(actual, str):
             actual = UUID(actual)
         elif isinstance(expected, date | time) and isinstance(actual, str):
@@ -219,24 +159,22 @@ def _doubt(expected: Any, actual: Any) -> str:
     """Return why two unequal scalars may still mean the same, or an empty string."""
     if isinstance(expected, bytes) and isinstance(actual, str):
         return "JSON has no bytes, so pass the string that represents them"
-    if not isinstance(expected, datetime) or isinstance(actual, bool):
+    if isinstance(expected, str) and isinstance(actual, str):
         return ""
-    with suppress(ValueError, OverflowError, OSError):
-        if isinstance(actual, int | float):
-            seconds = [moment.timestamp() for moment in instants(expected)]
-            if any(abs(second * unit - actual) < 1 for second in seconds for unit in (1, 10**3, 10**6)):
-                return "the record has this time as a number, so pass a number"
-        elif isinstance(actual, str) and set(instants(expected)) & set(instants(datetime.fromisoformat(actual))):
-            return "only one of the two has a time zone"
+    with suppress(ValueError, ArithmeticError, OSError):
+        for one, other in ((expected, actual), (actual, expected)):
+            moment, number = forms.read_text(one), forms.read_number(other)
+            if forms.is_number(one) and isinstance(other, str) and one == number:
+                return "only one of the two is a string"
+            if isinstance(moment, datetime) and forms.is_number(number):
+                seconds = [instant.timestamp() for instant in forms.instants(moment)]
+                # A float cannot hold a time to the nanosecond, so the tolerance is at least a microsecond.
+                if any(abs(s - number / unit) < max(1 / unit, 1e-6) for s in seconds for unit in forms.EPOCH_UNITS):
+                    return "only one of the two has this time as a number"
+        if isinstance(expected, datetime) and isinstance(actual, str):
+            shared = set(forms.instants(expected)) & set(forms.instants(datetime.fromisoformat(actual)))
+            return "only one of the two has a time zone" if shared else ""
     return ""
-
-
-def instants(moment: datetime) -> list[datetime]:
-    """Return the times that a datetime can mean. Serializers read a naive one either as UTC or as local time."""
-    found = [moment if moment.tzinfo else moment.replace(tzinfo=UTC)]
-    with suppress(ValueError, OverflowError, OSError):
-        found += [] if moment.tzinfo else [moment.astimezone(UTC)]
-    return found
 
 
 def contrast(expected: Any, actual: Any) -> str:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import inspect
 import json
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from difflib import get_close_matches
 from enum import Enum
@@ -59,15 +60,11 @@ class Branch:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Check:
-    """A matcher or a predicate.
-
-    `is_selective` is true for a matcher that rejects values of unknown types. Only such a matcher may be offered other
-    representations of a value, since a negated matcher would accept one of them.
-    """
+    """A matcher, which is offered each form of a value, or a predicate, which receives only the decoded value."""
 
     accepts: Callable[[Any], object]
     label: str
-    is_selective: bool = False
+    is_matcher: bool = False
 
     def __repr__(self) -> str:
         return self.label
@@ -149,15 +146,13 @@ def _matcher_pattern(matcher: Any, path: str, partial: bool) -> Any:
     if isinstance(fields, dict) and not (getattr(matcher, "strict", True) or getattr(matcher, "ignore", True)):
         pattern = to_pattern(fields, path, partial=partial)
         return SomeFields(pattern) if getattr(matcher, "partial", False) else pattern
-    try:
-        is_selective = not matcher == _PROBES[0]  # noqa: SIM201  a matcher may define only ==
-    except Exception:  # noqa: BLE001
-        is_selective = True
+    with suppress(Exception):
+        _ = matcher == _PROBES[0]  # so that dirty-equals does not print a value from an earlier comparison
     if (label := repr(matcher)) == ANYTHING.label:
         return ANYTHING
     if label == repr(_PROBES[0]):
         label = type(matcher).__name__  # dirty-equals prints the last value that matched
-    return Check(lambda actual: matcher == actual, label, is_selective)
+    return Check(lambda actual: matcher == actual, label, is_matcher=True)
 
 
 def _name(key: object) -> str:

@@ -10,7 +10,8 @@ import re
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from blumfeld.testing.helpers.matching.differences import WithDefaults, show
+from blumfeld.testing.helpers.matching.differences import show
+from blumfeld.testing.helpers.matching.forms import WithDefaults
 from blumfeld.testing.helpers.matching.patterns import (
     Check,
     Default,
