@@ -194,7 +194,8 @@ def test_a_negated_matcher_has_the_opposite_verdict(client, schema):
         ("7.50", 7.6, False),
         ("7.50", "7.5", False),
         (7.5, "7.50", None),
-        ("2", 2, None),
+        ("2", 2, False),
+        (2, "2", False),
         ("02", 2, False),
         ("1", True, False),
         ("1714564800000", NOON, None),
@@ -465,7 +466,7 @@ def test_a_failure_shows_the_differences_from_the_closest_record(kafka, kafka_to
         "the closest record, 0:0, differs in:",
         "  key: expected b'j', found b'k'",
         f"  value.note: differs at index 900: expected …'{'x' * 40}b', found …'{'x' * 40}a'",
-        "  value.lines[0].count: expected '2' (a string), found 2 (a number); only one of the two is a string",
+        "  value.lines[0].count: expected '2' (a string), found 2 (a number)",
         "  value.paid: found True, but the expected value has no such field (partial=True ignores it)",
     ]
 

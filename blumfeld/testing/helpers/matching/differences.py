@@ -164,7 +164,8 @@ def _doubt(expected: Any, actual: Any) -> str:
     with suppress(ValueError, ArithmeticError, OSError):
         for one, other in ((expected, actual), (actual, expected)):
             moment, number = forms.read_text(one), forms.read_number(other)
-            if forms.is_number(one) and isinstance(other, str) and one == number:
+            # Serializers write decimals as strings, but not integers.
+            if isinstance(one, float) and isinstance(other, str) and one == number:
                 return "only one of the two is a string"
             if isinstance(moment, datetime) and forms.is_number(number):
                 seconds = [instant.timestamp() for instant in forms.instants(moment)]
