@@ -86,7 +86,7 @@ def read(
         data = segment.data
         data.recent = True
         try:
-            file = data.file if data.file is not None else data.use()
+            file = data.file if not data.closing and data.file is not None else data.use()
             result = request.run(file.read_cached)
         except WouldBlock:
             return _defer_to_thread(log, request)
@@ -116,7 +116,7 @@ def _read_tail(log: Log, segment: Segment, offset: int, start: int, max_bytes: i
         end_segment, end = hints.get(upper, _NO_HINT)
         if end_segment is not segment:
             return None
-    size, file = end - start, segment.data.file
+    size, file = end - start, None if segment.data.closing else segment.data.file
     if file is None or not 0 < size <= IN_FILE_FROM_BYTES or size > max_bytes:
         return None
     segment.data.recent = True

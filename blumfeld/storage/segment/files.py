@@ -5,6 +5,7 @@ The event loop gets a file with `DataFile.use`, and worker threads use `DataFile
 Invariants:
 - A pinned file (one that is marked as in use) is not closed until its last pin is released.
 - Worker threads never evict files, so a file returned by `use` stays open until the event loop opens another one.
+- `use` cancels a close that waits for a pin, because a worker thread would otherwise close the file during its use.
 - Only pinned files can make the number of open files exceed the limit.
 """
 
@@ -28,8 +29,8 @@ TOO_MANY_OPEN_FILES = (errno.EMFILE, errno.ENFILE)
 class DataFile:
     """A segment's `.log` file, which is opened on demand.
 
-    Hot paths access `file` directly. They must also set `recent`, so that the cache of open files skips this file once
-    when it looks for a file to close.
+    Hot paths access `file` directly, after they have found `closing` to be false. They must also set `recent`, so that
+    the cache of open files skips this file once when it looks for a file to close.
     """
 
     __slots__ = ("_open_files", "checked_size", "closing", "create_directory", "file", "path", "pins", "recent")
@@ -56,7 +57,7 @@ class DataFile:
         and the file are created. Call this only on the event loop.
         """
         self.recent = True
-        if self.file is not None:
+        if not self.closing and self.file is not None:
             return self.file
         if self.create_directory is not None:
             self.create_directory()
@@ -107,6 +108,7 @@ class OpenFiles:
         """Open a data file. If the limit on open files is reached, close other files first."""
         with self._lock:
             if data_file.file is not None:
+                data_file.closing = False
                 return data_file.file
             self._evict(len(self._queue) + 1 - self.capacity)
             return self._open_with_eviction(lambda: self._open(data_file, create))

@@ -168,7 +168,7 @@ class Segment:
         """Append one batch of `size` bytes and return its file position."""
         data = self.data
         data.recent = True
-        file = data.file
+        file = None if data.closing else data.file
         if file is None:
             file = data.use()
         position = self.size
