@@ -29,15 +29,16 @@ def alter(address: str, changes: dict[str, str | None]) -> None:
         ConfigEntry(name, value, incremental_operation=AlterConfigOpType["DELETE" if value is None else "SET"])
         for name, value in changes.items()
     ]
-    admin = AdminClient({"bootstrap.servers": address})
-    for future in admin.incremental_alter_configs(
-        [ConfigResource("broker", "1", incremental_configs=entries)]
-    ).values():
+    with AdminClient({"bootstrap.servers": address}) as admin:
+        (future,) = admin.incremental_alter_configs(
+            [ConfigResource("broker", "1", incremental_configs=entries)]
+        ).values()
         future.result(TIMEOUT_S)
 
 
 def advertised(address: str, timeout_s: float = TIMEOUT_S, **settings: str) -> list[tuple[str, int]]:
-    brokers = AdminClient({"bootstrap.servers": address, **settings}).list_topics(timeout=timeout_s).brokers
+    with AdminClient({"bootstrap.servers": address, **settings}) as admin:
+        brokers = admin.list_topics(timeout=timeout_s).brokers
     return [(broker.host, broker.port) for broker in brokers.values()]
 
 
