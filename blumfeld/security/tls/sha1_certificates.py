@@ -40,7 +40,7 @@ _MIN_STRENGTH_BITS: Final = 112
 
 
 def weak_digests(chain: Sequence[bytes]) -> set[str]:
-    """Return the weak digests in the signatures of a chain. Nobody verifies a root's signature, so it is skipped."""
+    """Return the weak digests in the signatures of a chain. TLS does not verify a root's, so it is skipped."""
     found = set()
     for data in chain:
         try:
