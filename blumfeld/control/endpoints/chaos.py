@@ -14,7 +14,7 @@ Invariants:
 from __future__ import annotations
 
 import asyncio
-from collections import deque
+from collections import Counter, deque
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
@@ -61,6 +61,11 @@ _FAULTS: Final[dict[Effect, tuple[dict[str, Any], str]]] = {
     ),
 }
 """The definition of each kind of chaos fault: the fault injection settings that cause it, and its description."""
+_GROUPS: Final = {
+    Effect.LOST_RESPONSE: "duplicates",
+    Effect.TIMEOUT_AFTER_WRITE: "duplicates",
+    Effect.REBALANCE: "rebalances",
+}
 
 
 class Chaos:
@@ -72,6 +77,7 @@ class Chaos:
         self._schedule = ChaosSchedule(seed)
         self._recorded: deque[dict[str, Any]] = deque(maxlen=MAX_RECORDED)
         self._count = 0
+        self._occurrences: Counter[tuple[Effect, ApiKey, str]] = Counter()
 
     def affects(self, key: ApiKey) -> bool:
         """Return whether chaos mode injects faults into an API."""
@@ -112,6 +118,7 @@ class Chaos:
             fault = Fault(id="chaos", entropy=broker.env.entropy, **settings)
         if outcome is not None:
             self._count += 1
+            self._occurrences[effect, request.KEY, subject] += 1
             self._recorded.append(
                 {
                     "at_ms": broker.env.clock.time_ms(),
@@ -120,6 +127,12 @@ class Chaos:
                     "client_id": context.client_id[:MAX_NAME_LENGTH],
                     "target": subject if partition is None else f"{subject}-{partition}",
                     "outcome": outcome,
+                    "kind": effect.value.replace(" ", "-"),
+                    "group": _GROUPS.get(effect, "retries"),
+                    "resource": subject,
+                    "partition": partition,
+                    "occurrence": self._occurrences[effect, request.KEY, subject],
+                    "broker": broker.node_id,
                 }
             )
         if fault is not None:
