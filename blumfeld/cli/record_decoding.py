@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from base64 import b64encode
 from dataclasses import replace
 from typing import Any, Final
@@ -10,6 +9,7 @@ from typing import Any, Final
 import click
 
 from blumfeld.cli.registry_options import RegistryOptions, warn_of_ignored_registry
+from blumfeld.client import exact_json
 from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.env.threads import run_in_daemon_thread
 from blumfeld.schemas.registry_client import RegistryError
@@ -44,7 +44,7 @@ class RecordDecoder:
             if data is None or decoded is None:
                 continue
             value, schema = decoded.value, decoded.schema
-            text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
+            text = value if isinstance(value, str) else exact_json.dumps(value, ensure_ascii=False)
             texts[part] = text.encode(errors="backslashreplace")
             fields |= {part: value, f"{part}_schema_id": schema.id or schema.guid}
             if decoded.message:

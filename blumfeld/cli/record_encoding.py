@@ -5,14 +5,13 @@ Invariant: data that is already in the wire format is sent unchanged, so that co
 
 from __future__ import annotations
 
-import json
 import os
 import re
 from collections.abc import Container, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
-from blumfeld.client import record_json
+from blumfeld.client import exact_json, record_json
 from blumfeld.client.producing import Message
 from blumfeld.client.record_json import InvalidRecordJson
 from blumfeld.launch.text_files import read_text_file
@@ -122,7 +121,7 @@ class RecordEncoder:
             raise ValueError(f"the registry has no schema {schema_id}")
         original = self._serde.decode(data, part, message.headers, as_json=True)
         is_same_schema = original is not None and schema_id in (original.schema.id, original.schema.guid)
-        if original is not None and is_same_schema and json.dumps(original.value) == json.dumps(value):
+        if original is not None and is_same_schema and exact_json.dumps(original.value) == exact_json.dumps(value):
             return message  # the original bytes also keep unknown Protobuf fields and the choice of union branches
         if value is None:
             return replace(message, **{part: None})  # type: ignore[arg-type]

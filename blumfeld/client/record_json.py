@@ -12,6 +12,7 @@ from base64 import b64decode, b64encode
 from collections.abc import Sequence
 from typing import Any
 
+from blumfeld.client import exact_json
 from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.client.producing import Message
 
@@ -67,7 +68,7 @@ def from_line(line: bytes) -> Message:
 def parse_line(line: bytes) -> dict[str, Any]:
     """Parse one line of JSON into an object. Raise InvalidRecordJson if the line is not a JSON object."""
     try:
-        fields = json.loads(line.decode("utf-8"), object_pairs_hook=_object)
+        fields = exact_json.loads(line.decode("utf-8"), object_pairs_hook=_object)
     except UnicodeDecodeError as error:
         raise InvalidRecordJson(
             f"the line is not UTF-8 ({error.reason} at byte {error.start}); use --encoding to specify its encoding"
@@ -125,7 +126,7 @@ def _number(fields: dict[str, Any], name: str) -> int | None:
     if number is None or number == -1:
         return None
     if not isinstance(number, int) or isinstance(number, bool) or not 0 <= number < 1 << 63:
-        raise InvalidRecordJson(f"`{name}` must be a non-negative integer, not {json.dumps(number)}")
+        raise InvalidRecordJson(f"`{name}` must be a non-negative integer, not {exact_json.dumps(number)}")
     return number
 
 
@@ -175,6 +176,6 @@ def _name(header: dict[str, Any]) -> str:
 
 
 def _describe_value(value: object) -> str:
-    if value is None or isinstance(value, bool):
-        return json.dumps(value)
-    return "an object" if isinstance(value, dict) else "a list" if isinstance(value, list) else json.dumps(value)[:40]
+    if isinstance(value, dict | list):
+        return "an object" if isinstance(value, dict) else "a list"
+    return exact_json.dumps(value)[:40]

@@ -5,10 +5,10 @@ The functions block while they query the schema registry, so pages call them in 
 
 from __future__ import annotations
 
-import json
 from contextlib import suppress
 from typing import NamedTuple
 
+from blumfeld.client import exact_json
 from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.console.contents import MAX_JSON_BYTES
 from blumfeld.schemas.serde import Encoder, Serde
@@ -30,9 +30,9 @@ def _original(serde: Serde, record: Consumed | None, part: str) -> _Original | N
     with suppress(ValueError):  # the form then offers the bytes
         if frame is not None and (loaded := serde.load(frame.schema_id)):
             decoded = loaded.decode(frame.body, as_json=True)
-            text = json.dumps(decoded.value, indent=2, ensure_ascii=False)
+            text = exact_json.dumps(decoded.value, indent=2, ensure_ascii=False)
             if not text.replace("\n", "").isprintable():  # pages show such characters as escapes
-                text = json.dumps(decoded.value, indent=2)
+                text = exact_json.dumps(decoded.value, indent=2)
             return _Original(data, text, Encoder(loaded, decoded.message))
     return None
 

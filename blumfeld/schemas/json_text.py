@@ -5,20 +5,21 @@ from __future__ import annotations
 import json
 from typing import Any
 
+from blumfeld.client import exact_json
 from blumfeld.schemas.errors import InvalidSchemaError
 from blumfeld.schemas.limits import MAX_JSON_DEPTH
 
 _TOO_DEEP = f"The schema exceeds the limit of {MAX_JSON_DEPTH} levels of nesting."
 
 
-def load(text: str) -> Any:
-    """Parse the JSON text of a schema.
+def load(text: str, *, exact: bool = False) -> Any:
+    """Parse the JSON text of a schema. With `exact`, a number that a float would round becomes a Decimal.
 
     Raises `InvalidSchemaError` if the text is malformed or nested too deeply, or if it contains NaN, an infinite number
     or an unpaired surrogate.
     """
     try:
-        value = json.loads(text)
+        value = exact_json.loads(text) if exact else json.loads(text)
         dump(value).encode()  # rejects NaN, infinite numbers and unpaired surrogates
     except RecursionError:
         raise InvalidSchemaError(_TOO_DEEP) from None
@@ -34,8 +35,8 @@ def load(text: str) -> Any:
 
 
 def dump(value: Any, *, sort_keys: bool = False) -> str:
-    """Serialize a value as JSON without whitespace."""
-    return json.dumps(value, separators=(",", ":"), ensure_ascii=False, allow_nan=False, sort_keys=sort_keys)
+    """Serialize a value as JSON without whitespace. A Decimal is written as a number."""
+    return exact_json.dumps(value, separators=(",", ":"), ensure_ascii=False, allow_nan=False, sort_keys=sort_keys)
 
 
 def excerpt(value: Any) -> str:

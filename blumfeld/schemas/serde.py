@@ -9,6 +9,7 @@ from contextlib import suppress
 from time import monotonic
 from typing import Any, Final, NamedTuple
 
+from blumfeld.client import exact_json
 from blumfeld.schemas.codecs.codec import FORMAT_NAMES, Codec, create_codec
 from blumfeld.schemas.registry_client import RegisteredSchema, RegistryClient, RegistryError
 from blumfeld.schemas.wire_format import HEADER_NAMES, Headers, read_frame, write_schema_id
@@ -82,7 +83,7 @@ class Encoder:
         always raises ValueError.
         """
         try:
-            value = json.loads(text)
+            value = exact_json.loads(text)
         except (ValueError, RecursionError) as error:
             if self.accepts(text) and not text.lstrip().startswith(("{", "[")):
                 return text

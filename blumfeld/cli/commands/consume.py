@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import shlex
 import sys
 from collections.abc import AsyncGenerator, Iterator, Mapping
@@ -16,6 +15,7 @@ from blumfeld.cli.commands.completion import complete_groups, complete_topics
 from blumfeld.cli.progress import ProgressBar
 from blumfeld.cli.registry_options import RegistryOptions, registry_options
 from blumfeld.cli.session import EMPTY_CELL, client_command, parse_escapes
+from blumfeld.client import exact_json
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consumer
 from blumfeld.client.consumer.filters import Content, Filter
@@ -263,7 +263,7 @@ def _print_start_hint(topic: str, *, reads_existing: bool, is_empty: bool) -> No
 
 
 def _render_json(fields: Mapping[str, Any]) -> str:
-    line = json.dumps(fields, ensure_ascii=sys.stdout.encoding.lower() != "utf-8")
+    line = exact_json.dumps(fields, ensure_ascii=sys.stdout.encoding.lower() != "utf-8")
     return line.encode(errors="backslashreplace").decode()  # a decoded JSON value can contain a lone surrogate
 
 

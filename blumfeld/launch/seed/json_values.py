@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Mapping
 from datetime import date, time
 from typing import Any, Final
+
+from blumfeld.client import exact_json
 
 MAX_ITEMS: Final = 1_000_000
 MAX_CHARS: Final = 64 << 20
@@ -41,10 +42,10 @@ def to_json(value: Any) -> str:
             return [convert(member) for member in item]
         if isinstance(item, date | time):
             return item.isoformat()
-        return json.loads(item) if isinstance(item, UnquotedScalar) else item
+        return exact_json.loads(item) if isinstance(item, UnquotedScalar) else item
 
     try:
-        return json.dumps(convert(value), allow_nan=False)
+        return exact_json.dumps(convert(value), allow_nan=False)
     except RecursionError:
         raise ValueError("the value is nested too deeply") from None
     except TypeError as error:

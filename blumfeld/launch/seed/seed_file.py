@@ -18,6 +18,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
+from blumfeld.client import exact_json
 from blumfeld.client.producing import Message
 from blumfeld.launch.seed.json_values import to_json
 from blumfeld.node.errors import StartError
@@ -122,14 +123,14 @@ def _parsed(path: str) -> Any:
         import tomllib
 
         try:
-            return tomllib.loads(text.replace("\r\n", "\n"))
+            return tomllib.loads(text.replace("\r\n", "\n"), parse_float=exact_json.read_number)
         except tomllib.TOMLDecodeError as error:
             raise SeedError(f"{path}: invalid TOML: {error}") from None
         except RecursionError:
             raise SeedError(f"{path}: the data is nested too deeply") from None
     if text.lstrip()[:1] == "{":
         try:
-            return json.loads(text, object_pairs_hook=partial(_without_duplicates, location=path))
+            return exact_json.loads(text, object_pairs_hook=partial(_without_duplicates, location=path))
         except json.JSONDecodeError as error:
             if path.lower().endswith(".json"):
                 raise SeedError(f"{path}, line {error.lineno}: invalid JSON: {error.msg}") from None
@@ -350,7 +351,7 @@ def _mapping(given: Any, location: str, known: tuple[str, ...] | None = None) ->
 def _text(given: Any, location: str) -> str:
     if isinstance(given, bool):
         return str(given).lower()
-    if isinstance(given, str | int | float):
+    if isinstance(given, str | int | float | exact_json.LongNumber):
         return str(given)
     raise SeedError(f"{location}: expected a string, not {_describe(given)}")
 

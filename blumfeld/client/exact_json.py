@@ -1,0 +1,67 @@
+"""Reading and writing JSON without rounding its numbers.
+
+A float stands for the number that its `repr` spells, so `0.1` is read as a float. A number that no float spells, such
+as `987654321098765.43` or `1e400`, is read as a `LongNumber`. Use `to_decimal` before comparing or combining the two.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from decimal import Decimal, InvalidOperation
+from hashlib import sha256
+from typing import Any
+
+
+class LongNumber(Decimal):
+    """A JSON number that a float would round."""
+
+    __slots__ = ()
+
+    def __repr__(self) -> str:
+        return str(self)
+
+
+def read_number(text: str) -> float | LongNumber:
+    """Convert a JSON number that has a fraction or an exponent. Raises ValueError."""
+    rounded = float(text)
+    if repr(rounded) == text or text[-1].isalpha():  # TOML also has inf and nan
+        return rounded
+    try:
+        exact = LongNumber(text)
+    except InvalidOperation:
+        raise ValueError(f"the exponent of {text[:50]} is too large") from None
+    return rounded if to_decimal(rounded) == exact else exact
+
+
+def to_decimal(number: float | Decimal) -> Decimal:
+    """Return the number that an int, a float or a Decimal stands for."""
+    return Decimal(float.__repr__(number) if isinstance(number, float) else number)
+
+
+def loads(text: str | bytes, **options: Any) -> Any:
+    """Parse JSON like `json.loads`, but keep every digit. Raises ValueError or RecursionError."""
+    return json.loads(text, parse_float=read_number, **options)
+
+
+def dumps(value: Any, *, default: Callable[[Any], Any] | None = None, **options: Any) -> str:
+    """Serialize a value like `json.dumps`, and write each Decimal as a number with all its digits."""
+    numbers: list[str] = []
+    placeholder = None
+
+    def convert(item: Any) -> Any:
+        if not isinstance(item, Decimal):
+            return (default or json.JSONEncoder().default)(item)
+        if not item.is_finite():
+            return float(item)
+        if placeholder is None:
+            numbers.append(str(item))
+        return placeholder
+
+    text = json.dumps(value, default=convert, **options)
+    if not numbers:
+        return text
+    # `json` cannot write raw text. The placeholder is a hash of the other text, so no string in the value equals it.
+    placeholder = sha256(text.encode(errors="surrogatepass")).hexdigest()
+    pieces = json.dumps(value, default=convert, **options).split(f'"{placeholder}"')
+    return "".join(piece + number for piece, number in zip(pieces, [*numbers, ""], strict=True))
