@@ -66,3 +66,14 @@ def test_changes_in_imported_messages_are_compared() -> None:
     new, old = (parse("PROTOBUF", text, {"b": f"message B {{ optional {name} x = 1; }}"}) for name in ("B", "int32"))
     assert new.incompatibilities(new) == []
     assert "'x' (number 1) of B" in new.incompatibilities(old)[0]
+
+
+def test_an_imported_message_may_move_to_another_package() -> None:
+    def pin(package: str, name: str = "Point", type_name: str = "double"):
+        imported = f"package {package}; message {name} {{ optional {type_name} x = 1; }}"
+        return parse("PROTOBUF", f'import "p"; message Pin {{ optional {package}.{name} at = 1; }}', {"p": imported})
+
+    old = pin("geo.v1")
+    assert pin("geo.v2").incompatibilities(old) == old.incompatibilities(pin("geo.v2")) == []
+    assert "'x' (number 1) of geo.v2.Point" in pin("geo.v2", type_name="string").incompatibilities(old)[0]
+    assert "has the type geo.v2.Place" in pin("geo.v2", "Place").incompatibilities(old)[0]

@@ -194,11 +194,11 @@ def test_types_are_visible_only_through_direct_and_public_imports() -> None:
 
 
 def test_imports_are_not_read_from_the_file_system(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    (tmp_path / "b.proto").write_text(P3)
+    (tmp_path / "b.proto").write_text(P3 + "message B {}")
     monkeypatch.chdir(tmp_path)
     for path in ("b.proto", tmp_path / "b.proto"):
         with pytest.raises(InvalidSchemaError, match="was not found"):
-            parse("PROTOBUF", P3 + f'import "{path}";')
+            parse("PROTOBUF", P3 + f'import "{path}"; message A {{ B b = 1; }}')
 
 
 def test_editions_compile_but_are_not_registered(tmp_path: Path) -> None:
@@ -232,7 +232,8 @@ def test_editions_compile_but_are_not_registered(tmp_path: Path) -> None:
         (P3 + "message A { oneof o {} }", "oneof"),
         (P3 + "enum E { A = 1; }", "zero"),
         (P3 + "enum E { A = 0; B = 0; }", "E.B has the number 0"),
-        (P3 + "option (unknown) = 1;", "Unknown extension 'unknown'"),
+        (P3 + "option (unknown) = { a: };", "Invalid option (unknown): expected a value"),
+        (P3 + 'import "b.proto"; message A { B b = 1; }', "The import 'b.proto' was not found"),
         (P3 + "option java_package = 1;", "Invalid option java_package"),
         ("message A { int32 a = 1; }", "optional, required or repeated"),
     ],

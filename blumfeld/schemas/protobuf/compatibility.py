@@ -78,8 +78,15 @@ def _types_match(field: Proto, old: Proto, reader: Compiled, writer: Compiled) -
         return False
     if _encoding(field) not in ("message", "group") or field.type_name == old.type_name:
         return True
-    # Renaming a map field renames its entry.
-    return bool(reader.messages[_type(field)].options.map_entry and writer.messages[_type(old)].options.map_entry)
+    if reader.messages[_type(field)].options.map_entry and writer.messages[_type(old)].options.map_entry:
+        return True  # renaming a map field renames its entry
+    return _name_in_package(field, reader) == _name_in_package(old, writer)
+
+
+def _name_in_package(field: Proto, compiled: Compiled) -> str:
+    """Return the name of a field's message type without the package, which an imported type may change."""
+    package = compiled.file.pool.FindMessageTypeByName(_type(field)).file.package
+    return _type(field).removeprefix(f"{package}.")
 
 
 def _changes_repetition(field: Proto, old: Proto, writer: Compiled) -> bool:

@@ -59,3 +59,15 @@ def oneof_name(message: Proto, field: Proto) -> str | None:
     if field.HasField("oneof_index") and not field.proto3_optional:
         return str(message.oneof_decl[field.oneof_index].name)
     return None
+
+
+def has_label(field: Any, label: str) -> bool:
+    """Return whether a `FieldDescriptor` is `repeated` or `required`. Protobuf 6 replaced `label` with properties."""
+    found = getattr(field, f"is_{label}", None)
+    return bool(field.label == LABELS[label] if found is None else found)
+
+
+def map_value(field: Any) -> Any:
+    """Return the `FieldDescriptor` of a map's values, or None if `field` is not a map."""
+    message = field.message_type
+    return message.fields_by_name["value"] if message is not None and message.GetOptions().map_entry else None

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any, Final, NamedTuple
 
 from google.protobuf import message_factory, text_format
 
 from blumfeld.schemas.errors import InvalidSchemaError
 from blumfeld.schemas.limits import MAX_MESSAGE_DEPTH
-from blumfeld.schemas.protobuf.descriptors import Proto
-from blumfeld.schemas.protobuf.tokens import Tokens
+from blumfeld.schemas.protobuf.descriptors import Proto, has_label
+from blumfeld.schemas.protobuf.tokens import Tokens, quote
 
 _OCTAL_ESCAPES: Final = {code: f"\\{code:03o}" for code in (*range(32), *b'"\\', *range(127, 256))}
+_CLOSING: Final = {"{": "}", "<": ">"}
 
 
 class Option(NamedTuple):
@@ -25,6 +26,10 @@ class Option(NamedTuple):
     scope: str
     path: list[str]
     value: str
+
+    @property
+    def name(self) -> str:
+        return ".".join(self.path)
 
     @property
     def is_custom(self) -> bool:
@@ -60,37 +65,48 @@ def read_option(tokens: Tokens, owner: Proto, scope: str) -> Option:
     return Option(owner, scope, path, "".join(parts))
 
 
-def set_option(option: Option, pool: Any, resolve: Callable[[str], str]) -> None:
-    """Set a Protobuf option on the descriptor that it belongs to.
+def set_option(option: Option, pool: Any, resolve: Callable[[str], str | None]) -> bool:
+    """Set a Protobuf option on the descriptor that it belongs to. Return False if the option has no definition.
 
-    `resolve` returns the full name of an extension, which `pool` must contain.
+    `resolve` returns the full name of an extension in `pool`, or None if there is none.
     """
-    names = [f"[{resolve(part[1:-1])}]" if part.startswith("(") else part for part in option.path]
+    extensions = {part: resolve(part[1:-1]) for part in option.path if part.startswith("(")}
+    first = option.path[0]
+    if None in extensions.values() or not (
+        first in extensions or first in option.owner.options.DESCRIPTOR.fields_by_name
+    ):
+        return False
+    names = [f"[{extensions[part]}]" if part in extensions else part for part in option.path]
     text = f"{' { '.join(names)}: {option.value}{' }' * (len(names) - 1)}"
     parsed = _empty_options(option.owner, pool)
     try:
         text_format.Merge(text, parsed, descriptor_pool=pool)
     except (text_format.Error, ValueError, TypeError, KeyError) as error:
         reason = str(error).partition(" : ")[2].rpartition("': ")[2] or str(error)
-        raise InvalidSchemaError(f"Invalid option {'.'.join(option.path)[:200]}: {reason[:300]}") from None
+        raise InvalidSchemaError(f"Invalid option {option.name[:200]}: {reason[:300]}") from None
     option.owner.options.MergeFromString(parsed.SerializePartialToString())
+    return True
 
 
-def print_options(owner: Proto, pool: Any, *, sort: bool) -> list[str]:
+def print_options(owner: Proto, pool: Any, undefined: Iterable[Option], *, sort: bool) -> list[str]:
     """Format each option of a Protobuf descriptor as `name = value`.
 
-    The options are ordered by name if `sort` is set, and by field number otherwise.
+    The options are ordered by name if `sort` is set, and otherwise by field number, followed by those in `undefined`.
     """
-    if not owner.HasField("options"):
-        return []
-    options = _empty_options(owner, pool)
-    options.MergeFromString(owner.options.SerializePartialToString())
-    printed = []
-    for field, values in options.ListFields():
-        name = f"({field.full_name})" if field.is_extension else field.name
-        is_repeated = field.is_repeated if hasattr(field, "is_repeated") else field.label == field.LABEL_REPEATED
-        for value in values if is_repeated else [values]:
-            printed.append((name, _print_value(field, value, pool)))  # noqa: PERF401
+    printed: list[tuple[str, str]] = []
+    if owner.HasField("options"):
+        options = _empty_options(owner, pool)
+        options.MergeFromString(owner.options.SerializePartialToString())
+        for field, values in options.ListFields():
+            name = f"({field.full_name})" if field.is_extension else field.name
+            items = values if has_label(field, "repeated") else [values]
+            printed += [(name, _print_value(field, item, pool)) for item in items]
+    for option in undefined:
+        try:
+            printed.append((option.name, _print_untyped(Tokens(option.value))))
+        except InvalidSchemaError as error:
+            reason = str(error).partition("line 1: ")[2]
+            raise InvalidSchemaError(f"Invalid option {option.name[:200]}: {reason}") from None
     if sort:
         printed.sort(key=lambda item: item[0])
     return [f"{name} = {value}" for name, value in printed]
@@ -103,6 +119,43 @@ def _print_value(field: Any, value: Any, pool: Any) -> str:
     output = text_format.TextWriter(as_utf8=True)
     text_format.PrintFieldValue(field, value, output, as_utf8=True)
     return str(output.getvalue())
+
+
+def _print_untyped(tokens: Tokens) -> str:
+    """Parse an option value of an unknown type, and print it with uniform punctuation."""
+    items: list[str] = []
+    if tokens.accept("["):
+        while not tokens.accept("]"):
+            if items:
+                tokens.expect(",")
+            items.append(_print_untyped(tokens))
+        return f"[{', '.join(items)}]"
+    if closing := _CLOSING.get(tokens.peek().text):
+        tokens.take()
+        while not tokens.accept(closing):
+            if tokens.accept("["):  # an extension, or the type URL of an Any
+                parts = [tokens.dotted_name()]
+                while tokens.accept("/"):
+                    parts.append(tokens.dotted_name())
+                tokens.expect("]")
+                name = f"[{'/'.join(parts)}]"
+            else:
+                name = tokens.name()
+            tokens.accept(":")
+            items.append(f"{name}: {_print_untyped(tokens)}")
+            if not tokens.accept(","):
+                tokens.accept(";")
+        return f"{{ {', '.join(items)} }}" if items else "{}"
+    if tokens.peek().kind == "string":
+        data = tokens.data()
+        try:
+            return quote(data.decode())
+        except UnicodeDecodeError:
+            return f'"{data.decode("latin-1").translate(_OCTAL_ESCAPES)}"'
+    sign = "-" if tokens.accept("-") else ""
+    if tokens.peek().kind not in ("name", "number"):
+        raise tokens.unexpected("a value")
+    return sign + tokens.take().text
 
 
 def _empty_options(owner: Proto, pool: Any) -> Any:

@@ -29,10 +29,9 @@ from blumfeld.schemas.protobuf.descriptors import (
     oneof_name,
 )
 from blumfeld.schemas.protobuf.options import print_options
-from blumfeld.schemas.protobuf.tokens import Tokens
+from blumfeld.schemas.protobuf.tokens import Tokens, quote
 
 _LABEL_NAMES: Final = {number: name for name, number in LABELS.items()}
-_ESCAPES: Final = {code: f"\\{code:03o}" for code in (*range(32), 127)} | {10: "\\n", 34: '\\"', 92: "\\\\"}
 
 
 def print_file(compiled: Compiled, *, normalize: bool) -> str:
@@ -55,7 +54,7 @@ class _Printer:
         if file.package:
             header.append(f"package {file.package};")
         modifiers = dict.fromkeys(file.weak_dependency, "weak ") | dict.fromkeys(file.public_dependency, "public ")
-        imports = [f"import {modifiers.get(index, '')}{_quote(path)};" for index, path in enumerate(file.dependency)]
+        imports = [f"import {modifiers.get(index, '')}{quote(path)};" for index, path in enumerate(file.dependency)]
         return _sections(
             header,
             sorted(imports) if self._normalize else imports,
@@ -152,7 +151,7 @@ class _Printer:
         if field.HasField("default_value"):
             extra.append(f"default = {_default(field)}")
         if field.HasField("json_name") and field.json_name != json_name(field.name):
-            extra.append(f"json_name = {_quote(field.json_name)}")
+            extra.append(f"json_name = {quote(field.json_name)}")
         lines = self._with_options(f"{declaration} = {field.number}", field, extra)
         if implicit_type is not None and field.type == Field.TYPE_GROUP:
             return lines[:-1] + self._message(implicit_type, scope, lines[-1].removesuffix(";"))
@@ -197,7 +196,7 @@ class _Printer:
         if self._normalize:
             ranges.sort()
             names.sort()
-        items = [*(_range(first, last, highest) for first, last in ranges), *map(_quote, names)]
+        items = [*(_range(first, last, highest) for first, last in ranges), *map(quote, names)]
         return [f"reserved {item};" for item in items]
 
     def _extensions(self, owner: Proto, scope: str) -> list[str]:
@@ -216,7 +215,9 @@ class _Printer:
         return _block(f"service {service.name}", self._option_statements(service), lines)
 
     def _options(self, owner: Proto) -> list[str]:
-        return [self._counted(item) for item in print_options(owner, self._compiled.file.pool, sort=self._normalize)]
+        undefined = self._compiled.undefined_options.get(id(owner), ())
+        printed = print_options(owner, self._compiled.file.pool, undefined, sort=self._normalize)
+        return [self._counted(item) for item in printed]
 
     def _option_statements(self, owner: Proto) -> list[str]:
         return [f"option {option};" for option in self._options(owner)]
@@ -246,12 +247,8 @@ def _range(first: int, last: int, highest: int) -> str:
     return str(first) if first == last else f"{first} to {'max' if last == highest else last}"
 
 
-def _quote(text: str) -> str:
-    return f'"{text.translate(_ESCAPES)}"'
-
-
 def _default(field: Proto) -> str:
     if field.type == Field.TYPE_BYTES:
         data = Tokens(f'"{field.default_value}"').data()  # the library's CUnescape can take quadratic time
         return f'"{text_encoding.CEscape(data, False)}"'
-    return _quote(field.default_value) if field.type == Field.TYPE_STRING else str(field.default_value)
+    return quote(field.default_value) if field.type == Field.TYPE_STRING else str(field.default_value)

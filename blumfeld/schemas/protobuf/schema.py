@@ -46,7 +46,7 @@ class ProtobufSchema(Schema):
 
     def render(self, format_name: str | None = None) -> str:
         if format_name == "serialized":
-            return base64.b64encode(self.descriptor.SerializeToString(deterministic=True)).decode()
+            return base64.b64encode(self._compiled.loadable().SerializeToString(deterministic=True)).decode()
         return self.text
 
     def _compare(self, writer: Self) -> Iterable[str]:

@@ -25,6 +25,8 @@ class Symbols:
         self._exports: dict[str, set[str]] = {}
         """For each file, the files whose definitions become visible when it is imported."""
         self._visible: set[str] = set()
+        self.missing_imports: list[str] = []
+        """The imported paths for which there is no file. They are an error only if a type cannot be resolved."""
         self.spellings: dict[tuple[str, str], str] = {}
         """The spelling of each type name in the most recently linked file.
 
@@ -33,7 +35,7 @@ class Symbols:
 
     def link(self, file: Proto) -> None:
         """Add the definitions of a file, and replace its type names with fully qualified ones."""
-        imports = [self._exports[name] for name in file.dependency]
+        imports = [self._exports.get(name, set()) for name in file.dependency]
         self._visible = {file.name}.union(*imports)
         self._exports[file.name] = {file.name}.union(*(imports[index] for index in file.public_dependency))
         self.spellings = {}
@@ -55,8 +57,8 @@ class Symbols:
                 method.input_type = self._qualify(method.input_type, file.package, ("message",), user)
                 method.output_type = self._qualify(method.output_type, file.package, ("message",), user)
 
-    def resolve(self, name: str, scope: str, kinds: tuple[str, ...], user: str) -> str:
-        """Resolve a Protobuf name to its fully qualified name.
+    def resolve(self, name: str, scope: str, kinds: tuple[str, ...]) -> str | None:
+        """Resolve a Protobuf name to its fully qualified name, or return None if it is not defined.
 
         The lookup starts in `scope` and continues outwards. `scope` must belong to the file most recently passed to
         `link`.
@@ -69,14 +71,17 @@ class Symbols:
             while scope and self._kind(f"{scope}.{first}") not in wanted:
                 scope = scope.rpartition(".")[0]
             full_name = f"{scope}.{name}" if scope else name
-        if self._kind(full_name) not in kinds:
-            raise InvalidSchemaError(
-                f"Unknown {' or '.join(kinds)} {name[:200]!r} in {user}. Define it, or import the file that defines it."
-            )
-        return full_name
+        return full_name if self._kind(full_name) in kinds else None
 
     def _qualify(self, name: str, scope: str, kinds: tuple[str, ...], user: str) -> str:
-        qualified = f".{self.resolve(name, scope, kinds, user)}"
+        full_name = self.resolve(name, scope, kinds)
+        if full_name is None:
+            advice = "Define it, or import the file that defines it."
+            if self.missing_imports:
+                paths = " or ".join(repr(path[:200]) for path in self.missing_imports[:5])
+                advice = f"The import {paths} was not found. Add a reference with that name."
+            raise InvalidSchemaError(f"Unknown {' or '.join(kinds)} {name[:200]!r} in {user}. {advice}")
+        qualified = f".{full_name}"
         self.spellings.setdefault((scope, qualified), name)
         return qualified
 

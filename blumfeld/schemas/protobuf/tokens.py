@@ -20,6 +20,12 @@ _TOKEN: Final = re.compile(
 _INTEGER: Final = re.compile(r"0[xX](?P<hex>[0-9a-fA-F]{1,16})|(?P<octal>0[0-7]{0,22})|[1-9][0-9]{0,19}")
 _ESCAPE: Final = re.compile(rb"\\(?:([0-7]{1,3})|[xX]([0-9a-fA-F]{1,2})|u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8})|(.))")
 _SIMPLE_ESCAPES: Final = dict(zip(b"abfnrtv\\'\"?", b"\a\b\f\n\r\t\v\\'\"?", strict=True))
+_QUOTED: Final = {code: f"\\{code:03o}" for code in (*range(32), 127)} | {10: "\\n", 34: '\\"', 92: "\\\\"}
+
+
+def quote(text: str) -> str:
+    """Return the string literal for a text."""
+    return f'"{text.translate(_QUOTED)}"'
 
 
 class Token(NamedTuple):

@@ -77,5 +77,7 @@ def _check_map_entry(full_name: str, entry: Proto) -> None:
 
 
 def _is_map_field(message_name: str, field: Proto) -> bool:
-    expected = f".{message_name}.{map_entry_name(field.name)}"
-    return bool(field.label == Field.LABEL_REPEATED and field.type_name == expected)
+    # Confluent's Java client changes the case of a name only if it contains an underscore.
+    java_name = "".join(map(str.capitalize, field.name.split("_"))) if "_" in field.name else field.name
+    expected = f".{message_name}.{map_entry_name(field.name)}", f".{message_name}.{java_name}Entry"
+    return bool(field.label == Field.LABEL_REPEATED and field.type_name in expected)
