@@ -28,7 +28,12 @@ SCHEMA_TYPES: Final = tuple(_CLASSES)
 
 
 def parse(
-    schema_type: str, text: str, references: Mapping[str, str] | None = None, *, normalize: bool = False
+    schema_type: str,
+    text: str,
+    references: Mapping[str, str] | None = None,
+    *,
+    normalize: bool = False,
+    lenient: bool = False,
 ) -> Schema:
     """Parse and validate a schema.
 
@@ -37,6 +42,7 @@ def parse(
         text: The schema. A Protobuf schema may also be a base64 `FileDescriptorProto`.
         references: The texts of all direct and indirect references by name, with dependencies first.
         normalize: Whether the result's `text` is normalized.
+        lenient: Whether an Avro schema may have invalid defaults and names, as a registered one can.
 
     Raises:
         InvalidSchemaError: The schema or a reference is invalid or exceeds a limit.
@@ -49,7 +55,8 @@ def parse(
     package, class_name = _CLASSES[schema_type]
     try:
         schema_class = getattr(import_module(f"blumfeld.schemas.{package}.schema"), class_name)
-        schema: Schema = schema_class(text, references, normalize=normalize)
+        options = {"lenient": lenient} if schema_type == "AVRO" else {}
+        schema: Schema = schema_class(text, references, normalize=normalize, **options)
     except ModuleNotFoundError as error:
         if not (error.name or "").startswith("google"):
             raise

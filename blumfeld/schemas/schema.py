@@ -38,8 +38,12 @@ class Schema(ABC):
     def render(self, format_name: str | None = None) -> str:
         """Return the schema's text in the format that the REST API's `format` parameter requests.
 
-        Only Protobuf has a second format, `serialized`. In all other cases the canonical text is returned.
+        Protobuf has the format `serialized`, and Avro has `resolved`. Otherwise the canonical text is returned.
         """
+        return self.text
+
+    def identity(self) -> str:
+        """Return a text that is equal for all the spellings of this schema that a lookup must find."""
         return self.text
 
     def incompatibilities(self, writer: Schema) -> list[str]:

@@ -72,6 +72,9 @@ def test_references_stay_names_in_the_text_and_are_inlined_in_the_definition() -
         (record(a=("int", {"default": 1 << 31})), "not a valid int"),
         (record(a=(["null", "int"], {"default": True})), "not a valid union"),
         (record(a=(record("S", b="int"), {"default": {}})), "not a valid record S"),
+        (record(a=("double", {"default": "1_0"})), "not a valid double"),
+        (["E", enum("A")], "contains enum E twice"),
+        (record(a=enum("A"), b=enum("B")), "E is already defined differently"),
         (["int", "int"], "contains int twice"),
         (["int", ["long"]], "another union"),
         (enum("A", "A"), "symbol A twice"),
@@ -109,6 +112,33 @@ def test_invalid_schemas_are_rejected(schema: Any, message: str) -> None:
 def test_resolution_rules(reader: Any, writer: Any, message: str | None) -> None:
     problems = avro(reader).incompatibilities(avro(writer))
     assert problems == [] if message is None else message in " ".join(problems)
+
+
+def test_schemas_are_read_as_java_reads_them() -> None:
+    commented = '// a "b\n{"type": /* c\n */ "enum", "name": "E", "doc": "http://x \\" /* y */", "symbols": ["A"]} // z'
+    assert parse("AVRO", commented).text == avro(enum("A", doc='http://x " /* y */')).text
+    with pytest.raises(InvalidSchemaError, match="not valid JSON"):
+        parse("AVRO", '"int"' + " /*" * 300_000)
+    assert avro(record(a=("double", {"default": "0.0"}))).text == avro(record(a=("double", {"default": 0.0}))).text
+    plain = avro(record("n.R", a=(["null", enum("A")], {"default": "A"}), b="E")).text
+    assert avro(record("n.R", a=(["null", "E"], {"default": "A"}), b=enum("A"))).text == plain
+    assert avro(record("n.R", a=(["null", enum("A")], {"default": "A"}), b=enum("A"))).text == plain
+
+
+def test_forward_references_cannot_exceed_the_nesting_limit() -> None:
+    fields = {f"f{i}": record(f"R{i}", a=f"R{i + 1}") for i in range(50)}
+    with pytest.raises(InvalidSchemaError, match="levels of nesting"):
+        avro(record(**fields, last=record("R50")))
+
+
+def test_lenient_parsing_keeps_invalid_names_and_defaults() -> None:
+    old = record("my-host.R", **{"a-b": ("int", {"default": None}), "c": enum("1st", default="none")})
+    schema = parse("AVRO", json.dumps(old), lenient=True)
+    assert json.loads(schema.text)["fields"] == json.loads(schema.render("resolved"))["fields"] == old["fields"]
+    assert schema.definition["fields"][0] == {"name": "a-b", "type": "int"}
+    assert avro(["null", "my-host.R"], {"my-host.R": old}).incompatibilities(schema) == []
+    with pytest.raises(InvalidSchemaError, match="Unknown type"):
+        parse("AVRO", '"Missing"', lenient=True)
 
 
 def test_a_long_chain_of_shared_records_is_compared_once_per_record() -> None:

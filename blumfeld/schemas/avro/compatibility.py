@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Iterator
 from typing import Final
 
-from blumfeld.schemas.avro.model import Type
+from blumfeld.schemas.avro.model import NO_DEFAULT, Type
 from blumfeld.schemas.schema import Budget
 
 _PROMOTIONS: Final = {
@@ -98,5 +98,5 @@ def _compare_named(
         # Decoders differ in whether the name or an alias takes precedence, so every match must be readable.
         matches = [written_fields[name] for name in (field.name, *field.aliases) if name in written_fields]
         pending.extend((field.type, match.type, label) for match in matches)
-        if not matches and not field.has_default:
+        if not matches and field.declared_default is NO_DEFAULT:
             yield f"{label} is missing from the writer's schema and has no default in the reader's schema."

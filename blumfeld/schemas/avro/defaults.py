@@ -2,27 +2,42 @@
 
 from __future__ import annotations
 
+import math
+import re
 from collections.abc import Iterable
-from typing import Any
+from typing import Any, Final
 
-from blumfeld.schemas.avro.model import Type
+from blumfeld.schemas.avro.model import NO_DEFAULT, Type
 from blumfeld.schemas.errors import InvalidSchemaError
 from blumfeld.schemas.json_text import excerpt
 from blumfeld.schemas.schema import Budget, ComparisonLimitError
 
+_DECIMAL_TEXT: Final = re.compile(r"\s*([+-]?(?:\d++\.?\d*+|\.\d++)(?:[eE][+-]?\d++)?)[dDfF]?\s*", re.ASCII)
 
-def check_defaults(records: Iterable[Type], budget: Budget) -> None:
-    """Raise `InvalidSchemaError` if the default of a field is not a value of the field's type."""
+
+def read_default(expected: Type, value: Any) -> Any:
+    """Return a field's default. As in Java, a `float` or `double` field may have a quoted number such as "0.0"."""
+    match = _DECIMAL_TEXT.fullmatch(value) if expected.kind in ("float", "double") and isinstance(value, str) else None
+    return float(match[1]) if match and math.isfinite(float(match[1])) else value
+
+
+def check_defaults(records: Iterable[Type], budget: Budget, *, lenient: bool = False) -> None:
+    """Raise `InvalidSchemaError` if the default of a field is not a value of the field's type.
+
+    With `lenient`, move such a default to the field's `invalid_default` instead.
+    """
     for record in records:
         for field in record.fields:
             where = f"field '{field.name}' of {record.full_name}"
             try:
-                if field.has_default and not _matches(field.type, field.default, budget):
-                    raise InvalidSchemaError(
-                        f"The default {excerpt(field.default)} of {where} is not a valid {field.type.label}."
-                    )
+                if not field.has_default or _matches(field.type, field.default, budget):
+                    continue
+                problem = f"The default {excerpt(field.default)} of {where} is not a valid {field.type.label}."
             except ComparisonLimitError as error:  # nested unions of records multiply the alternatives
-                raise InvalidSchemaError(f"Validating the default of {where} exceeded the limit of {error}.") from None
+                problem = f"Validating the default of {where} exceeded the limit of {error}."
+            if not lenient:
+                raise InvalidSchemaError(problem)
+            field.default, field.invalid_default = NO_DEFAULT, field.default
 
 
 def _matches(expected: Type, value: Any, budget: Budget) -> bool:

@@ -20,10 +20,17 @@ class Field:
     order: str
     aliases: list[str]
     properties: dict[str, Any]
+    invalid_default: Any = NO_DEFAULT
+    """A default that is not a value of the field's type. Only lenient parsing sets it, instead of `default`."""
 
     @property
     def has_default(self) -> bool:
         return self.default is not NO_DEFAULT
+
+    @property
+    def declared_default(self) -> Any:
+        """The default in the schema's text, whether or not it is valid, or `NO_DEFAULT`."""
+        return self.default if self.has_default else self.invalid_default
 
 
 @dataclass(eq=False, repr=False, slots=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from blumfeld.schemas.avro.model import PRIMITIVES, Field, Type
+from blumfeld.schemas.avro.model import NO_DEFAULT, PRIMITIVES, Field, Type
 from blumfeld.schemas.errors import InvalidSchemaError
 from blumfeld.schemas.limits import MAX_JSON_DEPTH
 
@@ -18,9 +18,20 @@ class Printer:
     Args:
         local: The named types to print in full, or None for all. Other named types are printed by name only.
         normalize: Whether to sort custom properties and aliases.
+        has_docs: Whether to print the `doc` of types and fields.
+        has_invalid_defaults: Whether to print the invalid defaults of a leniently parsed schema.
     """
 
-    def __init__(self, local: Iterable[Type] | None = None, *, normalize: bool = False) -> None:
+    def __init__(
+        self,
+        local: Iterable[Type] | None = None,
+        *,
+        normalize: bool = False,
+        has_docs: bool = True,
+        has_invalid_defaults: bool = True,
+    ) -> None:
+        self._has_docs = has_docs
+        self._has_invalid_defaults = has_invalid_defaults
         self._local = None if local is None else set(local)
         self._normalize = normalize
         self._printed: set[str] = set()
@@ -52,7 +63,7 @@ class Printer:
         node: dict[str, Any] = {"type": "error" if item.is_error else item.kind, "name": item.name}
         if item.namespace != namespace:
             node["namespace"] = item.namespace
-        if item.doc is not None:
+        if item.doc is not None and self._has_docs:
             node["doc"] = item.doc
         if item.kind == "record":
             node["fields"] = [self._field(field, item.namespace, depth) for field in item.fields]
@@ -72,10 +83,11 @@ class Printer:
 
     def _field(self, field: Field, namespace: str, depth: int) -> dict[str, Any]:
         node = {"name": field.name, "type": self.print(field.type, namespace, depth + 1)}
-        if field.doc is not None:
+        if field.doc is not None and self._has_docs:
             node["doc"] = field.doc
-        if field.has_default:
-            node["default"] = _sorted(field.default) if self._normalize else field.default
+        default = field.declared_default if self._has_invalid_defaults else field.default
+        if default is not NO_DEFAULT:
+            node["default"] = _sorted(default) if self._normalize else default
         if field.order != "ascending":
             node["order"] = field.order
         if field.aliases:
