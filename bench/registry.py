@@ -1,4 +1,4 @@
-"""Measures the schema registry: start-up time, memory, registration, and lookup by ID.
+"""Measures the schema registry: start-up time, memory, registration, lookup by ID, and a compatibility check.
 
 Run it with `python -m bench.registry`. It starts a broker and a registry, registers `--schemas` Avro schemas in
 subjects of five versions each, and restarts the registry. Start-up ends with the first HTTP response. The CPU rows
@@ -27,6 +27,7 @@ from bench.peers.processes import cpu_seconds, resident_mib
 from blumfeld.testing import Cluster
 
 VERSIONS_PER_SUBJECT = 5
+EVENTS = 200
 
 
 class Instance(NamedTuple):
@@ -74,6 +75,24 @@ def registration(number: int) -> tuple[str, str, bytes]:
     return "POST", f"/subjects/topic{subject}-value/versions", json.dumps({"schema": schema}).encode()
 
 
+def event_union(fields: int) -> bytes:
+    """Return a request body with a JSON schema that is a `oneOf` of events, each with `fields` optional fields."""
+    properties = {f"field{n}": {"type": "string"} for n in range(fields)}
+    events = [
+        {"type": "object", "properties": properties | {"type": {"const": f"event{n}"}}, "additionalProperties": False}
+        for n in range(EVENTS)
+    ]
+    return json.dumps({"schemaType": "JSON", "schema": json.dumps({"oneOf": events})}).encode()
+
+
+def report_event_union(servers: str) -> None:
+    """Print the time to check and register a version in which every event gains a field."""
+    with running(servers) as instance:
+        request(instance.connection, "POST", "/subjects/events-value/versions", event_union(20))
+        duration_ms = request(instance.connection, "POST", "/subjects/events-value/versions", event_union(21))
+    print_result(f"evolve a oneOf of {EVENTS} events", duration_ms / 1000, "s", at_most(2))
+
+
 def report_starts(name: str, servers: str, starts: int, time_goal: Goal, memory_goal: Goal | None) -> None:
     """Print the medians of several starts."""
     instances = []
@@ -111,6 +130,7 @@ def main(arguments: list[str] | None = None) -> int:
         report_starts(f"restart with {options.schemas:,} schemas", servers, options.starts, at_most(2), None)
         ids = random.Random(0).choices(range(1, options.schemas + 1), k=options.lookups)
         report_requests("lookup by ID", servers, [("GET", f"/schemas/ids/{n}", None) for n in ids], at_most(2))
+        report_event_union(servers)
     return bool(missed)
 
 

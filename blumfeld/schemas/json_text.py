@@ -2,24 +2,27 @@
 
 from __future__ import annotations
 
-import json
+from decimal import Decimal
 from typing import Any
 
 from blumfeld.client import exact_json
 from blumfeld.schemas.errors import InvalidSchemaError
-from blumfeld.schemas.limits import MAX_JSON_DEPTH
+from blumfeld.schemas.limits import MAX_JSON_DEPTH, MAX_NUMBER_DIGITS
 
 _TOO_DEEP = f"The schema exceeds the limit of {MAX_JSON_DEPTH} levels of nesting."
 
 
-def load(text: str, *, exact: bool = False) -> Any:
-    """Parse the JSON text of a schema. With `exact`, a number that a float would round becomes a Decimal.
+def load(text: str) -> Any:
+    """Parse the JSON text of a schema. A number that a float would round becomes a Decimal.
 
-    Raises `InvalidSchemaError` if the text is malformed or nested too deeply, or if it contains NaN, an infinite number
-    or an unpaired surrogate.
+    Every other number is printed again as Python prints its int or float, such as `1000.0` for `1e3`. The IDs and GUIDs
+    of stored schemas depend on that spelling.
+
+    Raises `InvalidSchemaError` if the text is malformed or nested too deeply, or if it contains NaN, Infinity, a number
+    with too many digits or an unpaired surrogate.
     """
     try:
-        value = exact_json.loads(text) if exact else json.loads(text)
+        value = exact_json.loads(text)
         dump(value).encode()  # rejects NaN, infinite numbers and unpaired surrogates
     except RecursionError:
         raise InvalidSchemaError(_TOO_DEEP) from None
@@ -27,6 +30,8 @@ def load(text: str, *, exact: bool = False) -> Any:
         raise InvalidSchemaError(f"The schema is not valid JSON: {error}") from None
     level = [value]
     for _ in range(MAX_JSON_DEPTH + 1):
+        if any(isinstance(item, Decimal) and len(item.as_tuple().digits) > MAX_NUMBER_DIGITS for item in level):
+            raise InvalidSchemaError(f"A number in the schema exceeds the limit of {MAX_NUMBER_DIGITS:,} digits.")
         containers = [item for item in level if isinstance(item, dict | list)]
         if not containers:
             return value

@@ -12,6 +12,8 @@ MAX_REFERENCE_DEPTH: Final = 32
 """The maximum length of a chain of references. The code that collects the references enforces it."""
 MAX_JSON_DEPTH: Final = 100
 """The maximum nesting of objects and arrays in the text of an Avro or JSON schema."""
+MAX_NUMBER_DIGITS: Final = 4300
+"""The maximum number of digits of a number in an Avro or JSON schema. Python has the same limit for integers."""
 MAX_MESSAGE_DEPTH: Final = 31
 """The maximum nesting of Protobuf messages and of option values. protoc has the same limit for messages."""
 MAX_NAME_CHARS: Final = 512

@@ -105,6 +105,69 @@ def test_changes_in_references_are_compared(target: str) -> None:
     assert "'price'" in schema(INTEGER).incompatibilities(schema(NUMBER))[0]
 
 
+def events(count: int, kind: str, **fields: Any) -> list[Any]:
+    """Return events with 20 common fields, which differ in a constant, a nested constant or the name of a field."""
+    marks = {
+        "constant": lambda n: {"type": {"const": n}},
+        "nested": lambda n: {"header": closed(type={"enum": [f"event{n}"]})},
+        "name": lambda n: {f"event{n}": STRING},
+    }
+    return [closed(**{f"f{n}": STRING for n in range(20)}, **fields, **marks[kind](n)) for n in range(count)]
+
+
+@pytest.mark.parametrize("kind", ["constant", "nested", "name"])
+def test_a_union_of_200_events_evolves_within_the_step_limit(kind: str) -> None:
+    old = {"oneOf": events(200, kind)}
+    new = {"oneOf": [ref(n) for n in range(201)], "definitions": dict(enumerate(events(201, kind, note=STRING)[::-1]))}
+    assert problems(new, old) == []
+    assert "Property 'note' is allowed by the writer's schema, but not by the reader's." in problems(old, new)
+
+
+def test_one_changed_event_among_many_is_reported() -> None:
+    old, new = events(60, "constant", n=NUMBER), events(60, "constant", n=NUMBER)
+    new[41] = events(60, "constant", n=INTEGER)[41]
+    [message] = problems({"oneOf": new}, {"oneOf": old})
+    assert "'n' can have the type number" in message
+    assert problems({"anyOf": [*new, opened(n=NUMBER)]}, {"oneOf": old}) == []
+    assert "can be 59" in problems({"oneOf": old[:-1]}, {"oneOf": old})[0]
+
+
+def test_a_large_union_accepts_what_one_of_its_branches_accepts() -> None:
+    accepted = 0
+    for seed in range(100):
+        rng = random.Random(seed)
+        writer, *branches = (opened(a=random_schema(rng, False, 2), b=rng.choice([STRING, NULL])) for _ in range(13))
+        if "$ref" not in json.dumps([writer, branches]) and any(not problems(branch, writer) for branch in branches):
+            accepted += 1
+            assert problems({"anyOf": branches}, writer) == [], f"seed {seed}"
+    assert accepted > 5
+
+
+@pytest.mark.parametrize(
+    ("strict", "loose"),
+    [
+        ('"maximum": 99999999999999999999.98', '"maximum": 99999999999999999999.99'),
+        ('"maximum": 0.1', '"maximum": 0.10000000000000000000000000000000000001'),
+        ('"minimum": 1e23', '"minimum": 99999999999999999999999'),
+        ('"maximum": 1e999999998', '"maximum": 1e999999999'),
+        ('"minimum": 1e-999999999', '"minimum": 0'),
+        ('"type": "integer", "exclusiveMinimum": 1e999999999', '"minimum": 1e999999999'),
+        ('"type": "integer", "exclusiveMinimum": 1e40', f'"minimum": {10**40 + 1}'),
+        ('"type": "integer", "exclusiveMinimum": 1e-999999999', '"minimum": 1'),
+        ('"multipleOf": 3e999999999', '"multipleOf": 1.5e-999999999'),
+        ('"multipleOf": 0.20000000000000000002', '"multipleOf": 0.10000000000000000001'),
+        ('"const": 1e23', f'"enum": [{10**23}, 99999999999999991611392]'),
+        ('"const": [10e999999998]', '"enum": [[1e999999999], [2e999999999]]'),
+        ('"const": 0.1', '"enum": [0.10, 0.10000000000000000001]'),
+        ('"maxLength": 5', '"maxLength": 1e999999999'),
+    ],
+)
+def test_numbers_are_compared_exactly(strict: str, loose: str) -> None:
+    narrow, wide = parse("JSON", f"{{{strict}}}"), parse("JSON", f"{{{loose}}}")
+    assert wide.incompatibilities(narrow) == []
+    assert "the reader's" in narrow.incompatibilities(wide)[0]
+
+
 def test_a_ref_is_not_read_from_the_file_system(tmp_path) -> None:
     (tmp_path / "b.json").write_text("{}")
     with pytest.raises(InvalidSchemaError, match="never fetched"):

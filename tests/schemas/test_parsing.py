@@ -37,7 +37,9 @@ def test_nesting_limit(schema_type: str, innermost: str) -> None:
             nested(depth)
 
 
-@pytest.mark.parametrize("value", ["NaN", "1e999", '"\\ud800"', "9" * 5000, ""], ids=lambda value: value[:8])
+@pytest.mark.parametrize(
+    "value", ["NaN", "-Infinity", "1e" + "9" * 30, '"\\ud800"', "9" * 5000, ""], ids=lambda value: value[:8]
+)
 def test_json_that_cannot_be_stored_is_rejected(value: str) -> None:
     with pytest.raises(InvalidSchemaError, match="not valid JSON"):
         parse("JSON", f'{{"default": {value}}}')
@@ -53,3 +55,23 @@ def test_a_missing_library_is_reported_with_an_install_command(monkeypatch: pyte
     monkeypatch.setitem(sys.modules, "google.type.date_pb2", None)
     with pytest.raises(MissingDependencyError, match=r"pip install .*googleapis-common-protos"):
         parse("PROTOBUF", 'import "google/type/date.proto";')
+
+
+NUMBER_HOLDERS = [
+    ("JSON", '{"type":"number","minimum":%s}'),
+    ("AVRO", '{"type":"int","limit":%s}'),
+    ("AVRO", '{"type":"record","name":"R","fields":[{"name":"a","type":"double","default":%s}]}'),
+]
+
+
+@pytest.mark.parametrize(("schema_type", "template"), NUMBER_HOLDERS)
+def test_stored_numbers_keep_their_digits(schema_type: str, template: str) -> None:
+    for number in ("0.12345678901234567890123", "99999999999999999999.99", "1E-999999999", "0." + "7" * 4300):
+        assert parse(schema_type, template % number).text == template % number
+    with pytest.raises(InvalidSchemaError, match="limit of 4,300 digits"):
+        parse(schema_type, template % ("0." + "7" * 4301))
+
+
+def test_the_default_of_a_double_must_be_in_its_range() -> None:
+    with pytest.raises(InvalidSchemaError, match="not a valid double"):
+        parse("AVRO", NUMBER_HOLDERS[2][1] % "1e999999999")

@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterable
 from typing import Any, Final
 
+from blumfeld.client.exact_json import LongNumber
 from blumfeld.schemas.avro.model import NO_DEFAULT, Type
 from blumfeld.schemas.errors import InvalidSchemaError
 from blumfeld.schemas.json_text import excerpt
@@ -51,6 +52,8 @@ def _matches(expected: Type, value: Any, budget: Budget) -> bool:
             bound = 1 << (31 if expected.kind == "int" else 63)
             return type(value) is int and -bound <= value < bound
         case "float" | "double":
+            if isinstance(value, LongNumber):
+                return math.isfinite(float(value))
             return type(value) in (int, float) or value in ("NaN", "Infinity", "-Infinity")
         case "string" | "bytes" | "fixed":  # like Java's parser, this does not check the length of a fixed
             return isinstance(value, str)

@@ -8,12 +8,15 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 from functools import cached_property
-from typing import Any
-from urllib.parse import urljoin
+from typing import TYPE_CHECKING, Any
 
+from blumfeld.client import exact_json
 from blumfeld.schemas import json_text
 from blumfeld.schemas.codecs.codec import Codec
 from blumfeld.schemas.dependencies import require
+
+if TYPE_CHECKING:
+    from blumfeld.schemas.json_schema.validation import Validator
 
 
 class JsonCodec(Codec):
@@ -28,26 +31,16 @@ class JsonCodec(Codec):
         """The parsed schema, followed by the schemas that it references."""
 
     @cached_property
-    def _validator(self) -> Any:
-        from jsonschema import Draft7Validator, validators
-        from referencing import Registry, Resource
-        from referencing.jsonschema import DRAFT7
+    def _validator(self) -> Validator:
+        from blumfeld.schemas.json_schema.validation import Validator
 
-        bases = {"", *(str(item.get("$id", "")) for item in self.documents if isinstance(item, dict))}
-        resources = [
-            (uri, Resource.from_contents(document, DRAFT7))
-            for name, document in self._references.items()
-            for uri in (name, *(urljoin(base, name) for base in bases))
-        ]
-        # An explicit registry has no retrieval function, whereas the default one downloads unknown references.
-        registry: Any = Registry().with_resources(resources)
-        return validators.validator_for(self._document, Draft7Validator)(self._document, registry=registry)
+        return Validator(self._document, self._references)
 
     def errors(self, document: Any) -> list[Any]:
         """Return jsonschema's validation errors for a parsed document. Raises ValueError if the schema is invalid."""
         require("JSON Schema", "jsonschema")
         try:
-            return list(self._validator.iter_errors(document))
+            return self._validator.errors(document)
         except Exception as error:  # noqa: BLE001  jsonschema raises many exception types on an invalid schema
             raise ValueError(f"cannot validate the value against the JSON schema: {str(error)[:300]}") from None
 
@@ -59,7 +52,7 @@ class JsonCodec(Codec):
             text = json_text.dump(value)
         except (TypeError, RecursionError) as error:
             raise ValueError(str(error)) from None
-        mismatch = best_match(self.errors(json.loads(text)))
+        mismatch = best_match(self.errors(exact_json.loads(text)))
         if mismatch is not None:
             path = ".".join(map(str, mismatch.absolute_path))
             raise ValueError(f"{f'field {path}: ' if path else ''}{mismatch.message[:300]}")
@@ -67,6 +60,6 @@ class JsonCodec(Codec):
 
     def decode(self, payload: bytes, message: str = "", *, as_json: bool = False) -> Any:
         try:
-            return json.loads(payload.decode())
+            return (exact_json if as_json else json).loads(payload.decode())
         except RecursionError:
             raise ValueError("the value is nested too deeply") from None

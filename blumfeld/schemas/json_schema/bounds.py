@@ -7,16 +7,19 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator
-from fractions import Fraction
+from decimal import Decimal
 from typing import Final
 
 from blumfeld.schemas.json_schema.model import ALL_TYPES, NOTHING, Node
+from blumfeld.schemas.json_schema.numbers import is_multiple, lowest_integer
 from blumfeld.schemas.json_schema.patterns import matches
 from blumfeld.schemas.json_schema.written import Written
 from blumfeld.schemas.json_text import excerpt
 from blumfeld.schemas.schema import Budget
 
 _SIZES: Final = {"string": "Length", "array": "Items", "object": "Properties"}
+_BOUNDS: Final = ((Decimal, "minimum", "exclusiveMinimum"), (Decimal.copy_negate, "maximum", "exclusiveMaximum"))
+"""The keywords for each end of a range, after the function that turns their value into a lower bound."""
 
 
 def compare_types(reader: Node, written: Written) -> Iterator[str]:
@@ -36,7 +39,7 @@ def compare_bounds(reader: Node, written: Written, budget: Budget) -> Iterator[s
     """
     if "enum" in reader.values:
         yield from _compare_enum(reader, written)
-    for keyword in (*_number_keywords(reader, written), *_other_keywords(reader, written, budget)):
+    for keyword in (*_number_keywords(reader, written, budget), *_other_keywords(reader, written, budget)):
         value = excerpt(reader.values[keyword])
         yield (
             f"must satisfy {keyword} {value} in the reader's schema, but the writer's schema does not guarantee this "
@@ -56,27 +59,31 @@ def _compare_enum(reader: Node, written: Written) -> Iterator[str]:
         yield f"can be {', '.join(missing[:10])} in the writer's schema, but not in the reader's enum or const"
 
 
-def _number_keywords(reader: Node, written: Written) -> Iterator[str]:
+def _number_keywords(reader: Node, written: Written, budget: Budget) -> Iterator[str]:
     """Yield the reader's numeric constraints, such as `minimum`, that are stricter than the writer's."""
     if written.types.isdisjoint(("integer", "number")):
         return
-    listed, only_integers = written.listed("integer", "number"), "number" not in written.types
-    for sign, inclusive, exclusive in ((1, "minimum", "exclusiveMinimum"), (-1, "maximum", "exclusiveMaximum")):
-        # The sign turns an upper bound into a lower one. Of two equal bounds, the exclusive one sorts as stricter.
-        bounds = [(sign * value, key == exclusive) for key in (inclusive, exclusive) for value in written.values(key)]
+    listed = list(map(Decimal, written.listed("integer", "number") or ()))
+    only_integers = "number" not in written.types
+    for orient, inclusive, exclusive in _BOUNDS:
+        # Of two equal bounds, the exclusive one sorts as stricter.
+        bounds = [(orient(value), key == exclusive) for key in (inclusive, exclusive) for value in written.values(key)]
         if listed:
-            bounds.append((min(sign * value for value in listed), False))
+            bounds.append((min(map(orient, listed)), False))
         if only_integers:
-            bounds = [(math.floor(value) + 1 if is_open else math.ceil(value), False) for value, is_open in bounds]
+            bounds += [(lowest_integer(value, is_exclusive=is_open), False) for value, is_open in bounds]
         for key in (inclusive, exclusive):
-            if key in reader.values and (not bounds or max(bounds) < (sign * reader.values[key], key == exclusive)):
+            if key in reader.values and (not bounds or max(bounds) < (orient(reader.values[key]), key == exclusive)):
                 yield key
     if "multipleOf" in reader.values:
-        divisor = Fraction(str(reader.values["multipleOf"]))
-        steps = written.values("multipleOf") + [1] * only_integers
-        if all(Fraction(str(step)) % divisor for step in steps) and (
-            not listed or any(Fraction(str(value)) % divisor for value in listed)
-        ):
+        divisor = reader.values["multipleOf"]
+
+        def divides(number: Decimal) -> bool:
+            budget.spend(1 + (len(str(number)) + len(str(divisor))) // 10)
+            return is_multiple(number, divisor)
+
+        steps = written.values("multipleOf") + [Decimal(1)] * only_integers
+        if not any(map(divides, steps)) and not (listed and all(map(divides, listed))):
             yield "multipleOf"
 
 

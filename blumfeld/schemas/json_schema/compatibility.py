@@ -10,9 +10,10 @@ Invariants:
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import islice
+from itertools import chain, islice
 from typing import Final, NamedTuple, TypeAlias
 
+from blumfeld.schemas.json_schema.alternatives import Alternatives
 from blumfeld.schemas.json_schema.bounds import compare_bounds, compare_types
 from blumfeld.schemas.json_schema.equality import Equality
 from blumfeld.schemas.json_schema.model import ANYTHING, NOTHING, Node
@@ -22,6 +23,7 @@ from blumfeld.schemas.limits import MAX_COMPARISON_DEPTH, MAX_MESSAGES
 from blumfeld.schemas.schema import Budget, ComparisonLimitError
 
 _Key: TypeAlias = tuple[Node, tuple[Node, ...]]
+_MAX_UNINDEXED_BRANCHES: Final = 8
 _STRING: Final = Node({"type": frozenset({"string"})})
 _ADDED: Final = (
     "is declared only in the reader's schema. The writer's schema allows it as an additional property with any "
@@ -50,6 +52,7 @@ class _Comparison:
     def __init__(self) -> None:
         self._budget = Budget()
         self._equal = Equality(self._budget)
+        self._indexes: dict[frozenset[Node], Alternatives] = {}
         self._failures: dict[_Key, list[_Problem]] = {}
         self._successes: dict[_Key, None] = {}
         self._active: dict[_Key, bool] = {}
@@ -96,7 +99,7 @@ class _Comparison:
             return
         # The writer's values may still be accepted case by case.
         cases = written.alternatives()
-        if not cases and ("anyOf" in reader.lists or "oneOf" in reader.lists):
+        if not cases and reader.unions:
             cases = written.cases()
         for case in cases:
             yield from self.check(reader, [*written.nodes, case])
@@ -114,9 +117,8 @@ class _Comparison:
             yield from self._requirements(reader, written)
         if "array" in written.types:
             yield from self._items(reader, written)
-        for keyword in ("anyOf", "oneOf"):
-            if keyword in reader.lists:
-                yield from self._alternatives(reader.lists[keyword], written)
+        for branches, members in reader.unions:
+            yield from self._alternatives(branches, members, written)
         yield from self._conditions(reader, written)
         for keyword, type_name in (("unevaluatedProperties", "object"), ("unevaluatedItems", "array")):
             if reader.single.get(keyword, ANYTHING) is not ANYTHING and type_name in written.types:
@@ -126,18 +128,24 @@ class _Comparison:
                     f"combines {keyword} with a keyword such as allOf or $ref",
                 )
 
-    def _alternatives(self, branches: list[Node], written: Written) -> list[_Problem]:
+    def _alternatives(self, branches: list[Node], members: frozenset[Node], written: Written) -> list[_Problem]:
         """Compare the writer's schema with the branches of an `anyOf` or `oneOf` in the reader's schema.
 
         Return an empty list if one branch accepts every value that the writer's schema allows. Otherwise return the
         incompatibilities of the branch that has the fewest, ignoring branches that reject the value's type.
         """
+        others: Iterator[Node] = iter(())
+        if len(branches) > _MAX_UNINDEXED_BRANCHES:
+            if members not in self._indexes:
+                self._indexes[members] = Alternatives(branches, self._budget)
+            others = self._indexes[members].candidates(written)
+            branches = [next(others)]
         if any(self._is_unchanged(branch, written) for branch in branches):
             return []
         if written.alternatives():  # the caller checks each of the writer's branches instead
             return [_Problem("", "has alternatives")]
         failures = []
-        for branch in branches:
+        for branch in chain(branches, others):
             if not (problems := self.check(branch, written.nodes)):
                 return []
             if not any(problem.is_type_mismatch and not problem.path for problem in problems):

@@ -43,6 +43,9 @@ class Equality:
         self._budget.spend(first.size)
         if first.values != second.values:
             return None
-        self._budget.spend(second.size)
+        lengths = {keyword: len(nodes) for keyword, nodes in first.lists.items()}
+        if lengths != {keyword: len(nodes) for keyword, nodes in second.lists.items()}:
+            return None
+        self._budget.spend(second.size + sum(len(branches) for branches, _ in first.unions))
         ours, theirs = first.children(), second.children()
         return [(child, theirs[key]) for key, child in ours.items()] if ours.keys() == theirs.keys() else None

@@ -11,7 +11,7 @@ import re
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
-from blumfeld.schemas.json_schema.model import ALL_TYPES, type_of
+from blumfeld.schemas.json_schema.model import ALL_TYPES, is_number, type_of
 
 DEFAULT_DRAFT: Final = 7
 _DRAFT: Final = re.compile(r"https?://json-schema\.org/(?:draft-0([467])|draft/(2019|2020)-\d\d)/schema#?")
@@ -38,7 +38,7 @@ SCHEMA_LIST: Final = Shape("a non-empty array of schemas", lambda value: isinsta
 SCHEMA_MAP: Final = Shape("an object of schemas", lambda value: isinstance(value, dict))
 _STRING: Final = Shape("a string", lambda value: isinstance(value, str))
 _BOOLEAN: Final = Shape("true or false", lambda value: isinstance(value, bool))
-_NUMBER: Final = Shape("a number", lambda value: type(value) in (int, float))
+_NUMBER: Final = Shape("a number", is_number)
 _COUNT: Final = Shape("a non-negative integer", lambda value: type_of(value) == "integer" and value >= 0)
 
 _DRAFT_4: Final = {
@@ -82,6 +82,14 @@ _DRAFT_2020: Final = {
     **dict.fromkeys(("$dynamicAnchor", "$dynamicRef"), _STRING),
 }
 KEYWORDS: Final = {4: _DRAFT_4 | {"id": _STRING}, 6: _DRAFT_6, 7: _DRAFT_7, 2019: _DRAFT_2019, 2020: _DRAFT_2020}
+
+
+def ignores_id(schema: dict[str, Any], draft: int) -> bool:
+    """Return whether a subschema's `$id` leaves the base URI unchanged, as it does beside a `$ref` up to draft 7.
+
+    A subschema with its own definitions is a bundled document, and its `$ref` is meant to point into that document.
+    """
+    return draft <= 7 and "$ref" in schema and "definitions" not in schema and "$defs" not in schema
 
 
 def draft_of(schema: Any, default: int) -> int:

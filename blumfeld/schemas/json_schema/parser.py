@@ -9,14 +9,23 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Mapping
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from graphlib import CycleError, TopologicalSorter
 from typing import Any, Final, NamedTuple
 from urllib.parse import unquote, urljoin
 
+from blumfeld.client.exact_json import to_decimal
 from blumfeld.schemas.errors import InvalidSchemaError, in_reference
-from blumfeld.schemas.json_schema.keywords import DEFAULT_DRAFT, KEYWORDS, SCHEMA, SCHEMA_LIST, SCHEMA_MAP, draft_of
-from blumfeld.schemas.json_schema.model import ANYTHING, NOTHING, Node, value_key
+from blumfeld.schemas.json_schema.keywords import (
+    DEFAULT_DRAFT,
+    KEYWORDS,
+    SCHEMA,
+    SCHEMA_LIST,
+    SCHEMA_MAP,
+    draft_of,
+    ignores_id,
+)
+from blumfeld.schemas.json_schema.model import ANYTHING, NOTHING, Node, is_number, keyed
 from blumfeld.schemas.json_text import excerpt
 from blumfeld.schemas.limits import MAX_NAME_CHARS
 
@@ -24,6 +33,10 @@ _REFERENCES: Final = ("$ref", "$recursiveRef", "$dynamicRef")
 _ANNOTATIONS: Final = ("id", "title", "description", "format")
 _IN_PLACE: Final = ("allOf", "anyOf", "oneOf", "not", "if", "then", "else", "dependentSchemas")
 """The JSON Schema keywords, such as `allOf`, whose subschemas apply to the value itself, not to its parts."""
+
+
+class _UnresolvedError(InvalidSchemaError):
+    """The target of a `$ref` does not exist."""
 
 
 class _Scope(NamedTuple):
@@ -51,6 +64,8 @@ class _Parser:
         self._resources: dict[str, _Scope] = {}
         self._anchors: dict[tuple[int, str], Node] = {}
         self._unresolved: deque[tuple[Node, str, _Scope]] = deque()
+        self._outer_scopes: dict[Node, _Scope] = {}
+        """The enclosing scope of each subschema whose `$id` does not apply to the `$ref` beside it."""
 
     def parse(self, document: Any, references: Mapping[str, Any]) -> Node:
         draft = draft_of(document, DEFAULT_DRAFT)
@@ -60,10 +75,11 @@ class _Parser:
                 self._named[name] = self._resources[scope.uri] = scope
                 self._node(reference, scope, "#")
         root = self._node(document, _Scope(document, "", draft, None), "#")
+        self._add_aliases(document, draft)
         while self._unresolved:
             node, target, scope = self._unresolved.popleft()
             with nullcontext() if scope.reference is None else in_reference(scope.reference):
-                node.lists.setdefault("allOf", []).append(self._resolve(target, scope))
+                node.lists.setdefault("allOf", []).append(self._follow(node, target, scope))
         graph = {node: _in_place_children(node) for node in self._nodes.values()}
         try:
             TopologicalSorter(graph).prepare()
@@ -76,6 +92,13 @@ class _Parser:
             if not children:
                 _replace_unevaluated(node)
         return root
+
+    def _add_aliases(self, document: Any, draft: int) -> None:
+        """Make each reference available under its name resolved against the root's `$id`."""
+        base = document.get("id" if draft == 4 else "$id", "") if isinstance(document, dict) else ""
+        for name, scope in self._named.items():
+            with suppress(InvalidSchemaError):  # no $ref can have a URI that is invalid or too long
+                self._resources.setdefault(_join(base.partition("#")[0], name), scope)
 
     def _node(self, schema: Any, scope: _Scope, path: str) -> Node:
         if isinstance(schema, bool):
@@ -92,6 +115,12 @@ class _Parser:
                 raise InvalidSchemaError(
                     f'"{keyword}" at {path} must be {shapes[keyword].description}, not {excerpt(value)}.'
                 )
+        if (
+            schema is not scope.root
+            and ignores_id(schema, scope.draft)
+            and not keywords.keys().isdisjoint(("$id", "id"))
+        ):
+            self._outer_scopes[node] = scope
         scope = self._register(schema, keywords, node, scope)
         for keyword, value in keywords.items():
             self._add_keyword(node, keyword, value, scope, f"{path[-200:]}/{keyword}")
@@ -130,13 +159,21 @@ class _Parser:
             if keyword not in ("definitions", "$defs"):
                 node.maps[keyword] = children
         elif not keyword.startswith("$") and keyword not in _ANNOTATIONS:
-            node.values[keyword] = value
+            node.values[keyword] = to_decimal(value) if is_number(value) else value
+
+    def _follow(self, node: Node, target: str, scope: _Scope) -> Node:
+        """Resolve a `$ref`. An ignored `$id` is the last resort, because stored schemas may depend on it."""
+        outer = self._outer_scopes.get(node)
+        if outer is not None:
+            with suppress(_UnresolvedError):
+                return self._resolve(target, outer)
+        return self._resolve(target, scope)
 
     def _resolve(self, target: str, scope: _Scope) -> Node:
         uri, _, fragment = target.partition("#")
         found = (self._named.get(uri) or self._resources.get(_join(scope.uri, uri))) if uri else scope
         if found is None:
-            raise InvalidSchemaError(
+            raise _UnresolvedError(
                 f"The $ref {excerpt(target)} was not found. Add a reference with that name; URLs are never fetched."
             )
         fragment, value = unquote(fragment), found.root
@@ -147,13 +184,13 @@ class _Parser:
                 is_index = isinstance(value, list) and part.isdecimal()
                 value = value[int(part) if is_index else part.replace("~1", "/").replace("~0", "~")]
         except (LookupError, TypeError, ValueError):
-            raise InvalidSchemaError(f"The $ref {excerpt(target)} points to nothing.") from None
+            raise _UnresolvedError(f"The $ref {excerpt(target)} points to nothing.") from None
         return self._node(value, found, target[-200:])
 
 
 def _join(base: str, uri: str) -> str:
     try:
-        joined = urljoin(base, uri)
+        joined = urljoin(base, uri).removeprefix("./")
     except ValueError:
         raise InvalidSchemaError(f"{excerpt(uri)} is not a valid URI.") from None
     if len(joined) > MAX_NAME_CHARS:
@@ -168,10 +205,9 @@ def _modernize(node: Node) -> None:
         types = frozenset([values["type"]] if isinstance(values["type"], str) else values["type"])
         values["type"] = types | {"integer"} if "number" in types else types
     if "enum" in values:
-        values["enum"] = {value_key(item): item for item in values["enum"]}
+        values["enum"] = keyed(values["enum"])
     if "const" in values:
-        constant = values.pop("const")
-        key = value_key(constant)
+        [(key, constant)] = keyed([values.pop("const")]).items()
         values["enum"] = {key: constant} if key in values.get("enum", [key]) else {}
     if "required" in values:
         values["required"] = dict.fromkeys(values["required"])

@@ -64,8 +64,8 @@ class Written:
         `anyOf` or `oneOf` is therefore skipped if one of its branches is already in `nodes`. Return an empty list if
         none remains.
         """
-        unions = (node.lists.get(keyword) for node in self.nodes for keyword in ("anyOf", "oneOf"))
-        return next((branches for branches in unions if branches and self._members.isdisjoint(branches)), [])
+        unions = (union for node in self.nodes for union in node.unions)
+        return next((branches for branches, members in unions if self._members.isdisjoint(members)), [])
 
     def cases(self) -> list[Node]:
         """Split the writer's schema into narrower subschemas that can be checked separately.
