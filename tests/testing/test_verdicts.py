@@ -339,6 +339,22 @@ def test_protobuf_maps_presence_and_any(client):
     assert_unproved(client, topic, "not a boolean", {"tip": False}, partial=True)
 
 
+def test_protobuf_raw_forms(client):
+    client.registry.register(f"{(topic := client.topic())}-value", PROTO)
+    method = Method(name="order")  # the schema does not define this type
+    extra = {"type_url": "x.io/google.protobuf.Method", "value": method.SerializeToString()}
+    client.produce(topic, order := {"placed_at": {"seconds": 2**62}, "extra": extra})
+    for expected in (
+        order,
+        order | {"extra": extra | {"value": ANY}},
+        order | {"extra": {"@type": extra["type_url"], "name": "order"}},
+    ):
+        client.assert_produced(topic, expected, times=1, timeout=0)
+    client.assert_produced(topic, {"extra": {"type_url": extra["type_url"]}}, partial=True, times=1, timeout=0)
+    for other in ({"extra": extra | {"value": b""}}, {"placed_at": {"seconds": 2**61}}, {"placed_at": NOON}):
+        client.assert_not_produced(topic, order | other, timeout=0)
+
+
 def test_matchers_for_containers_and_special_values(client):
     schema = (
         'syntax = "proto2"; message M { optional double d = 1; optional int32 n = 2 [default = 5]; repeated M m = 3; }'

@@ -92,9 +92,10 @@ def to_pattern(expected: Any, path: str, *, partial: bool = False) -> Any:
     if isinstance(expected, list | tuple):
         return [to_pattern(item, f"{path}[{index}]", partial=partial) for index, item in enumerate(expected)]
     if values.message_name(expected):
-        from google.protobuf.json_format import MessageToDict
+        from blumfeld.schemas.protobuf.json_printer import JsonPrinter
 
-        return to_pattern(MessageToDict(expected, preserving_proto_field_name=True), path, partial=partial)
+        printer = JsonPrinter([expected.DESCRIPTOR.file.pool], as_json=True)
+        return to_pattern(printer.message(expected), path, partial=partial)
     if values.is_model(expected):  # the service may serialize the model with any of these options
         dumps = [
             values.dump_model(expected, as_json=as_json, by_alias=by_alias, exclude_none=exclude_none)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
 from uuid import UUID
 
 from blumfeld.testing.helpers import arguments, values
-from blumfeld.testing.helpers.matching import avro, json_schema, protobuf
+from blumfeld.testing.helpers.matching import avro, json_schema
 from blumfeld.testing.helpers.matching.decoding import RecordFormatter, SchemaData, Undecodable, decode, decode_json
 from blumfeld.testing.helpers.matching.differences import (
     Difference,
@@ -207,6 +207,8 @@ class _Part:
         if codec.schema_type == "AVRO" and not self.is_predicate:
             actual = avro.mark_branches(codec.decode_with_branches(data.payload))
         if codec.schema_type == "PROTOBUF":
+            from blumfeld.testing.helpers.matching import protobuf  # needs the optional library
+
             actual = protobuf.complete(codec, codec.message_type(data.message), actual)
         if codec.schema_type == "JSON":
             actual = actual if self.is_predicate else parse_json(data.payload)
@@ -251,6 +253,8 @@ class _Part:
         descriptor = codec.message_type(message)
         if self._message is not None and (name := values.message_name(self._message)) != descriptor.full_name:
             raise Misfit(self.name, f"expected a {name}, but the message type is {descriptor.full_name}")
+        from blumfeld.testing.helpers.matching import protobuf  # needs the optional library
+
         return protobuf.adapt(codec, descriptor, pattern, self.name)
 
     def misfit(self, topic: str, records: Sequence[Consumed]) -> str:
