@@ -39,7 +39,7 @@ NOT_FOUND, SIGNALLED = 127, 128
 A process that a signal kills is reported with the base plus the signal number.
 """
 _INTERNAL_OPTIONS: Final = frozenset(
-    {"ready_file", "plan_file", "stop_with_stdin", "own_foreground", "default_profile"}
+    {"ready_file", "plan_file", "stop_with_stdin", "own_foreground", "default_profile", "free_registry_port"}
 )
 """The options of `up` that `run` sets itself or does not offer."""
 _OTHER_CLUSTER_VARIABLES: Final = (
@@ -71,8 +71,7 @@ class _RunCommand(click.Command):
             if ctx.params.get("port") is None and not ctx.params.get("ports"):
                 for_up += ["--port", "0"]
                 has_free_port = True
-                if ctx.params.get("registry_at") == "":
-                    for_up += ["--registry", "0"]
+                for_up += ["--free-registry-port"]
             if ctx.params.get("profile") is None and ctx.params.get("data") is None:
                 for_up += ["--default-profile", "test"]
         ctx.params = {"words": words, "for_up": for_up, "has_free_port": has_free_port, "seed": ctx.params.get("chaos")}

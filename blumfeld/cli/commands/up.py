@@ -123,6 +123,7 @@ class _UpCommand(click.Command):
 )
 @click.option("--default-profile", type=broker_options.profile_type, hidden=True)
 @click.option("--plan", "plan_file", type=click.Path(exists=True, dir_okay=False), hidden=True)
+@click.option("--free-registry-port", is_flag=True, hidden=True)
 @click.option("--stop-with-stdin", is_flag=True, hidden=True)
 @click.option(
     "--own-foreground",
@@ -157,6 +158,7 @@ def command(
     grow: bool,
     default_profile: str | None,
     plan_file: str | None,
+    free_registry_port: bool,
     stop_with_stdin: bool,
     own_foreground: bool,
 ) -> None:
@@ -196,6 +198,8 @@ def command(
         acls = (*acls, *seed.acls)
         if seed.schemas and registry_at is None:
             registry_at = ""
+    if free_registry_port and registry_at == "":
+        registry_at = "0"
     if sasl is not None and not users and not (seed and seed.users):
         raise click.UsageError("--sasl requires at least one --user.")
     if plan_file is None and node is not None and (data is None or not is_cluster_directory(data)):

@@ -110,6 +110,13 @@ print(SchemaRegistry(os.environ["SCHEMA_REGISTRY_URL"], user_info=user_info).reg
     assert done.stdout == "1\n", done.stderr
 
 
+@pytest.mark.slow
+def test_run_gives_the_registry_of_a_seed_file_a_free_port(tmp_path: Path) -> None:
+    (tmp_path / "seed.json").write_text(json.dumps(SEED))
+    done = blumfeld("run", "--seed", str(tmp_path / "seed.json"), "--", "printenv", "SCHEMA_REGISTRY_URL")
+    assert httpx.URL(done.stdout.strip()).port not in (None, 8081), done.stderr
+
+
 @pytest.mark.full
 @pytest.mark.parametrize(
     ("options", "variables", "message"),
