@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from blumfeld.registry.errors import Code, RegistryError
+from blumfeld.registry.policies import violations
 from blumfeld.schemas.limits import MAX_MESSAGES
 from blumfeld.schemas.parsing import InvalidSchemaError, MissingDependencyError, Schema, parse
 
@@ -44,20 +45,27 @@ class Source(NamedTuple):
 _NO_SOURCE: Final = Source("", "")
 
 
+class Digests(NamedTuple):
+    """The hashes of a schema's canonical text and of its `Schema.identity`."""
+
+    text: bytes
+    identity: bytes
+
+
 class Parser:
     """The schema parser for one background job.
 
     Args:
-        digests: A cache that holds the hash of each schema's canonical text. All jobs share this cache.
+        digests: A cache that holds the digests of each schema. All jobs share this cache.
         is_abandoned: Returns whether the job's request has ended. If so, the job stops before it parses another schema.
     """
 
-    def __init__(self, digests: dict[bytes, bytes | None], is_abandoned: Callable[[], bool] = bool) -> None:
+    def __init__(self, digests: dict[bytes, Digests | None], is_abandoned: Callable[[], bool] = bool) -> None:
         self._digests = digests
         self._is_abandoned = is_abandoned
 
-    def parse(self, source: Source, *, normalize: bool = False) -> Schema:
-        """Parse and validate a schema.
+    def parse(self, source: Source, *, normalize: bool = False, lenient: bool = True) -> Schema:
+        """Parse a schema. Only a new schema must be valid without `lenient`.
 
         Raises InvalidSchemaError if it is invalid, and RegistryError if the request has already ended or the library
         for its format is not installed.
@@ -65,25 +73,31 @@ class Parser:
         if self._is_abandoned():
             raise RegistryError(Code.TIMEOUT, "The request timed out or was canceled while parsing schemas.")
         try:
-            return parse(source.schema_type, source.text, dict(source.references), normalize=normalize)
+            return parse(source.schema_type, source.text, dict(source.references), normalize=normalize, lenient=lenient)
         except MissingDependencyError as error:
             raise RegistryError(Code.INVALID_SCHEMA, f"The registry cannot parse this schema format. {error}") from None
 
-    def canonical_digest(self, source: Source, *, normalize: bool) -> bytes | None:
-        """Return the digest of a schema's canonical text, or None if the schema is invalid."""
+    def digests(self, source: Source, *, normalize: bool) -> Digests | None:
+        """Return the digests of a schema, or None if the schema is invalid."""
         key = _digest(repr((source, normalize)))
         try:
             return self._digests[key]
         except KeyError:
             pass
         try:
-            digest = _digest(self.parse(source, normalize=normalize).text)
+            schema = self.parse(source, normalize=normalize)
         except InvalidSchemaError:
-            digest = None
+            digests = None
+        else:
+            try:
+                identity = schema.identity()
+            except InvalidSchemaError:  # it is nested too deeply with its references inlined
+                identity = repr((schema.text, source.references))
+            digests = Digests(_digest(schema.text), _digest(identity))
         if len(self._digests) >= MAX_CACHED_DIGESTS:
             self._digests.clear()
-        self._digests[key] = digest
-        return digest
+        self._digests[key] = digests
+        return digests
 
 
 def _digest(text: str) -> bytes:
@@ -116,32 +130,40 @@ class Canonicalize(Job[str]):
     """The job that validates a schema and returns its canonical text."""
 
     normalize: bool = False
+    lenient: bool = False
 
     def run(self, parser: Parser) -> str:
-        return parser.parse(self.source, normalize=self.normalize).text
+        return parser.parse(self.source, normalize=self.normalize, lenient=self.lenient).text
 
 
 @dataclass(frozen=True)
-class Serialize(Job[dict[int, str]]):
-    """The job that returns the base64 descriptor of each stored Protobuf schema."""
+class Render(Job[dict[int, str]]):
+    """The job that returns the text of each stored schema in another format."""
+
+    format_name: str = ""
 
     def run(self, parser: Parser) -> dict[int, str]:
-        return {number: parser.parse(source).render("serialized") for number, source in self.stored}
+        return {number: parser.parse(source).render(self.format_name) for number, source in self.stored}
 
 
 @dataclass(frozen=True)
 class Match(Job[list[int]]):
-    """The job that finds the registered versions of a submitted schema by comparing canonical texts.
+    """The job that finds the registered versions of a submitted schema.
 
-    `source.text` must be canonical. The stored schemas are parsed first, because their text is not always canonical:
-    another registry may have written it, or `normalize` may have been off.
+    It returns the versions with the same canonical text or, if there are none, with the same `Schema.identity`. The
+    stored schemas are parsed first, because their text is not always canonical: another registry may have written it,
+    or `normalize` may have been off.
     """
 
     normalize: bool = False
 
     def run(self, parser: Parser) -> list[int]:
-        wanted = _digest(self.source.text)
-        return [n for n, source in self.stored if parser.canonical_digest(source, normalize=self.normalize) == wanted]
+        wanted = parser.digests(self.source, normalize=self.normalize)
+        if wanted is None:
+            return []
+        stored = {n: found for n, source in self.stored if (found := parser.digests(source, normalize=self.normalize))}
+        equal = [number for number, found in stored.items() if found.identity == wanted.identity]
+        return [number for number in equal if stored[number].text == wanted.text] or equal
 
 
 @dataclass(frozen=True)
@@ -152,6 +174,7 @@ class Compare(Job[list[str]]):
     """
 
     level: str = "BACKWARD"
+    policy: str = "STRICT"
 
     def run(self, parser: Parser) -> list[str]:
         new = parser.parse(self.source)
@@ -166,12 +189,12 @@ class Compare(Job[list[str]]):
             if not self.level.startswith("FORWARD"):
                 messages += [
                     f"The new schema cannot read data written with version {number}: {m}"
-                    for m in new.incompatibilities(old)
+                    for m in violations(new, old, self.policy)
                 ]
             if not self.level.startswith("BACKWARD"):
                 messages += [
                     f"Version {number} cannot read data written with the new schema: {m}"
-                    for m in old.incompatibilities(new)
+                    for m in violations(old, new, self.policy)
                 ]
             if messages:
                 return messages[:MAX_MESSAGES]

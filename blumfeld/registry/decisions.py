@@ -7,6 +7,7 @@ Invariants:
 - A generated schema ID exceeds every ID ever used in its context (a namespace of subjects and IDs). A permanent delete
   therefore also appends a record of the context's highest ID.
 - A version cannot be deleted while a live version references it, unless both are deleted together with their subject.
+  A soft-deleted version also prevents a permanent delete, because its ID must still resolve.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from blumfeld.registry.errors import Code, RegistryError
 from blumfeld.registry.model import LATEST, MAX_INT, Content, Version
 from blumfeld.registry.records import Key, Record
 from blumfeld.registry.references import require_live
-from blumfeld.registry.subjects import DEFAULT_CONTEXT, check_name, context_of
+from blumfeld.registry.subjects import DEFAULT_CONTEXT, check_name, context_of, qualify, split
 
 if TYPE_CHECKING:
     from blumfeld.registry.analysis import Results
@@ -56,6 +57,8 @@ def register(
         if not match.deleted and schema_id in (None, match.id) and number in (None, match.version):
             return Decision((), match)
     _require_writable(state, subject)
+    if not matches:
+        queries.require_valid(state, results, candidate, content)
     require_live(state, subject, content)
     next_number = max(state.subjects.get(subject, ()), default=0) + 1
     if state.mode(subject) == "IMPORT":
@@ -74,6 +77,7 @@ def register(
             new = Version(subject, next_number, state.highest_ids.get(context, 0) + 1, content.guid(), content)
         else:
             new = Version(subject, next_number, same.id, same.guid, same.content)
+            require_live(state, subject, same.content)  # the request may have inlined its references
     if max(new.id, new.version) > MAX_INT:
         raise _not_permitted(
             f"The schema ID or version number would exceed the limit of {MAX_INT}. Register the schema in another "
@@ -118,8 +122,8 @@ def _require_compatible(state: State, results: Results, subject: str, content: C
         level = state.config(subject)["compatibilityLevel"]
         raise RegistryError(
             Code.INCOMPATIBLE_SCHEMA,
-            f"The schema is incompatible with an earlier schema of subject '{subject}', whose compatibility level is"
-            f" {level}. {' '.join(messages)}",
+            f"Schema being registered is incompatible with an earlier schema for subject '{subject}', whose"
+            f" compatibility level is {level}. {' '.join(messages)}",
         )
 
 
@@ -151,7 +155,7 @@ def delete_version(state: State, subject: str, number: int, *, permanent: bool) 
         raise RegistryError(Code.VERSION_SOFT_DELETED, f"{name} is soft-deleted. Set permanent=true to remove it.")
     if permanent and not found.deleted:
         raise RegistryError(Code.VERSION_NOT_SOFT_DELETED, f"{name} must be soft-deleted before a permanent delete.")
-    _require_unreferenced(state, [found])
+    _require_unreferenced(state, [found], permanent=permanent)
     appended = _removal_records(state, [found]) if permanent else [records.schema_record(found._replace(deleted=True))]
     return Decision(appended, found.version)
 
@@ -169,7 +173,7 @@ def delete_subject(state: State, subject: str, *, permanent: bool) -> Decision[l
         raise RegistryError(Code.SUBJECT_SOFT_DELETED, f"{name} is soft-deleted. Set permanent=true to remove it.")
     if live and permanent:
         raise RegistryError(Code.SUBJECT_NOT_SOFT_DELETED, f"{name} must be soft-deleted before a permanent delete.")
-    _require_unreferenced(state, stored)
+    _require_unreferenced(state, stored, permanent=permanent)
     if not permanent:
         record = records.subject_record(records.DELETE_SUBJECT, subject, {"version": stored[-1].version})
         return Decision([record], [found.version for found in live])
@@ -185,16 +189,17 @@ def _removal_records(state: State, versions: Sequence[Version]) -> list[Record]:
     return [records.highest_id_record(context, state.highest_ids[context]), *tombstones]
 
 
-def _require_unreferenced(state: State, versions: Sequence[Version]) -> None:
-    """Raise RegistryError if one of `versions` is referenced by another version that is not deleted."""
+def _require_unreferenced(state: State, versions: Sequence[Version], *, permanent: bool) -> None:
+    """Raise RegistryError if another version references one of `versions`. With `permanent`, it may be soft-deleted."""
     deleted_together = {records.key_of(found) for found in versions}
     for found in versions:
-        for referrer in queries.referrers(state, found):
+        for referrer in queries.referrers(state, found, deleted=permanent):
             if records.key_of(referrer) not in deleted_together:
                 raise RegistryError(
                     Code.REFERENCE_EXISTS,
                     f"Version {found.version} of subject '{found.subject}' is referenced by version "
-                    f"{referrer.version} of subject '{referrer.subject}'. Delete the referencing version first.",
+                    f"{referrer.version} of subject '{referrer.subject}'. Delete the referencing version"
+                    f"{' permanently' if permanent else ''} first.",
                 )
 
 
@@ -228,12 +233,29 @@ def set_mode(state: State, scope: str, mode: str, *, force: bool) -> Decision[No
     return Decision([records.subject_record(records.MODE, scope, {"mode": mode})], None)
 
 
-def delete_mode(state: State, scope: str) -> Decision[str]:
+def delete_mode(state: State, scope: str, *, recursive: bool = False) -> Decision[str]:
     """Return the records that remove the mode of a subject, a context or the whole registry.
 
-    The removed mode is returned with the records.
+    With `recursive`, the subjects of a context lose their modes too. The removed mode is returned with the records.
     """
-    return Decision(state.tombstones(Key(records.MODE, scope)), queries.own_mode(state, scope))
+    context, name = split(scope)
+    below = [other for other in state.modes if context_of(other) == context] if recursive and not name else []
+    mode = state.mode(scope) if below else queries.own_mode(state, scope)
+    scopes = dict.fromkeys([scope, *below])
+    return Decision([record for other in scopes for record in state.tombstones(Key(records.MODE, other))], mode)
+
+
+def delete_context(state: State, context: str) -> Decision[None]:
+    """Return the records that remove an empty context from the list of contexts."""
+    if context == DEFAULT_CONTEXT:
+        raise _not_permitted("The default context cannot be deleted.")
+    scope = qualify("", context)
+    if state.subjects_in(scope):
+        raise RegistryError(
+            Code.CONTEXT_NOT_EMPTY, f"Context '{context}' is not empty. Delete its subjects permanently first."
+        )
+    _require_writable(state, scope)
+    return Decision(state.tombstones(Key(records.CONTEXT, context)), None)
 
 
 def _require_writable(state: State, scope: str) -> None:

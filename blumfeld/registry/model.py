@@ -21,6 +21,7 @@ COMPATIBILITY_LEVELS: Final = (
     "FULL_TRANSITIVE",
 )
 MODES: Final = ("READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT")
+_VERSION_PROPERTY: Final = "confluent:version"
 
 
 class Reference(NamedTuple):
@@ -78,6 +79,14 @@ class Content(NamedTuple):
         """The `properties` object in the schema's metadata."""
         return json.loads(self.metadata).get("properties", {}) if self.metadata else {}
 
+    @property
+    def inheritable_metadata(self) -> str:
+        """The metadata that the next version inherits, which excludes the property that holds the version number."""
+        if _VERSION_PROPERTY not in self.metadata:
+            return self.metadata
+        properties = {name: value for name, value in self.properties.items() if name != _VERSION_PROPERTY}
+        return _sorted_json(json.loads(self.metadata) | {"properties": properties})
+
     def guid(self) -> str:
         """Compute the GUID, which is an MD5 digest of the text, the references, the metadata and the rule set."""
         parts = [_utf8(self.text)]
@@ -99,11 +108,13 @@ class Version(NamedTuple):
     guid: str
     content: Content
     deleted: bool = False
+    timestamp_ms: int = 0
+    """The timestamp of the version's record in the `_schemas` topic."""
 
     def to_json(self) -> dict[str, Any]:
         """Return the version as the REST API shows it."""
         entry = {"subject": self.subject, "version": self.version, "id": self.id, "guid": self.guid}
-        return entry | self.content.to_json() | ({"deleted": True} if self.deleted else {})
+        return entry | self.content.to_json() | {"ts": self.timestamp_ms, "deleted": self.deleted}
 
 
 _JSON_TYPES: Final = {str: "a string", int: "an integer", bool: "a boolean", list: "an array", dict: "an object"}

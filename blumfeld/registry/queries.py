@@ -6,9 +6,11 @@ They do no I/O, and raise RegistryError, InvalidSchemaError or `analysis.Pending
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from blumfeld.registry.analysis import Canonicalize, Compare, Match, Results, Serialize, Source
+from blumfeld.registry.analysis import Canonicalize, Compare, Match, Render, Results, Source
 from blumfeld.registry.errors import Code, RegistryError
 from blumfeld.registry.model import LATEST, Content, Version
 from blumfeld.registry.references import pin, require_live, resolve
@@ -18,6 +20,9 @@ from blumfeld.schemas.errors import InvalidSchemaError
 if TYPE_CHECKING:
     from blumfeld.registry.state import State
 
+_FORMATS: Final = {"serialized": "PROTOBUF", "resolved": "AVRO"}
+"""The schema type to which each value of the `format` parameter applies."""
+
 
 class Candidate(NamedTuple):
     """A schema submitted by a client, together with its subject and the request's `normalize` parameter."""
@@ -25,6 +30,8 @@ class Candidate(NamedTuple):
     subject: str
     content: Content
     normalize: bool = False
+    has_metadata: bool = False
+    """Whether the request has a `metadata` object, which may be empty."""
 
 
 def subjects(state: State, prefix: str, *, deleted: bool = False) -> list[str]:
@@ -68,6 +75,9 @@ def by_id(state: State, schema_id: int, hint: str) -> Version:
     subjects that have the name in `hint`.
     """
     context, name = split(hint)
+    hinted = [found for found in state.subjects.get(hint, {}).values() if found.id == schema_id]
+    if hinted:
+        return _preferred(hinted)
     found = state.by_id.first((context, schema_id)) or state.retired.get((context, schema_id))
     if found is not None:
         return found
@@ -77,6 +87,10 @@ def by_id(state: State, schema_id: int, hint: str) -> Version:
                 if user.subject == qualify(name, other):
                     return user
     raise RegistryError(Code.SCHEMA_NOT_FOUND, f"Schema {schema_id} not found.")
+
+
+def _preferred(found: Sequence[Version]) -> Version:
+    return max(found, key=lambda match: (not match.deleted, match.version))
 
 
 def users_of_id(state: State, schema_id: int, hint: str, *, deleted: bool) -> list[Version]:
@@ -104,25 +118,26 @@ def by_metadata(state: State, subject: str, properties: Mapping[str, str], *, de
     )
 
 
-def referrers(state: State, target: Version) -> list[Version]:
-    """Return the schema versions that reference the given version, except soft-deleted ones."""
-    return [found for found in state.by_reference.get((target.subject, target.version)) if not found.deleted]
+def referrers(state: State, target: Version, *, deleted: bool) -> list[Version]:
+    """Return the schema versions that reference the given version, including soft-deleted ones if `deleted` is true."""
+    return [found for found in state.by_reference.get((target.subject, target.version)) if deleted or not found.deleted]
 
 
 def formatted(state: State, results: Results, found: Sequence[Version], format_name: str) -> Sequence[Version]:
     """Return schema versions with their texts in the format that the request asks for.
 
-    The format `serialized` converts Protobuf schemas to base64 descriptors. Avro and JSON schemas are never converted,
-    and any other format leaves all texts unchanged.
+    The format `serialized` converts Protobuf schemas to base64 descriptors, and `resolved` inlines the referenced types
+    of Avro schemas. All other texts stay unchanged.
     """
-    if format_name.lower() != "serialized":
+    format_name = format_name.lower()
+    if format_name not in _FORMATS:
         return found
     sources = tuple(
         (index, resolve(state, item.subject, item.content))
         for index, item in enumerate(found)
-        if item.content.schema_type == "PROTOBUF"
+        if item.content.schema_type == _FORMATS[format_name]
     )
-    texts = results.get(Serialize(stored=sources)) if sources else {}
+    texts = results.get(Render(stored=sources, format_name=format_name)) if sources else {}
     return [
         item._replace(content=item.content._replace(text=texts.get(index, item.content.text)))
         for index, item in enumerate(found)
@@ -132,10 +147,10 @@ def formatted(state: State, results: Results, found: Sequence[Version], format_n
 def look_up(state: State, results: Results, candidate: Candidate, *, deleted: bool) -> Version:
     """Return the version under which a schema is registered in a subject."""
     versions(state, candidate.subject, deleted=deleted)
-    found = [match for match in identify(state, results, candidate)[1] if deleted or not match.deleted]
+    found = identify(state, results, candidate, deleted=deleted)[1]
     if not found:
         raise RegistryError(Code.SCHEMA_NOT_FOUND, f"Schema not found in subject '{candidate.subject}'.")
-    return max(found, key=lambda match: (not match.deleted, match.version))
+    return _preferred(found)
 
 
 def is_normalized(state: State, candidate: Candidate) -> bool:
@@ -143,28 +158,77 @@ def is_normalized(state: State, candidate: Candidate) -> bool:
     return candidate.normalize or state.config(candidate.subject).get("normalize") is True
 
 
-def identify(state: State, results: Results, candidate: Candidate) -> tuple[Content, list[Version]]:
+def identify(
+    state: State, results: Results, candidate: Candidate, *, deleted: bool = True
+) -> tuple[Content, list[Version]]:
     """Find the versions under which a submitted schema is already registered in its subject.
 
-    Return the schema's canonical form and those versions, including soft-deleted ones.
+    Return the schema's canonical form, with any inherited metadata, and those versions. Soft-deleted versions are
+    included if `deleted` is true. The closest match wins, so a repeated request finds the version that it created.
     """
     subject = candidate.subject
-    content = pin(state, subject, candidate.content)
-    stored = state.versions(subject, deleted=True)
-    # Only the text can differ between equal schemas.
-    similar = [found for found in stored if found.content._replace(text=content.text) == content]
-    matches = [found for found in similar if found.content.text == content.text]
+    submitted = pin(state, subject, candidate.content)
+    content = submitted._replace(metadata=_metadata(state, candidate))
+    stored = [
+        found
+        for found in state.versions(subject, deleted=deleted)
+        if (found.content.schema_type, found.content.rule_set) == (content.schema_type, content.rule_set)
+    ]
+    groups = [[found for found in stored if found.content.metadata == submitted.metadata]]
+    if not candidate.has_metadata:
+        groups.append([f for f in stored if f.content.metadata and f.content.inheritable_metadata == content.metadata])
+    matches = [found for found in groups[0] if found.content == submitted]
     if any(not found.deleted for found in matches):
-        return content, matches
+        return submitted, matches
     source = resolve(state, subject, content)
-    normalize = is_normalized(state, candidate)
-    text = results.get(Canonicalize(source, normalize=normalize))
-    matches = [found for found in similar if found.content.text in (text, content.text)]
-    if similar and all(found.deleted for found in matches):
-        sources = tuple((found.version, source._replace(text=found.content.text)) for found in similar)
-        numbers = results.get(Match(source._replace(text=text), sources, normalize))
-        matches = [state.subjects[subject][number] for number in numbers]
-    return content._replace(text=text), matches
+    job = Canonicalize(source, normalize=is_normalized(state, candidate))
+    try:
+        text = results.get(job)
+    except InvalidSchemaError:
+        if content.schema_type != "AVRO":
+            raise
+        text = results.get(replace(job, lenient=True))  # `require_valid` rejects it if it is new
+    content, matches = content._replace(text=text), []
+    for group in groups:
+        if all(found.deleted for found in matches):
+            matches = _matches(state, results, job, content, group) + matches
+    return content, matches
+
+
+def _metadata(state: State, candidate: Candidate) -> str:
+    """Return the metadata of a request or, if it has none and is not an import, that of the latest version."""
+    live = state.versions(candidate.subject)
+    if candidate.has_metadata or not live or state.mode(candidate.subject) == "IMPORT":
+        return candidate.content.metadata
+    return live[-1].content.inheritable_metadata
+
+
+def _matches(
+    state: State, results: Results, job: Canonicalize, content: Content, stored: Sequence[Version]
+) -> list[Version]:
+    """Return the versions in `stored` that have the schema `content`, which is the result of `job`."""
+    similar = [found for found in stored if found.content.references == content.references]
+    matches = [found for found in similar if found.content.text in (content.text, job.source.text)]
+    if any(not found.deleted for found in matches):
+        return matches
+    sources = {found.version: job.source._replace(text=found.content.text) for found in similar}
+    if content.schema_type == "AVRO" and not content.references:  # Java's serializer inlines the referenced types
+        for found in stored:
+            if found.content.references:
+                with suppress(InvalidSchemaError):  # a referenced version is missing
+                    sources[found.version] = resolve(state, found.subject, found.content)
+    if not sources:
+        return []
+    numbers = set(results.get(Match(job.source._replace(text=content.text), tuple(sources.items()), job.normalize)))
+    return [found for found in stored if found.version in numbers]
+
+
+def require_valid(state: State, results: Results, candidate: Candidate, content: Content) -> None:
+    """Raise InvalidSchemaError if a new schema is invalid, unless its subject skips validation."""
+    subject = candidate.subject
+    if state.mode(subject) != "IMPORT" and state.config(subject).get("validateNewSchemas") is not False:
+        source = resolve(state, subject, content._replace(text=candidate.content.text))
+        results.get(Canonicalize(source, normalize=is_normalized(state, candidate)))
 
 
 def check_compatibility(state: State, results: Results, candidate: Candidate, number: int | None) -> list[str]:
@@ -180,6 +244,8 @@ def check_compatibility(state: State, results: Results, candidate: Candidate, nu
         content, matches = identify(state, results, candidate)
         if number is None and any(not found.deleted for found in matches):
             return []
+        if not matches:
+            require_valid(state, results, candidate, content)
         require_live(state, subject, content)
         return incompatibilities(state, results, subject, content, earlier)
     except InvalidSchemaError as error:
@@ -194,7 +260,7 @@ def incompatibilities(
     The schema is checked against the subject's earlier versions.
     """
     config = state.config(subject)
-    level = config["compatibilityLevel"]
+    level, policy = config["compatibilityLevel"], config.get("compatibilityPolicy", "STRICT")
     if group := config.get("compatibilityGroup"):
         earlier = [found for found in earlier if found.content.properties.get(group) == content.properties.get(group)]
     if level == "NONE" or not earlier:
@@ -203,7 +269,7 @@ def incompatibilities(
         (found.version, resolve(state, subject, found.content))
         for found in (earlier if level.endswith("_TRANSITIVE") else earlier[-1:])
     ]
-    return results.get(Compare(resolve(state, subject, content), tuple(stored), level))
+    return results.get(Compare(resolve(state, subject, content), tuple(stored), level, policy))
 
 
 def own_config(state: State, scope: str) -> dict[str, Any]:

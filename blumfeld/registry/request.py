@@ -92,7 +92,8 @@ class ApiRequest:
         number = LATEST if text.lower() == "latest" else _integer(text)
         if number is None or not (number == LATEST or 0 < number <= MAX_INT):
             raise RegistryError(
-                Code.INVALID_VERSION, f"The version {text[:50]!r} is invalid. Use 1 to {MAX_INT}, or latest."
+                Code.INVALID_VERSION,
+                f"The version {text[:50]!r} is not a valid version id. Use 1 to {MAX_INT}, or latest.",
             )
         return number
 
@@ -118,13 +119,15 @@ class ApiRequest:
         """
         value: str = (self.field(name, str, code) or "").upper()
         if value not in allowed:
-            raise RegistryError(code, f"The {name} {value[:50]!r} is invalid. Use one of {', '.join(allowed)}.")
+            label = "compatibility level" if name == "compatibility" else name  # clients match on this phrase
+            raise RegistryError(code, f"Invalid {label} {value[:50]!r}. Use one of {', '.join(allowed)}.")
         return value
 
     def candidate(self, state: State) -> Candidate:
         """Return the schema that the request body submits."""
         try:
-            return Candidate(self.target(state), Content.from_json(self.body), self.flag("normalize"))
+            content, has_metadata = Content.from_json(self.body), self.body.get("metadata") is not None
+            return Candidate(self.target(state), content, self.flag("normalize"), has_metadata)
         except ValueError as error:
             raise RegistryError(Code.INVALID_SCHEMA, f"Invalid schema: {error}.") from None
 

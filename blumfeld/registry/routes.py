@@ -10,11 +10,13 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from blumfeld import __version__
 from blumfeld.registry import decisions, queries
 from blumfeld.registry.decisions import Decision
 from blumfeld.registry.errors import Code, RegistryError
 from blumfeld.registry.model import COMPATIBILITY_LEVELS, MODES, Version
-from blumfeld.registry.subjects import context_of
+from blumfeld.registry.policies import POLICIES
+from blumfeld.registry.subjects import context_of, qualify
 from blumfeld.schemas.parsing import SCHEMA_TYPES
 
 if TYPE_CHECKING:
@@ -29,6 +31,7 @@ _CONFIG_FIELDS: Final = {
     "normalize": bool,
     "compatibilityGroup": str,
     "validateFields": bool,
+    "validateNewSchemas": bool,
     "validateRules": bool,
     "defaultMetadata": dict,
     "overrideMetadata": dict,
@@ -44,7 +47,16 @@ class SchemaText(str):
 
 
 def _formatted(request: ApiRequest, state: State, results: Results, version: Version) -> Version:
-    return queries.formatted(state, results, [version], request.text("format"))[0]
+    found = queries.formatted(state, results, [version], request.text("format"))[0]
+    if request.text("referenceFormat").lower() != "qualified":
+        return found
+    context = context_of(found.subject)
+    references = tuple(item._replace(subject=qualify(item.subject, context)) for item in found.content.references)
+    return found._replace(content=found.content._replace(references=references))
+
+
+def _entry(found: Version, *omitted: str) -> dict[str, Any]:
+    return {name: value for name, value in found.to_json().items() if name not in omitted}
 
 
 # --- Schemas ---
@@ -60,7 +72,8 @@ def _list_schemas(request: ApiRequest, state: State, results: Results) -> Any:
 def _schema_by_id(request: ApiRequest, state: State, results: Results) -> Any:
     found = _formatted(request, state, results, queries.by_id(state, request.schema_id, request.subject_hint))
     max_id = {"maxId": state.highest_ids[context_of(found.subject)]} if request.flag("fetchMaxId") else {}
-    return {"guid": found.guid, **found.content.to_json(), **max_id}
+    unlisted = () if found.subject in state.subjects else ("subject", "version")
+    return _entry(found, "id", *unlisted) | max_id
 
 
 def _text_by_id(request: ApiRequest, state: State, results: Results) -> Any:
@@ -69,7 +82,13 @@ def _text_by_id(request: ApiRequest, state: State, results: Results) -> Any:
 
 def _schema_by_guid(request: ApiRequest, state: State, results: Results) -> Any:
     found = _formatted(request, state, results, queries.by_guid(state, request.path["guid"]))
-    return {"guid": found.guid, **found.content.to_json()}
+    return _entry(found, "id", "subject", "version", "deleted")  # a GUID belongs to no context
+
+
+def _ids_of_guid(request: ApiRequest, state: State, results: Results) -> Any:
+    guid = queries.by_guid(state, request.path["guid"]).guid
+    ids = sorted({(context_of(found.subject), found.id) for found in state.by_guid.get(guid)})
+    return [{"context": context, "id": schema_id} for context, schema_id in ids]
 
 
 def _users_of_id(request: ApiRequest, state: State) -> list[Version]:
@@ -110,7 +129,9 @@ def _version_text(request: ApiRequest, state: State, results: Results) -> Any:
 
 def _referenced_by(request: ApiRequest, state: State, results: Results) -> Any:
     target = queries.version(state, request.target(state), request.version, deleted=True)
-    return request.page(sorted({found.id for found in queries.referrers(state, target)}))
+    return request.page(
+        sorted({found.id for found in queries.referrers(state, target, deleted=request.flag("deleted"))})
+    )
 
 
 def _version_by_metadata(request: ApiRequest, state: State, results: Results) -> Any:
@@ -128,8 +149,7 @@ def _register(request: ApiRequest, state: State, results: Results) -> Decision[A
     # Clients send 0 or -1 for an ID or version that is not set.
     schema_id, number = (max(request.field(name, int) or 0, 0) or None for name in ("id", "version"))
     decision = decisions.register(state, results, request.candidate(state), schema_id, number)
-    entry = _formatted(request, state, results, decision.result).to_json()
-    del entry["subject"]
+    entry = _entry(_formatted(request, state, results, decision.result), "subject", "ts", "deleted")
     return Decision(decision.records, entry)
 
 
@@ -160,6 +180,8 @@ def _update_config(request: ApiRequest, state: State, results: Results) -> Decis
     given = {name: request.field(name, expected) for name, expected in _CONFIG_FIELDS.items()}
     if request.body.get("compatibility") is not None:
         given["compatibility"] = request.choice("compatibility", COMPATIBILITY_LEVELS, Code.INVALID_COMPATIBILITY_LEVEL)
+    if request.body.get("compatibilityPolicy") is not None:
+        given["compatibilityPolicy"] = request.choice("compatibilityPolicy", POLICIES, Code.INVALID_COMPATIBILITY_LEVEL)
     given = {name: value for name, value in given.items() if value is not None}
     changes = {"compatibilityLevel" if name == "compatibility" else name: value for name, value in given.items()}
     return Decision(decisions.update_config(state, request.subject, changes).records, given)
@@ -181,12 +203,21 @@ def _set_mode(request: ApiRequest, state: State, results: Results) -> Decision[A
 
 
 def _delete_mode(request: ApiRequest, state: State, results: Results) -> Decision[Any]:
-    decision = decisions.delete_mode(state, request.subject)
+    decision = decisions.delete_mode(state, request.subject, recursive=request.flag("recursive"))
     return Decision(decision.records, {"mode": decision.result})
 
 
 def _list_contexts(request: ApiRequest, state: State, results: Results) -> Any:
-    return request.page(queries.contexts(state))
+    return request.page([name for name in queries.contexts(state) if name.startswith(request.text("contextPrefix"))])
+
+
+def _delete_context(request: ApiRequest, state: State, results: Results) -> Decision[Any]:
+    return decisions.delete_context(state, "." + request.path["context"].strip(":").removeprefix("."))
+
+
+def _cluster_ids(request: ApiRequest, state: State, results: Results) -> Any:
+    clusters = {"kafka-cluster": state.cluster_id, "schema-registry-cluster": "schema-registry"}
+    return {"scope": {"path": [], "clusters": clusters}}
 
 
 class Route(NamedTuple):
@@ -209,6 +240,7 @@ ROUTES: Final = (
     Route("GET", "schemas/ids/{id}/subjects", "read", _subjects_of_id),
     Route("GET", "schemas/ids/{id}/versions", "read", _versions_of_id),
     Route("GET", "schemas/guids/{guid}", "cached", _schema_by_guid),
+    Route("GET", "schemas/guids/{guid}/ids", "read", _ids_of_guid),
     Route("GET", "schemas/types", "constant", lambda *_: SCHEMA_TYPES),
     Route("GET", "schemas", "read", _list_schemas),
     Route("GET", "subjects", "read", _list_subjects),
@@ -236,6 +268,9 @@ ROUTES: Final = (
     Route("PUT", "mode/{subject}", "write", _set_mode),
     Route("DELETE", "mode/{subject}", "write", _delete_mode),
     Route("GET", "contexts", "read", _list_contexts),
+    Route("DELETE", "contexts/{context}", "write", _delete_context),
+    Route("GET", "v1/metadata/id", "read", _cluster_ids),
+    Route("GET", "v1/metadata/version", "constant", lambda *_: {"version": __version__, "commitId": "unknown"}),
     # Serializers ask for each topic's associations before they fall back to the topic name strategy.
     Route("GET", "associations/resources/{namespace}/{resource}", "constant", lambda *_: []),
     Route("GET", "", "constant", lambda *_: {}),

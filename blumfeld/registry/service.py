@@ -19,7 +19,7 @@ from weakref import WeakValueDictionary
 from blumfeld.client.errors import ClientError, NodeConnectionError
 from blumfeld.concurrency.executor import ThreadPool
 from blumfeld.protocol.errors import ProtocolError
-from blumfeld.registry.analysis import Job, Parser, Pending, Results
+from blumfeld.registry.analysis import Digests, Job, Parser, Pending, Results
 from blumfeld.registry.errors import Code, RegistryError
 from blumfeld.schemas.errors import InvalidSchemaError
 
@@ -60,7 +60,7 @@ class Registry:
         self._store = store
         self._small_jobs = ThreadPool(env.threads, "schemas", 2)
         self._large_jobs = ThreadPool(env.threads, "large-schemas")
-        self._digests: dict[bytes, bytes | None] = {}
+        self._digests: dict[bytes, Digests | None] = {}
         self._append_lock = asyncio.Lock()
         self._subject_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 

@@ -57,6 +57,8 @@ class State:
 
     def __init__(self, default_level: str = "BACKWARD", highest_ids: Mapping[str, int] | None = None) -> None:
         self.default_level = default_level
+        self.cluster_id = ""
+        """The ID of the Kafka cluster from which the records were read."""
         self.highest_ids = dict(highest_ids or {})
         self.subjects: dict[str, dict[int, Version]] = {}
         self.configs: dict[str, dict[str, Any]] = {}
@@ -127,7 +129,7 @@ class State:
         """
         return [Record(data, None) for data in self._key_bytes.get(key, ())]
 
-    def apply(self, record: Record) -> None:
+    def apply(self, record: Record, timestamp_ms: int = 0) -> None:
         """Update the state with one record of the `_schemas` topic.
 
         Records with an unknown key type are ignored. A malformed record raises ValueError and changes nothing.
@@ -137,20 +139,20 @@ class State:
         if value is None:
             self._delete(key)
         else:
-            self._put(key, value)
+            self._put(key, value, timestamp_ms)
         spellings = tuple(data for data in self._key_bytes.pop(key, ()) if data != record.key)
         if value is not None:
             spellings += (record.key,)
         if spellings:
             self._key_bytes[key] = spellings
 
-    def _put(self, key: Key, value: dict[str, Any]) -> None:
+    def _put(self, key: Key, value: dict[str, Any], timestamp_ms: int) -> None:
         subject = key.subject
         match key.keytype:
             case records.SCHEMA:
-                self._add(_decode_version(key, value))
+                self._add(_decode_version(key, value, timestamp_ms))
             case records.CONFIG:
-                for name in ("compatibilityLevel", "compatibilityGroup", "alias"):
+                for name in ("compatibilityLevel", "compatibilityGroup", "compatibilityPolicy", "alias"):
                     field_of(value, name, str)
                 self.configs[subject] = {k: v for k, v in value.items() if v is not None and k not in _NOT_CONFIGS}
             case records.MODE:
@@ -226,10 +228,10 @@ _NOT_CONFIGS = ("subject", "offset", "ts")
 """The fields of a CONFIG record's value that are bookkeeping data rather than settings."""
 
 
-def _decode_version(key: Key, value: Mapping[str, Any]) -> Version:
+def _decode_version(key: Key, value: Mapping[str, Any], timestamp_ms: int) -> Version:
     schema_id = field_of(value, "id", int)
     if schema_id is None or not key.subject or key.version < 1:
         raise ValueError("a schema needs a subject, a version and an ID")
     content = Content.from_json(value)
     guid = field_of(value, "guid", str) or content.guid()
-    return Version(key.subject, key.version, schema_id, guid, content, bool(value.get("deleted")))
+    return Version(key.subject, key.version, schema_id, guid, content, bool(value.get("deleted")), timestamp_ms)

@@ -240,6 +240,7 @@ class Store:
         Requests see the previous state until the new one is complete.
         """
         state = State(self.state.default_level, self.state.highest_ids)
+        state.cluster_id = (await self._cluster.metadata([])).cluster_id or ""
         position = await self._list_offset(leader, EARLIEST)
         while position < end:
             consumed, position = await self._fetch(leader, position)
@@ -278,7 +279,7 @@ class Store:
             if write is not None and write.header in record.headers:
                 write.offset = record.offset
             try:
-                state.apply(Record(record.key or b"", record.value))
+                state.apply(Record(record.key or b"", record.value), record.timestamp)
             except ValueError as error:
                 _log.warning("Skipping the malformed record at offset %d of %s: %s", record.offset, self.topic, error)
 

@@ -130,7 +130,8 @@ class RegistryClient:
         """Return the schema with an ID or a GUID. `subject` selects the schema context in which to look up an ID."""
         if isinstance(schema_id, str):
             return self._schema(self.request("GET", "schemas", "guids", schema_id))._replace(guid=schema_id)
-        return self._schema(self.request("GET", "schemas", "ids", schema_id, subject=subject))._replace(id=schema_id)
+        found = self._schema(self.request("GET", "schemas", "ids", schema_id, subject=subject))
+        return found._replace(id=schema_id, subject="", version=0)  # the response names any one subject with this ID
 
     def register(
         self, subject: str, text: str, schema_type: str = "AVRO", references: Sequence[Mapping[str, Any]] = ()

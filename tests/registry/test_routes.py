@@ -10,6 +10,7 @@ from uuid import UUID
 
 import pytest
 
+from blumfeld import __version__
 from blumfeld.schemas.limits import MAX_REFERENCE_DEPTH
 from tests.registry.api import Api, avro
 
@@ -30,13 +31,18 @@ async def test_a_schema_has_one_id_in_all_spellings_and_subjects(api: Api) -> No
     assert await api.register("a", '"string"') == await api.register("dir%2Fb%252F", ' "string" ') == (1, 1)
     assert await api.register("c", avro("x")) == (2, 1)
     assert await api.ok("GET /subjects/") == ["a", "c", "dir/b%2F"]
-    assert await api.ok("GET /schemas/ids/1?subject=unrelated") == await api.ok(f"GET /schemas/guids/{guid}") == body
+    timestamp_ms = (await api.records())[0].timestamp
+    assert await api.ok(f"GET /schemas/guids/{guid}") == body | {"ts": timestamp_ms}
+    assert await api.ok(f"GET /schemas/guids/{guid}/ids") == [{"context": ".", "id": 1}]
+    stored = {"subject": "a", "version": 1, "ts": timestamp_ms, "deleted": False}
+    assert await api.ok("GET /schemas/ids/1?subject=unrelated") == body | stored
+    assert (await api.ok("GET /schemas/ids/1?subject=dir/b%252F"))["subject"] == "dir/b%2F"
     assert (await api.ok("GET /schemas/ids/1?fetchMaxId=True"))["maxId"] == 2
     assert await api.ok("GET /schemas/ids/1/subjects") == ["a", "dir/b%2F"]
     assert await api.ok("GET /schemas/ids/2/versions") == [{"subject": "c", "version": 1}]
     for request in ("GET /subjects/a/versions/1", "GET /subjects/a/versions/latest", "GET /subjects/a/versions/-1"):
-        assert await api.ok(request) == {"subject": "a", **entry}
-    assert await api.ok("POST /subjects/a", schema='{"type":"string"}') == {"subject": "a", **entry}
+        assert await api.ok(request) == entry | stored
+    assert await api.ok("POST /subjects/a", schema='{"type":"string"}') == entry | stored
     assert await api.ok("GET /schemas/ids/1/schema") == await api.ok("GET /subjects/a/versions/1/schema") == "string"
 
 
@@ -179,7 +185,7 @@ async def test_protobuf_is_stored_as_text_and_serialized_on_every_route(api: Api
     assert (await api.ok("GET /schemas?format=serialized"))[0]["schema"] == descriptor
     assert (await api.http.get("/schemas/ids/1/schema?format=serialized")).text == descriptor
     found = await api.ok("POST /subjects/a?format=serialized", schema=descriptor, schemaType="PROTOBUF")
-    assert found == {"subject": "a", **entry}
+    assert found == {"subject": "a", "ts": (await api.records())[0].timestamp, "deleted": False, **entry}
 
 
 async def test_references_are_pinned_and_protect_their_target(api: Api) -> None:
@@ -284,3 +290,112 @@ async def test_contexts_count_their_own_ids(api: Api) -> None:
     await api.ok("PUT /contexts/.test/config", compatibility="NONE")
     assert await api.register(":.test:A", '"long"') == (3, 2)
     assert await api.error("POST /subjects/a/versions", schema='"string"') == 40901
+
+
+async def test_context_and_mode_parameters(api: Api) -> None:
+    await api.register(":.test:A", avro(name="A"))
+    await api.register(":.test:B", **referring("B", "A"))
+    assert await api.ok("GET /contexts?contextPrefix=.t") == [".test"]
+    qualified = await api.ok("GET /subjects/:.test:B/versions/1?referenceFormat=qualified")
+    assert qualified["references"][0]["subject"] == ":.test:A"
+    for scope in (":.test:", ":.test:A", "other"):
+        await api.ok(f"PUT /mode/{scope}", mode="READONLY")
+    assert await api.ok("DELETE /mode/:.test:?recursive=true") == await api.ok("GET /mode/other")
+    assert await api.error("GET /mode/:.test:A") == 40409
+    assert await api.error("DELETE /contexts/.test") == 42211
+    assert await api.error("DELETE /contexts/:.:") == 42205
+    for subject in "BA":
+        await api.purge(f":.test:{subject}")
+    await api.ok("DELETE /contexts/.test")
+    assert await api.ok("GET /contexts") == ["."]
+    assert await api.register(":.test:A", '"int"') == (3, 1)
+
+
+async def test_server_metadata(api: Api) -> None:
+    clusters = (await api.ok("GET /v1/metadata/id"))["scope"]["clusters"]
+    assert clusters["kafka-cluster"] == (await api.client.metadata([])).cluster_id
+    assert (await api.ok("GET /v1/metadata/version"))["version"] == __version__
+
+
+async def test_errors_contain_the_phrases_that_clients_match(api: Api) -> None:
+    await api.register("a", '"int"')
+    rejected = await api.http.post("/subjects/a/versions", json={"schema": '"string"'})
+    assert "Schema being registered is incompatible with an earlier schema" in rejected.text
+    assert "is not a valid version id" in (await api.http.get("/subjects/a/versions/x")).text
+    assert "Invalid compatibility level" in (await api.http.put("/config", json={"compatibility": "x"})).text
+
+
+async def test_a_soft_deleted_referrer_prevents_a_permanent_delete(api: Api) -> None:
+    await api.register("A", avro(name="A"))
+    await api.register("B", **referring("B", "A"))
+    for subject in "BA":
+        await api.ok(f"DELETE /subjects/{subject}/versions/1")
+    assert await api.ok("GET /subjects/A/versions/1/referencedby") == []
+    assert await api.ok("GET /subjects/A/versions/1/referencedby?deleted=true") == [2]
+    for path in ("A", "A/versions/1"):
+        assert await api.error(f"DELETE /subjects/{path}?permanent=true") == 42206
+    for subject in "BA":
+        await api.ok(f"DELETE /subjects/{subject}?permanent=true")
+
+
+async def test_avro_is_found_with_inlined_references_and_reordered_properties(api: Api) -> None:
+    await api.register("A", avro("x", name="A"))
+    assert await api.register("B", **referring("B", "A")) == (2, 1)
+    inlined = {"type": "record", "name": "B", "fields": [{"name": "next", "type": json.loads(avro("x", name="A"))}]}
+    assert json.loads((await api.ok("GET /subjects/B/versions/1?format=resolved"))["schema"]) == inlined
+    assert (await api.ok("POST /subjects/B", schema=json.dumps(inlined)))["id"] == 2
+    assert await api.register("B", json.dumps(inlined)) == (2, 1)
+    assert await api.error("POST /subjects/B", schema=json.dumps(inlined | {"doc": "new"})) == 40403
+    await api.register("c", '{"type": "long", "connect.version": 1, "logicalType": "timestamp-millis"}')
+    reordered = '{"type": "long", "logicalType": "timestamp-millis", "connect.version": 1}'
+    assert (await api.ok("POST /subjects/c", schema=reordered))["id"] == 3
+
+
+async def test_avro_files_that_java_accepts_are_registered(api: Api) -> None:
+    fields = [{"name": "kg", "type": "float", "default": "2"}, {"name": "a", "type": "Leaf"}]
+    fields.append({"name": "b", "type": json.loads(avro(name="Leaf"))})
+    text = "// generated\n" + json.dumps({"type": "record", "name": "Tree", "fields": fields})
+    assert await api.register("a", text) == await api.register("a", text) == (1, 1)
+
+
+@pytest.mark.parametrize("invalid", [avro(n="0"), avro(n=0, name="my-host.Order")])
+async def test_only_new_schemas_are_validated(api: Api, invalid: str) -> None:
+    assert await api.error("POST /subjects/a/versions", schema=invalid) == 42201
+    assert not (await api.ok("POST /compatibility/subjects/a/versions", schema=invalid))["is_compatible"]
+    await api.ok("PUT /mode/a", mode="IMPORT")
+    assert await api.register("a", invalid, id=70, version=1) == (70, 1)
+    await api.ok("PUT /mode/a", mode="READWRITE")
+    assert await api.register("a", invalid) == (70, 1)
+    assert (await api.ok("POST /subjects/a", schema=invalid))["id"] == 70
+    assert await api.ok("GET /schemas/ids/70?format=resolved") == await api.ok("GET /schemas/ids/70")
+    assert await api.error("POST /subjects/a/versions", schema=avro("required", n=0)) == 40901
+    assert await api.register("a", avro(n=0, m=0)) == (71, 2)
+    await api.ok("PUT /config/b", validateNewSchemas=False)
+    assert await api.register("b", invalid) == (70, 1)
+
+
+async def test_the_lenient_policy_ignores_undeclared_json_properties(api: Api) -> None:
+    def body(is_open: bool = True, **types: str) -> dict[str, str]:
+        properties = {name: {"type": kind} for name, kind in types.items()}
+        schema = {"type": "object", "properties": properties, "additionalProperties": is_open}
+        return {"schema": json.dumps(schema), "schemaType": "JSON"}
+
+    await api.register("a", **body(x="string"))
+    assert await api.error("POST /subjects/a/versions", **body(x="string", y="string")) == 40901
+    assert await api.error("PUT /config/a", compatibilityPolicy="LOOSE") == 42203
+    await api.ok("PUT /config/a", compatibilityPolicy="LENIENT")
+    many = {f"p{i}": "string" for i in range(60)}
+    for changed in (body(x="integer", y="string"), body(**many, x="integer")):
+        assert await api.error("POST /subjects/a/versions", **changed) == 40901
+    assert await api.register("a", **body(x="string", y="string")) == (2, 2)
+    assert await api.register("a", **body(False, y="string")) == (3, 3)
+
+
+async def test_a_request_without_metadata_inherits_it(api: Api) -> None:
+    await api.ok("PUT /config/a", compatibilityGroup="major")
+    await api.register("a", '"int"', metadata={"properties": {"major": "1", "confluent:version": "1"}})
+    assert (await api.ok("POST /subjects/a", schema='"int"'))["version"] == 1
+    assert await api.register("a", '"int"') == (1, 1)
+    assert await api.error("POST /subjects/a/versions", schema='"string"') == 40901
+    assert (await api.ok("POST /subjects/a/versions", schema='"long"'))["metadata"] == {"properties": {"major": "1"}}
+    assert "metadata" not in await api.ok("POST /subjects/a/versions", schema='"string"', metadata={})
