@@ -93,7 +93,7 @@ class ApiRequest:
         if number is None or not (number == LATEST or 0 < number <= MAX_INT):
             raise RegistryError(
                 Code.INVALID_VERSION,
-                f"The version {text[:50]!r} is not a valid version id. Use 1 to {MAX_INT}, or latest.",
+                f"The specified version {text[:50]!r} is not a valid version id. Use 1 to {MAX_INT}, or latest.",
             )
         return number
 

@@ -321,7 +321,7 @@ async def test_errors_contain_the_phrases_that_clients_match(api: Api) -> None:
     await api.register("a", '"int"')
     rejected = await api.http.post("/subjects/a/versions", json={"schema": '"string"'})
     assert "Schema being registered is incompatible with an earlier schema" in rejected.text
-    assert "is not a valid version id" in (await api.http.get("/subjects/a/versions/x")).text
+    assert "The specified version 'x' is not a valid version id" in (await api.http.get("/subjects/a/versions/x")).text
     assert "Invalid compatibility level" in (await api.http.put("/config", json={"compatibility": "x"})).text
 
 
