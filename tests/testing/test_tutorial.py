@@ -20,7 +20,7 @@ PROJECTS = sorted(path.parent for path in ROOT.glob("examples/*/README.md"))
 PAGES = [
     ROOT / "README.md",
     ROOT / "docs" / "tutorial.md",
-    *(project / "README.md" for project in PROJECTS if project.name != "chaos"),  # pytest_support/test_chaos.py runs it
+    *(project / "README.md" for project in PROJECTS if project.name != "chaos"),  # test_chaos_examples.py runs it
 ]
 
 REPEATABLE = ("blumfeld brokers", "blumfeld consume", "blumfeld describe", "blumfeld groups", "grep")

@@ -6,7 +6,7 @@ from confluent_kafka import Consumer
 def run(bootstrap_servers, group, levels, stop):
     """Store the latest level of each product in the dictionary `levels` until `stop` is set."""
     settings = {"group.id": group, "auto.offset.reset": "earliest", "enable.auto.commit": False}
-    consumer = Consumer({"bootstrap.servers": bootstrap_servers, **settings})
+    consumer = Consumer({"bootstrap.servers": bootstrap_servers, "client.id": "stock", **settings})
     consumer.subscribe(["stock"])
     try:
         while not stop.is_set():

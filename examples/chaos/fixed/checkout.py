@@ -1,12 +1,15 @@
 """Publish orders. The producer is idempotent, so the broker discards a retry of a record that it already has."""
 
-from confluent_kafka import Producer
+from confluent_kafka import KafkaException, Producer
 
 
 def place_orders(bootstrap_servers, orders):
     """Write each order to the `orders` topic."""
-    producer = Producer({"bootstrap.servers": bootstrap_servers, "enable.idempotence": True})
+    settings = {"client.id": "checkout", "enable.idempotence": True}
+    producer = Producer({"bootstrap.servers": bootstrap_servers, **settings})
+    results = []
     for order in orders:
-        producer.produce("orders", order)
-    if producer.flush(60):
-        raise TimeoutError("some orders were not delivered within 60 s")
+        producer.produce("orders", order, on_delivery=lambda error, _: results.append(error))
+    producer.flush()
+    for error in filter(None, results):
+        raise KafkaException(error)

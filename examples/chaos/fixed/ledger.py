@@ -9,7 +9,7 @@ from confluent_kafka import Consumer, KafkaException
 def run(bootstrap_servers, group, entries, stop):
     """Append each payment to the list `entries` until `stop` is set."""
     settings = {"group.id": group, "auto.offset.reset": "earliest", "enable.auto.commit": False}
-    consumer = Consumer({"bootstrap.servers": bootstrap_servers, **settings})
+    consumer = Consumer({"bootstrap.servers": bootstrap_servers, "client.id": "ledger", **settings})
     consumer.subscribe(["payments"])
     try:
         while not stop.is_set():

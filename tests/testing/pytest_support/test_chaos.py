@@ -13,12 +13,7 @@ import pytest
 
 from blumfeld.testing.pytest_support.chaos import separate_paths
 
-EXAMPLES = Path(__file__).parents[3] / "examples" / "chaos"
 PYTEST = [sys.executable, "-m", "pytest", "-p", "no:hypothesispytest", "-p", "no:cacheprovider", "-p", "no:asyncio"]
-BUGGY_TESTS = {
-    f"test_{name}[buggy]"
-    for name in ("each_order_is_placed_once", "payments_add_up", "the_latest_stock_level_is_stored")
-}
 SUITE = """
     import pytest
     from confluent_kafka import Producer
@@ -59,12 +54,6 @@ def run(directory: Path, *arguments: str) -> str:
         [*PYTEST, *arguments], cwd=directory, env=environment, capture_output=True, text=True, timeout=200
     )
     return done.stdout + done.stderr
-
-
-def failed_examples(*arguments: str) -> set[str]:
-    output = run(EXAMPLES, "-rA", *arguments)
-    assert re.search(r"^(?:PASSED|FAILED) ", output, re.MULTILINE), output
-    return set(re.findall(r"^(?:FAILED|ERROR) test_services.py::(\S+)", output, re.MULTILINE))
 
 
 @pytest.mark.parametrize(
@@ -111,32 +100,3 @@ def test_a_failure_shows_the_faults_and_the_seed(tmp_path: Path, workers: str) -
 )
 def test_invalid_options_are_usage_errors(tmp_path: Path, arguments: list[str], message: str) -> None:
     assert message in run(tmp_path, *arguments)
-
-
-@pytest.mark.slow
-def test_the_buggy_services_pass_without_chaos() -> None:
-    assert failed_examples("-k", "buggy") == set()
-
-
-@pytest.mark.slow
-def test_two_seeds_fail_the_buggy_services_and_not_the_fixed_ones() -> None:
-    first = failed_examples("--kafka-chaos=1", "-k", "not payments")
-    assert first | failed_examples("--kafka-chaos=2", "-k", "payments") == BUGGY_TESTS
-
-
-@pytest.mark.full
-def test_buggy_services_fail_within_five_seeds() -> None:
-    assert {
-        test for seed in range(5) for test in failed_examples(f"--kafka-chaos={seed}", "-k", "buggy")
-    } == BUGGY_TESTS
-
-
-@pytest.mark.full
-def test_fixed_services_pass_without_chaos() -> None:
-    assert failed_examples("-k", "fixed") == set()
-
-
-@pytest.mark.full
-@pytest.mark.parametrize("seed", range(50))
-def test_fixed_services_pass_fifty_seeds(seed: int) -> None:
-    assert failed_examples(f"--kafka-chaos={seed}", "-k", "fixed") == set()
