@@ -14,6 +14,7 @@ from typing import Any, Final
 from blumfeld.client import exact_json, record_json
 from blumfeld.client.producing import Message
 from blumfeld.client.record_json import InvalidRecordJson
+from blumfeld.client.union_values import without_branch_names
 from blumfeld.launch.text_files import read_text_file
 from blumfeld.schemas.registry_client import RegistryClient, RegistryError
 from blumfeld.schemas.serde import Encoder, Serde, guess_schema_type
@@ -80,6 +81,11 @@ class RecordEncoder:
                 ) from None
             raise
 
+    def skips(self, line: bytes) -> bool:
+        """Return whether an input line is blank and is not a value of the schema, as an empty string can be."""
+        encoder = self.encoders.get("value")
+        return encoder is not None and not line.strip() and not encoder.accepts(line.decode())
+
     def encode(self, message: Message) -> Message:
         """Encode a message whose key and value are JSON text. Raises `InvalidRecordJson`."""
         for part, encoder in self.encoders.items():
@@ -121,9 +127,9 @@ class RecordEncoder:
             raise ValueError(f"the registry has no schema {schema_id}")
         original = self._serde.decode(data, part, message.headers, as_json=True)
         is_same_schema = original is not None and schema_id in (original.schema.id, original.schema.guid)
-        if original is not None and is_same_schema and exact_json.dumps(original.value) == exact_json.dumps(value):
-            return message  # the original bytes also keep unknown Protobuf fields and the choice of union branches
-        if value is None:
+        if original is not None and is_same_schema and _is_unedited(value, original.value):
+            return message  # the original bytes also keep unknown Protobuf fields
+        if value is None and (data is not None or not Encoder(loaded).accepts(None)):
             return replace(message, **{part: None})  # type: ignore[arg-type]
         encoder = Encoder(loaded, str(fields.get(f"{part}_message") or ""))
         return self._with_value(message, part, encoder, value)
@@ -137,6 +143,12 @@ class RecordEncoder:
             data = encoder.encode(value)
         changes: dict[str, Any] = {part: data, "headers": tuple(headers)}
         return replace(message, **changes)
+
+
+def _is_unedited(value: Any, original: Any) -> bool:
+    """Return whether a value is the JSON form of its original bytes. Exports of release 0.2 name no union branches."""
+    text = exact_json.dumps(value)
+    return text == exact_json.dumps(original) or text == exact_json.dumps(without_branch_names(original))
 
 
 def _without_schemas(fields: dict[str, Any], encoded_parts: Container[str]) -> dict[str, Any]:

@@ -10,7 +10,7 @@ import json
 from collections.abc import Callable
 from decimal import Decimal, InvalidOperation
 from hashlib import sha256
-from typing import Any
+from typing import Any, Final
 
 
 class LongNumber(Decimal):
@@ -39,8 +39,13 @@ def to_decimal(number: float | Decimal) -> Decimal:
     return Decimal(float.__repr__(number) if isinstance(number, float) else number)
 
 
+_DECODER: Final = json.JSONDecoder(parse_float=read_number)
+
+
 def loads(text: str | bytes, **options: Any) -> Any:
     """Parse JSON like `json.loads`, but keep every digit. Raises ValueError or RecursionError."""
+    if isinstance(text, str) and not options:
+        return _DECODER.decode(text)  # creating a decoder takes longer than parsing a small record
     return json.loads(text, parse_float=read_number, **options)
 
 

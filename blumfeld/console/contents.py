@@ -11,7 +11,11 @@ import codecs
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from decimal import Decimal
 from typing import Any, Final, NamedTuple
+
+from blumfeld.client import exact_json
+from blumfeld.client.union_values import NamedBranch
 
 VIEWS: Final = {"": "auto-detect", "text": "text", "json": "JSON", "hex": "hex"}
 """The values of the `as` query parameter and their labels."""
@@ -181,13 +185,20 @@ class Pairs(list[tuple[str, Any]]):
     __slots__ = ()
 
 
+class _BranchPairs(Pairs):
+    """The pair of a `NamedBranch`."""
+
+    __slots__ = ()
+
+
 def to_json_value(value: Any) -> Any:
     """Convert a decoded value to JSON-compatible types.
 
     Bytes become text if they are valid UTF-8, and a hex string otherwise.
     """
     if isinstance(value, Mapping):
-        return Pairs((str(key), to_json_value(item)) for key, item in value.items())
+        kind = _BranchPairs if isinstance(value, NamedBranch) else Pairs
+        return kind((str(key), to_json_value(item)) for key, item in value.items())
     if isinstance(value, list | tuple | set):
         return [to_json_value(item) for item in value]
     if isinstance(value, bytes | bytearray | memoryview):
@@ -196,7 +207,19 @@ def to_json_value(value: Any) -> Any:
             return data.decode()
         except UnicodeDecodeError:
             return data.hex()
+    if isinstance(value, Decimal):
+        return Number(value) if isinstance(value, exact_json.LongNumber) else f"{value:f}"
     return value if value is None or isinstance(value, str | bool | int | float) else str(value)
+
+
+def to_searchable(value: Any) -> Any:
+    """Convert the result of `to_json_value` to the dicts and numbers that a filter examines."""
+    if isinstance(value, Pairs):
+        kind = NamedBranch if isinstance(value, _BranchPairs) else dict
+        return kind((name, to_searchable(item)) for name, item in value)
+    if isinstance(value, list):
+        return list(map(to_searchable, value))
+    return exact_json.loads(value) if isinstance(value, Number) else value
 
 
 def to_json_text(value: Any) -> str:

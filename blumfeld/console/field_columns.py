@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Iterable
 from typing import Final
 
+from blumfeld.client import exact_json
 from blumfeld.client.consumer.filters import Content, Field
 
 MAX_COLUMNS: Final = 8
@@ -33,7 +33,7 @@ def cells(fields: Iterable[Field], content: Content) -> list[str | None]:
 def _cell(field: Field, content: Content) -> str | None:
     try:
         values = field.values(content)[:MAX_CELL_CHARS]
-        text = ", ".join(value if isinstance(value, str) else json.dumps(value, ensure_ascii=False) for value in values)
+        text = ", ".join(v if isinstance(v, str) else exact_json.dumps(v, ensure_ascii=False) for v in values)
     except RecursionError:
         return "…"
     if not values:

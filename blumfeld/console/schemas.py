@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, cast
 
 from blumfeld.console.contents import MAX_JSON_BYTES, DecodeResult, to_json_value
 from blumfeld.env.threads import run_in_daemon_thread
@@ -33,6 +33,7 @@ from blumfeld.schemas.serde import MAX_CACHED_SCHEMAS, LoadedSchema, Serde
 from blumfeld.schemas.wire_format import Frame, Headers, read_frame, read_indexes
 
 if TYPE_CHECKING:
+    from blumfeld.schemas.codecs.avro import AvroCodec
     from blumfeld.schemas.registry_client import RegistryClient
 
 FORMATS: Final = {"avsc": "Avro", "proto": "Protobuf"}
@@ -274,8 +275,9 @@ class Schemas:
 
 def avro(text: str) -> Reader:
     """Return a function that decodes Avro data. Raises ValueError if the schema is invalid."""
-    _require("Avro", "fastavro")
-    return _reader_of(create_codec("AVRO", text))
+    codec = cast("AvroCodec", create_codec("AVRO", text))
+    # Local schemas show bytes as UTF-8 text or hex, which `to_json_value` derives from the Python values.
+    return lambda data, _: codec.decode_with_branches(data, "if ambiguous")
 
 
 def protobuf(text: str, message: str, imports: Path | None = None) -> Reader:
@@ -290,14 +292,13 @@ def protobuf(text: str, message: str, imports: Path | None = None) -> Reader:
     return _reader_of(codec, message)
 
 
-def _reader_of(codec: Codec, default_message: str = "") -> Reader:
+def _reader_of(codec: Codec, default_message: str) -> Reader:
     def read(data: bytes, has_prefix: bool) -> Any:
         message, payload = codec.read_message_type(data) if has_prefix else ("", data)
-        if has_prefix and codec.schema_type == "PROTOBUF" and not message:
+        if has_prefix and not message:
             with suppress(ValueError):  # a local file may lack other messages of the registered file
                 return codec.decode(read_indexes(data)[1], default_message, as_json=True)
-        # Local Avro schemas show bytes as UTF-8 text or hex, which `to_json_value` derives from the Python values.
-        return codec.decode(payload, message or default_message, as_json=codec.schema_type != "AVRO")
+        return codec.decode(payload, message or default_message, as_json=True)
 
     return read
 

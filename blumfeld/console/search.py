@@ -8,7 +8,6 @@ page shows more.
 from __future__ import annotations
 
 import asyncio
-import json
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
@@ -23,7 +22,7 @@ from blumfeld.client.errors import no_such_partition
 from blumfeld.client.record_json import text
 from blumfeld.concurrency.time_slicing import yield_to_loop
 from blumfeld.console import texts
-from blumfeld.console.contents import VIEWS, DecodeResult, RenderedContent, render_content, to_json_text
+from blumfeld.console.contents import VIEWS, DecodeResult, RenderedContent, render_content, to_json_text, to_searchable
 from blumfeld.console.field_columns import cells, parse_columns
 from blumfeld.console.internal_records import INTERNAL_TOPICS, decode_internal
 from blumfeld.console.templating import url
@@ -250,7 +249,7 @@ class DecodedContent(Content):
 
     def parsed(self, part: str) -> Any:
         value = self._value(part)
-        return super().parsed(part) if value is None else json.loads(to_json_text(value))
+        return super().parsed(part) if value is None else to_searchable(value)
 
 
 class Row(NamedTuple):

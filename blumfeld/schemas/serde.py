@@ -10,7 +10,7 @@ from time import monotonic
 from typing import Any, Final, NamedTuple
 
 from blumfeld.client import exact_json
-from blumfeld.schemas.codecs.codec import FORMAT_NAMES, Codec, create_codec
+from blumfeld.schemas.codecs.codec import FORMAT_NAMES, AmbiguousValueError, Codec, create_codec
 from blumfeld.schemas.registry_client import RegisteredSchema, RegistryClient, RegistryError
 from blumfeld.schemas.wire_format import HEADER_NAMES, Headers, read_frame, write_schema_id
 
@@ -91,11 +91,11 @@ class Encoder:
         return text if self.accepts(text) and not self.accepts(value) else value
 
     def accepts(self, value: Any) -> bool:
-        """Return whether a value matches the schema."""
+        """Return whether a value matches the schema in at least one way."""
         try:
-            self._payload(value)
-        except ValueError:
-            return False
+            self._codec.encode(value, self._message)
+        except ValueError as error:
+            return isinstance(error, AmbiguousValueError)
         return True
 
     def _payload(self, value: Any) -> bytes:

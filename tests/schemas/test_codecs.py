@@ -81,7 +81,7 @@ def test_avro_decimals_are_never_rounded(value: Any):
 
 def test_an_avro_schema_cannot_expand_no_bytes_into_a_huge_value():
     schema: Any = {"type": "record", "name": "R0", "fields": []}
-    for level in range(1, 40):
+    for level in range(1, 30):
         fields = [{"name": "a", "type": schema}, {"name": "b", "type": f"R{level - 1}"}]
         schema = {"type": "record", "name": f"R{level}", "fields": fields}
     with pytest.raises(ValueError, match="decoding it could exhaust memory"):

@@ -277,6 +277,32 @@ def test_avro_union_branches_with_the_same_fields_differ(client):
         client.assert_produced(topic, event | {"change": {"house.Locked": front}}, timeout=0)
 
 
+def test_avro_scalar_branches_and_decimal_defaults(client):
+    money = {"type": "bytes", "logicalType": "decimal", "precision": 20, "scale": 2}
+    count = {"name": "count", "type": ["int", "long", {"type": "map", "values": "int"}]}
+    schema = {"type": "record", "name": "Tally", "fields": [count, {"name": "fee", "type": money, "default": "2"}]}
+    client.registry.register(f"{(topic := client.topic())}-value", schema)
+    client.produce(topic, {"count": {"long": 5}}, '{"count": 6, "fee": 987654321098765.43}')
+    for same in ({"count": {"long": 5}}, {"count": 5, "fee": "0.50"}, '{"count": 6, "fee": 987654321098765.43}'):
+        client.assert_produced(topic, same, times=1, timeout=0)
+    for other in ({"count": {"map": {"long": 5}}}, {"count": {"long": 6}}, {"fee": Decimal("987654321098765.40")}):
+        client.assert_not_produced(topic, other, partial=True, timeout=0)
+    assert_unproved(client, topic, "could name the union branch int", {"count": {"int": 6}}, partial=True)
+
+
+def test_a_decoded_avro_record_keeps_its_branch(client):
+    fields = [{"name": "door", "type": "string"}]
+    union = [{"type": "record", "name": name, "fields": fields} for name in ("Locked", "Unlocked")]
+    client.registry.register(f"{(topic := client.topic())}-value", union)
+    with pytest.raises(ValueError, match="fits the union branches Locked and Unlocked"):
+        client.produce(topic, {"door": "front"})
+    client.produce(topic, {"Unlocked": {"door": "front"}})
+    client.produce(topic, client.consume(topic, decode=True)[0].value)
+    client.assert_produced(topic, {"Unlocked": {"door": "front"}}, times=2, timeout=0)
+    with pytest.raises(AssertionError, match=r"value \{'Unlocked': \{'door'"):
+        client.assert_produced(topic, {"Locked": {"door": "front"}}, timeout=0)
+
+
 def test_the_failure_report_decodes_records(client):
     with Kafka(client.bootstrap_servers, registry=client.registry) as own:
         send(own, AvroSerializer, ORDER, avro_order())

@@ -155,7 +155,7 @@ async def command(
     async def show(record: Consumed) -> bool:
         """Print the record if it matches the filter, and return whether it was printed."""
         decoded, fields = (record, {}) if decoder is None else await decoder.decode(record)
-        if where and not where.matches(Content(decoded)):
+        if where and not where.matches(Content(decoded, fields)):
             return False
         if raw:
             click.echo((record.value or b"") + end, nl=False)

@@ -227,7 +227,7 @@ async def command(
     else:
         to_message = _from_line(key, key_separator, headers, partition, has_warned=quiet or encoding is not None)
         if encoder is not None:
-            to_message = _with_encoder(to_message, encoder)
+            to_message = _with_encoder(to_message, encoder, skips_blank_lines=not (values or raw))
     input_kind = "value" if values else "line"
     failures = 0
 
@@ -322,9 +322,9 @@ def _from_line(
     return message
 
 
-def _with_encoder(to_message: LineConverter, encoder: RecordEncoder) -> LineConverter:
+def _with_encoder(to_message: LineConverter, encoder: RecordEncoder, *, skips_blank_lines: bool) -> LineConverter:
     def message(line: bytes) -> Message | None:
-        plain = to_message(line)
+        plain = None if skips_blank_lines and encoder.skips(line) else to_message(line)
         return None if plain is None else encoder.encode(plain)
 
     return message

@@ -12,20 +12,25 @@ Invariants:
 - An incomplete expression is rejected instead of being searched for as text. No part of a filter is executed as code.
 - Matching takes a bounded number of passes over a record's bytes, regardless of the filter.
 - A missing field equals `null`.
+- Numbers are compared exactly.
+- A path may include or omit the name of an Avro union branch.
 """
 
 from __future__ import annotations
 
-import json
 import re
 from collections import deque
 from collections.abc import Iterator
+from decimal import Decimal
 from typing import Any, Final, NamedTuple
 
+from blumfeld.client import exact_json
 from blumfeld.client.consumer.searchable import Content, Needle, to_integer, to_text
+from blumfeld.client.union_values import NamedBranch
 
 __all__ = ["MAX_TERMS", "Content", "Field", "Filter"]
 
+MAX_NUMBER_CHARS: Final = 1024
 MAX_TERMS: Final = 20
 MAX_TOKENS: Final = 5 * MAX_TERMS
 """The maximum number of terms, keywords and parentheses, which also limits the nesting depth."""
@@ -81,7 +86,7 @@ class Term(NamedTuple):
     field: Field
     operator: str
     text: str
-    number: float | None
+    number: float | Decimal | None
     """The term's comparison value as a number, or None if it is not numeric."""
     needle: Needle
 
@@ -97,6 +102,7 @@ class Term(NamedTuple):
             )
         values = self.field.values(content) or [None]
         values += [element for value in values if isinstance(value, list) for element in value]
+        values += [value.value for value in values if isinstance(value, NamedBranch)]
         if self.operator == "!=":
             return not any(map(self._equals, values))
         return any(map(self._compares, values))
@@ -110,7 +116,7 @@ class Term(NamedTuple):
             return False
         operand, actual = self.number, _number(value)
         if operand is not None and actual is not None:
-            order = (actual > operand) - (actual < operand)
+            order = _order(actual, operand)
         elif isinstance(value, str):
             order = (value > self.text) - (value < self.text)
         else:
@@ -118,8 +124,8 @@ class Term(NamedTuple):
         return order in _ORDERS[self.operator]
 
     def _equals(self, value: Any) -> bool:
-        if isinstance(value, int | float) and not isinstance(value, bool):
-            return self.number == value
+        if isinstance(value, int | float | Decimal) and not isinstance(value, bool):
+            return self.number is not None and _order(value, self.number) == 0
         return _as_text(value) == self.text
 
     def may_match(self, lowercase_payload: bytes) -> bool:
@@ -133,7 +139,7 @@ class Term(NamedTuple):
         is_json = self.field.path and self.field.part != "header"
         if is_json and (self.text in ("true", "false") or not _PLAIN.fullmatch(self.text)):
             return True  # JSON may encode this text in other ways
-        if self.operator == "=" and isinstance(self.number, float):
+        if self.operator == "=" and isinstance(self.number, float | Decimal):
             return True  # 5.0 equals a binary 5
         return self.needle.may_be_in(lowercase_payload)
 
@@ -298,6 +304,8 @@ def _values_at(value: Any, path: tuple[str, ...]) -> Iterator[Any]:
             yield from _values_at(value[dotted_name], ())
         elif path[0] in value:
             yield from _values_at(value[path[0]], path[1:])
+        elif isinstance(value, NamedBranch):
+            yield from _values_at(value.value, path)
     elif isinstance(value, list):
         if path[0].isascii() and path[0].isdecimal() and len(path[0]) < 10:
             if int(path[0]) < len(value):
@@ -308,16 +316,27 @@ def _values_at(value: Any, path: tuple[str, ...]) -> Iterator[Any]:
 
 
 def _as_text(value: Any) -> str:
-    return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False, default=str)
+    return value if isinstance(value, str) else exact_json.dumps(value, ensure_ascii=False, default=str)
 
 
-def _number(value: Any) -> float | None:
+def _order(left: float | Decimal, right: float | Decimal) -> int | None:
+    """Return -1, 0 or 1 as `left` is less than, equal to or greater than `right`, or None if either is NaN."""
+    if left != left or right != right:
+        return None
+    if type(left) is not type(right):
+        left, right = exact_json.to_decimal(left), exact_json.to_decimal(right)
+    return (left > right) - (left < right)
+
+
+def _number(value: Any) -> float | Decimal | None:
     if not isinstance(value, str):
-        return value if isinstance(value, int | float) else None
+        return value if isinstance(value, int | float | Decimal) else None
+    if len(value) > MAX_NUMBER_CHARS:
+        return None
     try:
-        return int(value) if len(value) < 40 else None
+        return int(value)
     except ValueError:
         try:
-            return float(value)
+            return exact_json.read_number(value)
         except ValueError:
             return None

@@ -8,7 +8,10 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
+
+from blumfeld.client import exact_json
 
 if TYPE_CHECKING:
     from blumfeld.client.consumer.consumer import Consumed
@@ -30,17 +33,19 @@ _INTEGER: Final = re.compile(r"-?[0-9]{1,19}")
 class Content:
     """A record whose key and value are converted to text or JSON for searching. The conversions are cached.
 
-    The `part` argument of each method is "key" or "value".
+    The `part` argument of each method is "key" or "value". `decoded` holds the parts that a schema has decoded.
 
     A subclass that can decode other formats overrides `text` and `parsed`.
     """
 
     __slots__ = ("_folded", "_parsed", "record")
 
-    def __init__(self, record: Consumed | Record) -> None:
+    def __init__(self, record: Consumed | Record, decoded: Mapping[str, Any] | None = None) -> None:
         self.record = record
         self._folded: dict[tuple[str, bool], tuple[str, ...]] = {}
         self._parsed: dict[str, Any] = {}
+        if decoded:  # text is parsed as usual, because a string may hold JSON
+            self._parsed = {part: value for part, value in decoded.items() if isinstance(value, dict | list)}
 
     def raw(self, part: str) -> bytes | None:
         """Return the bytes of the key or value."""
@@ -170,7 +175,7 @@ def parsed(data: bytes | None) -> Any:
     if not data or len(data) > MAX_JSON_BYTES:
         return None
     try:
-        return json.loads((data if data[0] else data[_SCHEMA_PREFIX_BYTES:]).decode())
+        return exact_json.loads((data if data[0] else data[_SCHEMA_PREFIX_BYTES:]).decode())
     except (ValueError, RecursionError):
         return None
 

@@ -1,235 +1,336 @@
-"""Serialize Python values, or their JSON representation, as Avro. Errors name the invalid field.
+"""Serialize Python values, or their JSON form, as Avro. Errors name the invalid field.
 
-fastavro's writer is not used, because it does not accept the JSON representation of bytes or logical types, and
-therefore cannot choose a union branch for such values.
+A union value selects its branch as follows. The reader uses the same code to decide whether to name a branch.
+
+- A number or a string takes the first branch that fits. `double` and `float` come last, because they round.
+- A value that fits two records or maps, or two enums or fixed types, is ambiguous.
+- `{branch name: value}` names the branch. If that object also fits a record or a map, it is ambiguous, unless the
+  value cannot select the named branch in any other way.
 """
 
 from __future__ import annotations
 
+import math
 import struct
 from collections.abc import Mapping
-from datetime import UTC, date, datetime, time, timedelta
-from decimal import Decimal
-from fractions import Fraction
-from typing import Any, Final
+from datetime import date, time
+from decimal import Decimal, Inexact
+from typing import Any, Final, Self
 from uuid import UUID
 
+from blumfeld.client.exact_json import LongNumber
+from blumfeld.client.union_values import UnionDict
 from blumfeld.protocol.primitives import encode_varint
+from blumfeld.schemas.avro.model import Field, Type
+from blumfeld.schemas.codecs.avro_logical import RAW, logical_type, to_underlying
+from blumfeld.schemas.codecs.codec import AmbiguousValueError
 
 MAX_FAILED_BRANCHES: Final = 1_000_000
-"""The maximum number of failed attempts to match a union branch while serializing one value.
-
-Nested unions can otherwise require exponentially many attempts.
-"""
-_MAX_DECIMAL_EXPONENT: Final = 10_000
-_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
-_UNITS_PER_SECOND: Final = {"millis": 10**3, "micros": 10**6, "nanos": 10**9}
+"""The maximum number of failed attempts to match a union branch while serializing one value."""
 _INTEGER_BITS: Final = {"int": 32, "long": 64}
 _NON_FINITE: Final = ("NaN", "Infinity", "-Infinity")
 
 
 class _Mismatch(ValueError):
-    """The error raised when a value does not match its Avro type.
+    """The error raised when a value does not match its Avro type. `path` names the fields that contain the value."""
 
-    `path` lists the names of the fields that contain the value, innermost first.
-    """
-
-    def __init__(self, reason: str) -> None:
+    def __init__(self, reason: str, path: tuple[str, ...] = ()) -> None:
         super().__init__(reason)
-        self.path: list[str] = []
+        self.path = path
 
     def __str__(self) -> str:
-        return f"field {'.'.join(reversed(self.path))}: {self.args[0]}" if self.path else str(self.args[0])
+        return f"field {'.'.join(self.path)}: {self.args[0]}" if self.path else str(self.args[0])
+
+    def within(self, name: object) -> Self:
+        return type(self)(self.args[0], (str(name), *self.path))
+
+
+class _Ambiguous(_Mismatch, AmbiguousValueError):
+    """The error raised when a value matches several branches of a union."""
+
+
+def branch_names(union: Type) -> list[str]:
+    """Return the names of a union's branches, as in Avro's JSON encoding."""
+    kinds = {branch.kind for branch in union.children if not branch.full_name}
+    # A record may be called `map` or `array`.
+    return [branch.label if branch.full_name in kinds else branch.full_name or branch.kind for branch in union.children]
+
+
+def is_optional(field: Field) -> bool:
+    """Return whether a value may omit a field, which then has its default or else is null."""
+    return field.has_default or (
+        field.type.kind == "union" and any(branch.kind == "null" for branch in field.type.children)
+    )
+
+
+def to_bytes(value: Any) -> bytes:
+    """Convert bytes, or a string of the code points 0 to 255, to bytes. Raises ValueError."""
+    if isinstance(value, bytes | bytearray):
+        return bytes(value)
+    if isinstance(value, str) and max(value, default="") <= "\xff":
+        return value.encode("latin-1")
+    raise _expected("bytes, as a string of the code points 0 to 255", value)
 
 
 class AvroWriter:
-    """A single-use serializer that converts one value to Avro's binary encoding.
+    """A serializer for one value, which must not change while the serializer is in use."""
 
-    `named` holds the named types of a schema that fastavro has parsed.
-    """
-
-    def __init__(self, named: Mapping[str, Any]) -> None:
-        self._named = named
-        self._output = bytearray()
+    def __init__(self, max_failed_branches: int = MAX_FAILED_BRANCHES) -> None:
+        self._max_failed_branches = max_failed_branches
         self._failed_branches = 0
+        self._names: dict[Type, dict[str, int]] = {}
+        self._candidates: dict[tuple[Type, object], list[int]] = {}
+        self._attempts: dict[tuple[Type, int], tuple[bytes | _Mismatch, object]] = {}
+        """The results by branch and object ID, without which nested unions take exponential time.
 
-    def serialize(self, schema: Any, value: Any) -> bytes:
+        Each entry holds its object, so that the ID is not reused.
+        """
+
+    def serialize(self, schema: Type, value: Any) -> bytes:
         """Return the binary encoding of a value. Raises ValueError."""
         try:
-            self._write(schema, value)
+            return self._encode(schema, value)
         except RecursionError:
             raise ValueError("the value is nested too deeply") from None
-        return bytes(self._output)
 
-    @staticmethod
-    def to_bytes(value: Any) -> bytes:
-        """Convert bytes, or a string of the code points 0 to 255, to bytes. Raises ValueError."""
-        if isinstance(value, bytes | bytearray):
-            return bytes(value)
-        if isinstance(value, str) and max(value, default="") <= "\xff":
-            return value.encode("latin-1")
-        raise _expected("bytes, as a string of the code points 0 to 255", value)
-
-    def _resolve(self, schema: Any) -> Any:
-        return self._named.get(schema, {"type": schema}) if isinstance(schema, str) else schema
-
-    def _write(self, schema: Any, value: Any) -> None:
-        schema = self._resolve(schema)
-        if isinstance(schema, list):
-            self._write_union(schema, value)
-            return
-        kind = schema["type"]
-        if "logicalType" in schema:
-            try:
-                value = _to_underlying(schema, value)
-            except (ValueError, ArithmeticError):
-                limits = ", ".join(f"{name} {schema[name]}" for name in ("precision", "scale") if name in schema)
-                raise _expected(f"{schema['logicalType']} ({limits or kind})", value) from None
-        match kind, value:
-            case "null", None:
-                pass
-            case "boolean", bool():
-                self._output.append(value)
-            case _, bool():
-                raise _expected(kind, value)
-            case "int" | "long", int() if (value if value >= 0 else ~value).bit_length() < _INTEGER_BITS[kind]:
-                self._write_long(value)
-            case "float" | "double", _ if isinstance(value, int | float | Decimal) or value in _NON_FINITE:
-                try:
-                    self._output += struct.pack("<f" if kind == "float" else "<d", float(value))
-                except OverflowError:
-                    raise _expected(kind, value) from None
-            case "string", str():
-                self._write_bytes(value.encode())
-            case "string", UUID() | Decimal() | date() | time():
-                self._write_bytes((value.isoformat() if isinstance(value, date | time) else str(value)).encode())
-            case "bytes", _:
-                self._write_bytes(self.to_bytes(value))
-            case "fixed", _:
-                if len(data := self.to_bytes(value)) != schema["size"]:
-                    raise _expected(f"{schema['size']} bytes", value)
-                self._output += data
-            case "enum", _:
-                if value not in schema["symbols"]:
-                    raise _expected(f"one of {', '.join(schema['symbols'][:20])}", value)
-                self._write_long(schema["symbols"].index(value))
-            case "array", list() | tuple():
-                self._write_block(schema["items"], dict(enumerate(value)), has_keys=False)
-            case "map", Mapping():
-                self._write_block(schema["values"], value, has_keys=True)
-            case "record" | "error", Mapping():
-                self._write_record(schema, value)
-            case _:
-                raise _expected(kind, value)
-
-    def _write_long(self, number: int) -> None:
-        self._output += encode_varint(number)
-
-    def _write_bytes(self, data: bytes) -> None:
-        self._write_long(len(data))
-        self._output += data
-
-    def _write_child(self, name: object, schema: Any, value: Any) -> None:
+    def serialize_omitted(self, field: Field) -> bytes:
+        """Return the binary encoding of an optional field that a value omits. Raises ValueError."""
         try:
-            self._write(schema, value)
-        except _Mismatch as error:
-            error.path.append(str(name))
-            raise
+            return self._encode_default(field.type, field.default if field.has_default else None)
+        except _Mismatch as error:  # parsers do not check the characters or the length of bytes
+            raise _Mismatch(f"a value is required, because the default is invalid: {error}") from None
 
-    def _write_block(self, schema: Any, items: Mapping[Any, Any], *, has_keys: bool) -> None:
-        if items:
-            self._write_long(len(items))
-        for key, item in items.items():
-            if has_keys:
-                self._write_child(key, "string", key)
-            self._write_child(key, schema, item)
-        self._write_long(0)
+    def selects(self, union: Type, index: int, value: Any) -> bool:
+        """Return whether a value of a union's branch selects that branch without naming it."""
+        if self._named_index(union, value) is None and self._possible_branches(union, value) == [index]:
+            return True
+        try:
+            return self._select(union, value)[0] == index
+        except ValueError:
+            return False
 
-    def _write_record(self, schema: Any, value: Mapping[str, Any]) -> None:
-        if unknown := value.keys() - {field["name"] for field in schema["fields"]}:
-            raise _Mismatch(f"{schema['name']} has no field {min(map(str, unknown))}")
-        for field in schema["fields"]:
-            name, kind = field["name"], field["type"]
-            if name not in value and "default" not in field and not (isinstance(kind, list) and "null" in kind):
-                raise _Mismatch(f"the field {name} of {schema['name']} is missing and has no default")
-            self._write_child(name, kind, value.get(name, field.get("default")))
-
-    def _write_union(self, union: list[Any], value: Any) -> None:
-        """Serialize a union value, using the first branch that the value matches.
-
-        A value in Avro's JSON encoding, `{"branch name": value}`, can name the branch explicitly.
-        """
-        branches = [self._resolve(branch) for branch in union]
-        names = [branch.get("name", branch["type"]) for branch in branches]
-        # A float would round a value that another branch can hold exactly.
-        ranks = {"double": 1, "float": 2}
-        if isinstance(value, Decimal | date | time):  # these become text only if no other branch accepts them
-            ranks["string"] = 3
-        order = sorted(range(len(union)), key=lambda index: ranks.get(names[index], 0))
-        attempts = [(index, value) for index in order]
-        if isinstance(value, Mapping) and len(value) == 1:
-            attempts += [(index, value[name]) for index, name in enumerate(names) if name in value]
-        start, errors = len(self._output), []
-        for index, candidate in attempts:
-            self._write_long(index)
+    def _encode(self, schema: Type, value: Any) -> bytes:
+        if schema.kind == "union":
+            index, result = self._select(schema, value)
+            if isinstance(result, _Mismatch):
+                raise result
+            return encode_varint(index) + result
+        if schema.properties and (name := logical_type(schema)):
             try:
-                self._write(branches[index], candidate)
+                value = to_underlying(schema, value)
+            except (ValueError, ArithmeticError) as error:
+                limits = [
+                    f"{key} {schema.properties[key]}" for key in ("precision", "scale") if key in schema.properties
+                ]
+                reason = ", which it cannot hold without rounding" if isinstance(error, Inexact) else ""
+                raise _expected(f"{name} ({', '.join(limits) or schema.kind})", value, reason) from None
+        match schema.kind, value:
+            case "record", Mapping():
+                return self._encode_record(schema, value)
+            case "array", list() | tuple():
+                return _block([self._encode_child(index, schema.children[0], item) for index, item in enumerate(value)])
+            case "map", Mapping():
+                items = schema.children[0]
+                return _block([_key(key) + self._encode_child(key, items, item) for key, item in value.items()])
+        return _encode_scalar(schema, value)
+
+    def _encode_child(self, name: object, schema: Type, value: Any) -> bytes:
+        try:
+            return self._encode(schema, value)
+        except _Mismatch as error:
+            raise error.within(name) from None
+
+    def _encode_record(self, schema: Type, value: Mapping[str, Any]) -> bytes:
+        if unknown := value.keys() - {field.name for field in schema.fields}:
+            raise _Mismatch(f"{schema.full_name} has no field {min(map(str, unknown))}")
+        parts = []
+        for field in schema.fields:
+            name = field.name
+            if name not in value and not is_optional(field):
+                raise _Mismatch(f"the field {name} of {schema.full_name} is missing and has no {_default(field)}")
+            try:
+                parts.append(self._encode(field.type, value[name]) if name in value else self.serialize_omitted(field))
             except _Mismatch as error:
-                del self._output[start:]
-                self._failed_branches += isinstance(candidate, Mapping) and names[index] != "null"
-                if self._failed_branches > MAX_FAILED_BRANCHES:
-                    raise ValueError(
-                        f"no matching union branch was found for the value within {MAX_FAILED_BRANCHES} attempts"
-                    ) from None
-                if names[index] != "null":
-                    errors.append(error)
+                raise error.within(name) from None
+        return b"".join(parts)
+
+    def _encode_default(self, schema: Type, value: Any) -> bytes:
+        """Encode a default, which is a value of the underlying type and of the first union branch that fits."""
+        match schema.kind, value:
+            case "union", _:
+                for index, branch in enumerate(schema.children):
+                    try:
+                        return encode_varint(index) + self._encode_default(branch, value)
+                    except _Mismatch:
+                        self._count_failure(branch)
+            case "record", dict():
+                if all(field.name in value or field.has_default for field in schema.fields):
+                    return b"".join(self._encode_default(f.type, value.get(f.name, f.default)) for f in schema.fields)
+            case "array", list():
+                return _block([self._encode_default(schema.children[0], item) for item in value])
+            case "map", dict():
+                return _block([_key(key) + self._encode_default(schema.children[0], v) for key, v in value.items()])
+        return _encode_scalar(schema, value)
+
+    def _select(self, union: Type, value: Any) -> tuple[int, bytes | _Mismatch]:
+        """Return the index of a value's branch, and its encoding or an ambiguity within it. Raises `_Mismatch`."""
+        names = self._indexes(union)
+        if isinstance(value, UnionDict) and value.branch in names:
+            return names[value.branch], self._encode(union.children[names[value.branch]], value)
+        fits: list[tuple[int, bytes | _Mismatch]] = []
+        errors: list[_Mismatch] = []
+        for index in self._possible_branches(union, value):
+            branch = union.children[index]
+            if (
+                fits
+                and not isinstance(value, Mapping)
+                and not (branch.full_name and union.children[fits[0][0]].full_name)
+            ):
+                continue
+            result = self._attempt(branch, value)
+            if isinstance(result, _Mismatch) and not isinstance(result, _Ambiguous):
+                errors.append(result)
+                continue
+            fits.append((index, result))
+            if len(fits) > 1:
+                break
+        if (named := self._named_index(union, value)) is not None:
+            ((name, inner),) = value.items()
+            result = self._attempt(union.children[named], inner)
+            if isinstance(result, _Mismatch) and not isinstance(result, _Ambiguous):
+                errors.insert(0, result)
+            elif fits and self.selects(union, named, inner):
+                other = list(names)[fits[0][0]]
+                raise _Ambiguous(
+                    f"the object could name the union branch {name} or be a value of the branch {other}; "
+                    f'remove the wrapper {{"{name}": ...}}, or wrap the object in {{"{other}": ...}}'
+                )
             else:
-                return
+                return named, result
+        if len(fits) > 1:
+            first, second = (list(names)[index] for index, _ in fits)
+            raise _Ambiguous(
+                f'the value fits the union branches {first} and {second}; name one, as in {{"{first}": ...}}'
+            )
+        if fits:
+            return fits[0]
         closest = max(errors, key=lambda error: len(error.path), default=None)
-        if closest is not None and (closest.path or len(errors) == 1):
+        if closest is not None and (closest.path or len(errors) == 1 or named is not None):
             raise closest
         raise _expected(" or ".join(names), value)
 
+    def _indexes(self, union: Type) -> dict[str, int]:
+        if union not in self._names:
+            self._names[union] = {name: index for index, name in enumerate(branch_names(union))}
+        return self._names[union]
 
-def _expected(kind: object, value: Any) -> _Mismatch:
+    def _named_index(self, union: Type, value: Any) -> int | None:
+        return self._indexes(union).get(next(iter(value))) if isinstance(value, Mapping) and len(value) == 1 else None
+
+    def _possible_branches(self, union: Type, value: Any) -> list[int]:
+        """Return the branches to try for a value, in order of preference."""
+        key = union, tuple(value) if isinstance(value, Mapping) else type(value)
+        if key not in self._candidates:
+            ranks = {"double": 1, "float": 2}
+            if isinstance(value, Decimal | date | time):  # these become text only if no other branch accepts them
+                ranks["string"] = 3
+            branches = union.children
+            found = [index for index, branch in enumerate(branches) if _has_shape(branch, value)]
+            # If no branch has the value's shape, the attempts only find the most useful error.
+            found = found or [index for index, branch in enumerate(branches) if branch.kind != "null"]
+            self._candidates[key] = sorted(found, key=lambda index: ranks.get(branches[index].kind, 0))
+        return self._candidates[key]
+
+    def _attempt(self, branch: Type, value: Any) -> bytes | _Mismatch:
+        key = branch, id(value)
+        if key in self._attempts:
+            return self._attempts[key][0]
+        result: bytes | _Mismatch
+        try:
+            result = self._encode(branch, value)
+        except _Mismatch as error:
+            self._count_failure(branch)
+            result = type(error)(error.args[0], error.path)  # a copy without the traceback, which is large
+        if branch.kind in ("record", "map", "array"):
+            self._attempts[key] = result, value
+        return result
+
+    def _count_failure(self, branch: Type) -> None:
+        self._failed_branches += bool(branch.full_name)  # only named types can be numerous in a union
+        if self._failed_branches > self._max_failed_branches:
+            raise ValueError(
+                f"no matching union branch was found for the value within {self._max_failed_branches} attempts"
+            )
+
+
+def _default(field: Field) -> str:
+    return "default" if field.declared_default is field.default else "valid default"
+
+
+def _has_shape(branch: Type, value: Any) -> bool:
+    """Return whether a branch may accept a value, judging only by the value's type or keys."""
+    if not isinstance(value, Mapping):
+        is_list = isinstance(value, list | tuple)
+        return (
+            (branch.kind == "null") == (value is None)
+            and (branch.kind == "array") == is_list
+            and (branch.kind not in ("record", "map"))
+        )
+    if branch.kind == "record":
+        present = sum(field.name in value for field in branch.fields)
+        return present == len(value) and all(field.name in value or is_optional(field) for field in branch.fields)
+    return branch.kind == "map" or (RAW in value and bool(logical_type(branch)))
+
+
+def _encode_scalar(schema: Type, value: Any) -> bytes:
+    kind = schema.kind
+    match kind, value:
+        case "string", str():
+            return _with_length(value.encode())
+        case "null", None:
+            return b""
+        case "boolean", bool():
+            return bytes([value])
+        case _, bool():
+            pass
+        case "int" | "long", int() if (value if value >= 0 else ~value).bit_length() < _INTEGER_BITS[kind]:
+            return encode_varint(value)
+        case "float" | "double", _ if isinstance(value, int | float | Decimal) or value in _NON_FINITE:
+            try:
+                if not (isinstance(value, Decimal) and value.is_finite() and math.isinf(value)):
+                    return struct.pack("<f" if kind == "float" else "<d", float(value))
+            except OverflowError:
+                pass
+        case "string", UUID() | Decimal() | date() | time() if not isinstance(value, LongNumber):
+            return _with_length((value.isoformat() if isinstance(value, date | time) else str(value)).encode())
+        case "bytes", _:
+            return _with_length(to_bytes(value))
+        case "fixed", _:
+            if len(data := to_bytes(value)) != schema.size:
+                raise _expected(f"{schema.size} bytes", value)
+            return data
+        case "enum", _:
+            if not isinstance(value, str) or value not in schema.symbols:
+                raise _expected(f"one of {', '.join(list(schema.symbols)[:20])}", value)
+            return encode_varint(list(schema.symbols).index(value))
+    raise _expected(kind, value)
+
+
+def _with_length(data: bytes) -> bytes:
+    return encode_varint(len(data)) + data
+
+
+def _key(key: Any) -> bytes:
+    try:
+        return _with_length(key.encode()) if isinstance(key, str) else _encode_scalar(Type("string"), key)
+    except _Mismatch as error:
+        raise error.within(key) from None
+
+
+def _block(items: list[bytes]) -> bytes:
+    return b"".join([encode_varint(len(items)), *items, b"\0"]) if items else b"\0"
+
+
+def _expected(kind: object, value: Any, reason: str = "") -> _Mismatch:
     shown = "an object" if isinstance(value, Mapping) else "an array" if isinstance(value, list) else repr(value)[:60]
-    return _Mismatch(f"expected {kind}, got {'null' if value is None else shown}")
-
-
-def _to_underlying(schema: Mapping[str, Any], value: Any) -> Any:
-    """Convert a value of a logical type to its underlying type. Other values are returned unchanged."""
-    logical, _, unit = str(schema["logicalType"]).removeprefix("local-").partition("-")
-    match logical, schema["type"], value:
-        case "decimal", "bytes" | "fixed", str() | int() | float() | Decimal() if not isinstance(value, bool):
-            return _decimal_bytes(schema, Decimal(str(value)))
-        case "uuid", "string", str() | UUID():
-            return str(UUID(str(value)))
-        case "uuid", "fixed", UUID():
-            return value.bytes
-        case "date", "int", str() | date() if not isinstance(value, datetime):
-            return (date.fromisoformat(str(value)) - _EPOCH.date()).days
-        case "time", "int" | "long", str() | time() if unit in _UNITS_PER_SECOND:
-            moment = datetime.combine(_EPOCH.date(), time.fromisoformat(str(value)), UTC)
-        case "timestamp", "long", str() | datetime() if unit in _UNITS_PER_SECOND:
-            moment = datetime.fromisoformat(str(value))
-            if moment.tzinfo is None or schema["logicalType"].startswith("local-"):
-                moment = moment.replace(tzinfo=UTC)
-        case _:
-            return value
-    return (moment - _EPOCH) // timedelta(microseconds=1) * _UNITS_PER_SECOND[unit] // 10**6
-
-
-def _decimal_bytes(schema: Mapping[str, Any], number: Decimal) -> bytes:
-    """Encode an Avro decimal as its unscaled integer in big-endian two's complement.
-
-    Raises ValueError if the number does not fit the schema's precision and scale.
-    """
-    scale = schema.get("scale", 0)
-    if not number.is_finite() or abs(number.adjusted()) + scale > _MAX_DECIMAL_EXPONENT:
-        raise ValueError
-    unscaled = Fraction(number) * 10**scale
-    if unscaled.denominator != 1 or len(str(abs(unscaled))) > schema.get("precision", 0):
-        raise ValueError
-    integer = int(unscaled)
-    size = schema.get("size") or (integer if integer >= 0 else ~integer).bit_length() // 8 + 1
-    return integer.to_bytes(size, "big", signed=True)
+    return _Mismatch(f"expected {kind}, got {'null' if value is None else shown}{reason}")

@@ -12,10 +12,17 @@ from blumfeld.schemas.errors import InvalidSchemaError
 
 FORMAT_NAMES: Final = {"AVRO": "Avro", "PROTOBUF": "Protobuf", "JSON": "JSON Schema"}
 _CODECS: Final = {
-    "AVRO": ("avro", "AvroCodec", ("fastavro",)),
+    "AVRO": ("avro", "AvroCodec", ()),
     "PROTOBUF": ("protobuf", "ProtobufCodec", ("google.protobuf",)),
     "JSON": ("json_schema", "JsonCodec", ()),
 }
+
+
+class AmbiguousValueError(ValueError):
+    """The error raised when a value matches a schema in several ways that have different encodings."""
+
+    path: tuple[str, ...]
+    """The names of the fields that contain the ambiguous part."""
 
 
 class Codec(ABC):

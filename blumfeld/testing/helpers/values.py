@@ -10,6 +10,9 @@ from enum import Enum
 from typing import Any
 from uuid import UUID
 
+from blumfeld.client.exact_json import read_number
+from blumfeld.client.union_values import UnionDict
+
 TextScalar = date | time | Decimal | UUID
 """The types that are written as text unless a schema has a type for them. A datetime is a date."""
 
@@ -22,8 +25,8 @@ def to_text(value: object) -> str:
 def to_data(value: Any, *, as_json: bool = False, exact_floats: bool = False) -> Any:
     """Replace dataclasses and models with dicts, and enums with their values, at any depth.
 
-    With `as_json`, each `TextScalar` becomes a string. With `exact_floats`, a Decimal becomes a float instead if that
-    keeps all its digits. Objects of other types are returned unchanged.
+    With `as_json`, each `TextScalar` becomes a string. With `exact_floats`, a Decimal becomes a JSON number
+    instead. Objects of other types are returned unchanged.
     """
 
     def convert(item: Any) -> Any:
@@ -31,12 +34,14 @@ def to_data(value: Any, *, as_json: bool = False, exact_floats: bool = False) ->
             return convert(item.value)
         if is_model(item):
             return convert(dump_model(item, as_json=as_json and not exact_floats))
+        if isinstance(item, UnionDict):
+            return UnionDict(convert(dict(item)), item.branch)
         if (fields := item if isinstance(item, Mapping) else dataclass_fields(item)) is not None:
             return {to_text(k) if isinstance(k, TextScalar) else convert(k): convert(v) for k, v in fields.items()}
         if isinstance(item, list | tuple):
             return list(map(convert, item))
-        if exact_floats and isinstance(item, Decimal) and Decimal(repr(float(item))) == item:
-            return float(item)
+        if exact_floats and isinstance(item, Decimal) and item.is_finite():
+            return read_number(str(item))
         return to_text(item) if as_json and isinstance(item, TextScalar) else item
 
     return convert(value)

@@ -119,3 +119,14 @@ def test_an_unusable_shared_variable_fails_no_command(shell: Shell, kafka: Kafka
     assert (produced.returncode, produced.stderr) == (0, "")
     assert (consumed.returncode, consumed.stdout) == (0, "\0\0\0\0\1x\n\0\0\0\0\2y\nz\n")
     assert consumed.stderr.count("Warning: $SCHEMA_REGISTRY_URL is ignored") == 1
+
+
+@pytest.mark.slow
+def test_exact_numbers_and_a_blank_last_line(shell: Shell, kafka: Kafka, registry: RegistryClient):
+    prices, notes, option = kafka.topic(), kafka.topic(), f"--registry={registry.url}"
+    registry.register(f"{prices}-value", '{"type": "bytes", "logicalType": "decimal", "precision": 20, "scale": 2}')
+    registry.register(f"{notes}-value", '"string"')
+    for topic in (prices, notes):
+        shell("produce", topic, option, stdin="987654321098765.43\n2\n\n")
+    assert shell("consume", prices, "--from-start", option, "--format", "{value}") == "987654321098765.43\n2.00\n"
+    assert [record.value[6:] for record in kafka.consume(notes)] == [b"987654321098765.43", b"2", b""]

@@ -40,3 +40,16 @@ def test_value_without_a_json_form(value: str, reason: str, tmp_path: Path) -> N
     file.write_text(f"topics:\n  t:\n    records:\n      - value: {value}\n")
     with pytest.raises(SeedError, match=rf"records\[0\].value: cannot be encoded as JSON: .*{reason}"):
         read_seed(file)
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("seed.yaml", "topics: {prices: {records: [{value: {total: 987654321098765.43}}]}}"),
+        ("seed.json", '{"topics": {"prices": {"records": [{"value": {"total": 987654321098765.43}}]}}}'),
+        ("seed.toml", "topics.prices.records = [{value = {total = 987654321098765.43}}]"),
+    ],
+)
+def test_numbers_keep_their_digits(tmp_path, name, text):
+    (tmp_path / name).write_text(text)
+    assert read_seed(tmp_path / name).topics[0].records[0].value == b'{"total": 987654321098765.43}'

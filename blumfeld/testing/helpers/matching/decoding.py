@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.schemas.wire_format import HEADER_NAMES, PARTS, read_frame
@@ -130,4 +130,7 @@ class RecordFormatter:
             return f"{raw} (not decoded: {error})"
         if data is None:
             return raw
-        return show(data.value) if part == "key" else f"{show(data.value)} ({data.loaded.title})"
+        value, codec = data.value, cast("Any", data.loaded.codec)
+        if codec.schema_type == "AVRO":
+            value = codec.decode_with_branches(data.payload, "if ambiguous")
+        return show(value) if part == "key" else f"{show(value)} ({data.loaded.title})"

@@ -17,6 +17,7 @@ from itertools import takewhile
 from typing import Any, Final, NamedTuple
 from uuid import UUID
 
+from blumfeld.client.union_values import NamedBranch, without_branch_names
 from blumfeld.testing.helpers.matching import forms
 from blumfeld.testing.helpers.matching.patterns import Branch, Check, Default, OneOf, SomeFields
 
@@ -45,12 +46,6 @@ class Difference(NamedTuple):
 
     def __str__(self) -> str:
         return f"{self.path}: {self.text}"
-
-
-class UnionRecord(dict[str, Any]):
-    """A decoded record in an Avro union. `branch` is the record's full name."""
-
-    branch: str
 
 
 def parse_json(data: bytes) -> Any:
@@ -95,10 +90,12 @@ def compare(pattern: Any, actual: Any, path: str) -> list[Difference]:
         note = "; an omitted field must have its default value, unless partial=True"
         return [each._replace(text=each.text + note) for each in compare(pattern.value, actual, path)]
     if isinstance(pattern, Branch):
-        if isinstance(actual, UnionRecord) and actual.branch == pattern.name:
-            return compare(pattern.value, actual, path)
-        other = actual.branch if isinstance(actual, UnionRecord) else show(actual)
+        if isinstance(actual, NamedBranch) and actual.name == pattern.name:
+            return compare(pattern.value, actual.value, path)
+        other = actual.name if isinstance(actual, NamedBranch) else _show_plain(actual)
         return [Difference(path, f"expected the union branch {pattern.name}, found {other}", weight=size(pattern))]
+    if isinstance(actual, NamedBranch):
+        actual = actual.value
     found: list[Difference] = []
     if isinstance(pattern, dict) and isinstance(actual, dict):
         for name, item in pattern.items():
@@ -109,7 +106,8 @@ def compare(pattern: Any, actual: Any, path: str) -> list[Difference]:
                 found.append(Difference(f"{path}.{name}", text, weight=size(item)))
         if not isinstance(pattern, SomeFields):
             for name in [name for name in actual if name not in pattern]:
-                text = f"found {show(actual[name])}, but the expected value has no such field (partial=True ignores it)"
+                shown = _show_plain(actual[name])
+                text = f"found {shown}, but the expected value has no such field (partial=True ignores it)"
                 found.append(Difference(f"{path}.{name}", text))
         return found
     if isinstance(pattern, list) and isinstance(actual, list):
@@ -120,8 +118,11 @@ def compare(pattern: Any, actual: Any, path: str) -> list[Difference]:
         found += [
             Difference(f"{path}[{i}]", f"{show(v)} is missing") for i, v in enumerate(pattern) if i >= len(actual)
         ]
-        found += [Difference(f"{path}[{i}]", f"{show(v)} is extra") for i, v in enumerate(actual) if i >= len(pattern)]
+        found += [
+            Difference(f"{path}[{i}]", f"{_show_plain(v)} is extra") for i, v in enumerate(actual) if i >= len(pattern)
+        ]
         return found
+    actual = without_branch_names(actual)
     if _is_equal(pattern, actual):
         return []
     doubt = _doubt(pattern, actual)
@@ -131,6 +132,7 @@ def compare(pattern: Any, actual: Any, path: str) -> list[Difference]:
 def check(pattern: Check, actual: Any, path: str, other_forms: Sequence[object] = ()) -> list[Difference]:
     """Apply a predicate to a value, or a matcher to the value and its other forms."""
     __tracebackhide__ = True
+    actual = without_branch_names(actual)
     try:
         is_match = (
             forms.matches(pattern.accepts, actual, other_forms) if pattern.is_matcher else pattern.accepts(actual)
@@ -201,6 +203,10 @@ def show(value: object, limit: int = MAX_SHOWN_CHARS) -> str:
         return "<deeply nested data>"
     limit = MAX_VERBOSE_CHARS if is_verbose else limit
     return text if len(text) <= limit else f"{text[:limit]}… ({len(text) - limit} more characters)"
+
+
+def _show_plain(actual: object) -> str:
+    return show(without_branch_names(actual))
 
 
 def _format(value: object) -> str:

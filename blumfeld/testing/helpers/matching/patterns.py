@@ -52,7 +52,7 @@ class Default:
 
 @dataclass(frozen=True, slots=True)
 class Branch:
-    """The pattern of a record in an Avro union, whose branch the test named."""
+    """The pattern of a value in an Avro union, whose branch the test named."""
 
     name: str
     value: Any

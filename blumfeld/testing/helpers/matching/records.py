@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial as bind
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
 from uuid import UUID
 
+from blumfeld.client import exact_json
 from blumfeld.testing.helpers import arguments, values
-from blumfeld.testing.helpers.matching import avro, json_schema
+from blumfeld.testing.helpers.matching import json_schema
 from blumfeld.testing.helpers.matching.decoding import RecordFormatter, SchemaData, Undecodable, decode, decode_json
 from blumfeld.testing.helpers.matching.differences import (
     Difference,
@@ -205,7 +205,7 @@ class _Part:
         if self.is_predicate and not self.decodes:
             return check(self.pattern, actual, self.name)
         if codec.schema_type == "AVRO" and not self.is_predicate:
-            actual = avro.mark_branches(codec.decode_with_branches(data.payload))
+            actual = codec.decode_with_branches(data.payload, "always")
         if codec.schema_type == "PROTOBUF":
             from blumfeld.testing.helpers.matching import protobuf  # needs the optional library
 
@@ -224,7 +224,7 @@ class _Part:
         """Return the pattern and, if it is JSON text, the pattern of the parsed text."""
         if isinstance(self.pattern, str):
             with suppress(ValueError, RecursionError):
-                return [self.pattern, to_pattern(json.loads(self.pattern), self.name, partial=self._partial)]
+                return [self.pattern, to_pattern(exact_json.loads(self.pattern), self.name, partial=self._partial)]
         return [self.pattern]
 
     def _adapt(self, loaded: LoadedSchema, message: str) -> Any:
@@ -246,7 +246,9 @@ class _Part:
     def _adapt_form(self, loaded: LoadedSchema, message: str, pattern: Any) -> Any:
         codec = cast("Any", loaded.codec)
         if codec.schema_type == "AVRO":
-            return avro.adapt(codec, codec.definition, pattern, self.name)
+            from blumfeld.testing.helpers.matching import avro
+
+            return avro.adapt(codec.root, pattern, self.name)
         if codec.schema_type == "JSON":
             json_schema.validate(codec, pattern, self.name)
             return pattern
