@@ -40,6 +40,19 @@ def kafka_jars() -> list[str]:
     return sorted(str(jar) for jar in libs_directory().glob("*.jar"))
 
 
+def library_jar(group: str, name: str, version: str) -> str:
+    """Return the path of another library's JAR, downloading it if needed, or raise JarsMissing."""
+    jar = libs_directory() / "libraries" / f"{name}-{version}.jar"
+    if not jar.exists():
+        if (maven := shutil.which("mvn")) is None:
+            raise JarsMissing(f"{jar} does not exist, and `mvn` is not on the PATH to download it")
+        jar.parent.mkdir(parents=True, exist_ok=True)
+        with TemporaryDirectory(dir=jar.parent) as directory:
+            _run_maven(maven, directory, "dependency:copy", f"-Dartifact={group}:{name}:{version}")
+            Path(directory, jar.name).replace(jar)
+    return str(jar)
+
+
 def _are_there() -> bool:
     return any(libs_directory().glob(LAST))
 
@@ -57,14 +70,14 @@ def _fetch() -> None:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not _are_there():
             with TemporaryDirectory(dir=libs) as directory:
-                _run_maven(maven, directory)
+                _run_maven(maven, directory, "dependency:copy-dependencies")
                 jars = sorted(Path(directory).glob("*.jar"), key=lambda jar: jar.match(LAST))
                 for jar in jars:
                     jar.replace(libs / jar.name)
 
 
-def _run_maven(maven: str, directory: str) -> None:
-    command = [maven, "-q", "-B", "-f", str(POM), "dependency:copy-dependencies"]
+def _run_maven(maven: str, directory: str, *arguments: str) -> None:
+    command = [maven, "-q", "-B", "-f", str(POM), *arguments]
     try:
         done = subprocess.run(
             [*command, f"-DoutputDirectory={directory}"],

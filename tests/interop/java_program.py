@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -16,10 +18,11 @@ PROGRAMS = Path(__file__).parent / "java"
 class JavaProgram:
     """A running program from `java/`, with Apache Kafka's jars on the class path."""
 
-    def __init__(self, name: str, *options: str) -> None:
-        """Start the program. `options` are JVM options."""
+    def __init__(self, name: str, *options: str, jars: Sequence[str] = ()) -> None:
+        """Start the program. `options` are JVM options, and `jars` are added to the class path."""
+        *command, class_path = java_command(require_java(), *options)
         self._process = subprocess.Popen(
-            [*java_command(require_java(), *options), str(PROGRAMS / name)],
+            [*command, os.pathsep.join([class_path, *jars]), str(PROGRAMS / name)],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,
