@@ -70,6 +70,12 @@ async def test_generated_values_survive_a_copy_through_json(seeds):
         (["int", "long"], b"\2\n", '{"long": 5}'),
         (["int", "long", LONGS], b"\2\n", '{"long": 5}'),
         (["long", LONGS], b"\2\2\x08long\n\0", '{"map": {"long": 5}}'),
+        (["null", LONGS | {"values": LONGS}], b"\2\2\6map\0\0", '{"map": {"map": {}}}'),
+        (
+            ["null", LONGS | {"values": LONGS | {"values": LONGS}}],
+            b"\2\2\6map\2\6map\0\0\0",
+            '{"map": {"map": {"map": {}}}}',
+        ),
         (["string", COLORS[0]], b"\2\0", '{"Paint": "red"}'),
         ([LONGS, record("map", a="long")], b"\2\n", '{"record map": {"a": 5}}'),
         (decimal(30, 18), b"\2\0", '"0.000000000000000000"'),

@@ -15,7 +15,7 @@ import struct
 from collections.abc import Mapping
 from datetime import date, time
 from decimal import Decimal, Inexact
-from typing import Any, Final, Self
+from typing import Any, Final, Self, TypeGuard
 from uuid import UUID
 
 from blumfeld.client.exact_json import LongNumber
@@ -102,9 +102,12 @@ class AvroWriter:
 
     def selects(self, union: Type, index: int, value: Any) -> bool:
         """Return whether a value of a union's branch selects that branch without naming it."""
-        if self._named_index(union, value) is None and self._possible_branches(union, value) == [index]:
+        named = self._named_index(union, value)
+        if named is None and self._possible_branches(union, value) == [index]:
             return True
         try:
+            if named is not None and not _is_misfit(self._attempt(union.children[named], *value.values())):
+                return False
             return self._select(union, value)[0] == index
         except ValueError:
             return False
@@ -188,7 +191,7 @@ class AvroWriter:
             ):
                 continue
             result = self._attempt(branch, value)
-            if isinstance(result, _Mismatch) and not isinstance(result, _Ambiguous):
+            if _is_misfit(result):
                 errors.append(result)
                 continue
             fits.append((index, result))
@@ -197,7 +200,7 @@ class AvroWriter:
         if (named := self._named_index(union, value)) is not None:
             ((name, inner),) = value.items()
             result = self._attempt(union.children[named], inner)
-            if isinstance(result, _Mismatch) and not isinstance(result, _Ambiguous):
+            if _is_misfit(result):
                 errors.insert(0, result)
             elif fits and self.selects(union, named, inner):
                 other = list(names)[fits[0][0]]
@@ -261,6 +264,11 @@ class AvroWriter:
             raise ValueError(
                 f"no matching union branch was found for the value within {self._max_failed_branches} attempts"
             )
+
+
+def _is_misfit(result: bytes | _Mismatch) -> TypeGuard[_Mismatch]:
+    """Return whether an attempt ruled out its branch. A value with an ambiguous part still fits."""
+    return isinstance(result, _Mismatch) and not isinstance(result, _Ambiguous)
 
 
 def _default(field: Field) -> str:
