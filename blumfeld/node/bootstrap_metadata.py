@@ -79,7 +79,7 @@ def parse_levels(release: str | None, features: Sequence[str]) -> dict[str, int]
         return None
     metadata_version = LATEST_METADATA_VERSION if release is None else level_of(release)
     if metadata_version is None or metadata_version < MINIMUM_METADATA_VERSION:
-        raise StartError(f"--release-version {release} is not supported. Use a release from 3.7-IV2 to 4.3")
+        raise StartError(f"--release-version {release} is not supported. Use a release from 3.7-IV2 to 4.4")
     levels = default_levels(metadata_version)
     for text in features:
         name, _, level = text.partition("=")

@@ -13,6 +13,7 @@ from blumfeld.protocol.keys import ApiKey
 ABSENT: Final = -1
 
 _LOWERED: Final[dict[str, dict[ApiKey, int]]] = {
+    "4.4": {},
     "4.3": {ApiKey.API_VERSIONS: 4, ApiKey.DELETE_GROUPS: 2},
     "4.2": {ApiKey.DESCRIBE_LOG_DIRS: 4},
     "4.1": {

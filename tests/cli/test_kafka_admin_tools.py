@@ -90,7 +90,7 @@ def table(output: str) -> list[list[str]]:
 
 @pytest.mark.parametrize("name", [name for name in TOOLS if name.startswith("kafka-")])
 def test_version_needs_no_other_option(name: str) -> None:
-    assert call(f"{name} --version") == (0, "4.3.0\n", "")
+    assert call(f"{name} --version") == (0, "4.4.0\n", "")
 
 
 @pytest.mark.parametrize(

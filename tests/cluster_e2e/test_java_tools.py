@@ -164,7 +164,7 @@ def test_the_cluster_and_its_features(cluster: Cluster, tools: JavaTools) -> Non
     assert all(f"{broker.port}" in endpoints for broker in cluster.brokers.values())
     features = tools.run("FeatureCommand", *servers, "describe")
     row = next(line for line in features.splitlines() if "metadata.version" in line)
-    assert "FinalizedVersionLevel: 4.3-IV0" in row
+    assert "FinalizedVersionLevel: 4.4-IV2" in row
 
 
 def test_reassignment_is_generated_executed_and_cancelled(cluster: Cluster, tools: JavaTools, tmp_path: Path) -> None:

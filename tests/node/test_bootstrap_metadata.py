@@ -48,8 +48,8 @@ def test_feature_levels_can_follow_an_older_release() -> None:
 @pytest.mark.parametrize(
     ("release", "feature", "says"),
     [
-        ("9.9", "group.version=1", "Use a release from 3.7-IV2 to 4.3"),
-        ("3.6", "group.version=1", "Use a release from 3.7-IV2 to 4.3"),
+        ("9.9", "group.version=1", "Use a release from 3.7-IV2 to 4.4"),
+        ("3.6", "group.version=1", "Use a release from 3.7-IV2 to 4.4"),
         (None, "metadata.version=25", "use --release-version to set"),
         (None, "test.feature.version=1", "The features are eligible.leader.replicas.version, group.version"),
         (None, "group.version=2", "group.version must be 0 to 1"),

@@ -15,7 +15,6 @@ from blumfeld.broker.middleware.chain import Middleware
 from blumfeld.cluster.metadata.features import (
     GROUP_VERSION,
     KRAFT_VERSION,
-    METADATA_VERSION,
     SHARE_VERSION,
     default_levels,
 )
@@ -92,7 +91,7 @@ class AsVersion(Middleware):
         return handler(broker, context, request)
 
     def _api_versions(self, handler: Handler, broker: Any, context: Context, request: Any) -> Any:
-        highest = self._versions[ApiKey.API_VERSIONS]
+        highest = self._versions.get(ApiKey.API_VERSIONS, context.api_version)
         if context.api_version > highest:
             own = ApiVersionsResponse.ApiVersion(api_key=ApiKey.API_VERSIONS, min_version=0, max_version=highest)
             return EncodedResponse(ApiVersionsResponse(error_code=ErrorCode.UNSUPPORTED_VERSION, api_keys=[own]), 0)
@@ -108,9 +107,8 @@ class AsVersion(Middleware):
         levels = self._features
         response.supported_features = [feature for feature in response.supported_features if feature.name in levels]
         for supported in response.supported_features:
-            if supported.name == METADATA_VERSION:
-                supported.max_version = levels[METADATA_VERSION]
-                supported.min_version = min(supported.min_version, supported.max_version)
+            supported.max_version = levels[supported.name]
+            supported.min_version = min(supported.min_version, supported.max_version)
         response.finalized_features = [feature for feature in response.finalized_features if feature.name in levels]
         for finalized in response.finalized_features:
             level = min(finalized.max_version_level, levels[finalized.name])

@@ -20,7 +20,7 @@ from blumfeld.cluster.metadata.releases import level_of, release_of
 @click.command("features")
 @click.option(
     "--release",
-    metavar="4.3",
+    metavar="4.4",
     help=(
         "Change the feature levels to those of this Apache Kafka release. The changes are only printed unless "
         "--execute is given."
@@ -42,7 +42,7 @@ async def command(
     \b
     Examples:
       blumfeld features
-      blumfeld features --release 4.3 --execute
+      blumfeld features --release 4.4 --execute
     """
     current = await describe_features(cluster)
     if dynamic_quorum:
@@ -62,7 +62,7 @@ async def command(
         return
     metadata_version = level_of(release)
     if metadata_version is None:
-        raise click.UsageError(f"--release {release} is not a known Apache Kafka release. Use a version such as 4.3.")
+        raise click.UsageError(f"--release {release} is not a known Apache Kafka release. Use a version such as 4.4.")
     target_levels = {**dict.fromkeys(LEVELS, 0), **default_levels(metadata_version)}
     levels = {feature.name: feature.level for feature in current}
     updates = {name: level for name, level in target_levels.items() if level != levels.get(name, 0)}

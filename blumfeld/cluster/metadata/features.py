@@ -25,22 +25,22 @@ At level 2, the producer epoch is bumped with every transaction and leaders add 
 GROUP_VERSION: Final = "group.version"
 """The feature that enables the consumer group protocol of KIP-848."""
 SHARE_VERSION: Final = "share.version"
-"""The feature that enables share groups (KIP-932)."""
+"""The feature that enables share groups (KIP-932). Level 2 adds dead letter queues (KIP-1191)."""
 STREAMS_VERSION: Final = "streams.version"
 """The feature that enables streams groups (KIP-1071)."""
 
 MINIMUM_METADATA_VERSION: Final = 17
 """The lowest supported metadata.version, 3.7-IV2. It added the directory ids that Blumfeld always writes."""
-LATEST_METADATA_VERSION: Final = 30
-"""The highest supported metadata.version, 4.3-IV0, which is the default for new clusters."""
+LATEST_METADATA_VERSION: Final = 33
+"""The highest supported metadata.version, 4.4-IV2, which is the default for new clusters."""
 
-FORMAT_CHANGE_VERSIONS: Final = (17, 23, 30)
+FORMAT_CHANGE_VERSIONS: Final = (17, 23, 30, 32, 33)
 """The supported metadata versions that changed a record format. A downgrade to below one of them is rejected."""
 
 LEVELS: Final[Mapping[str, tuple[int, ...]]] = {
     ELIGIBLE_LEADER_REPLICAS_VERSION: (26,),
     GROUP_VERSION: (22,),
-    SHARE_VERSION: (28,),
+    SHARE_VERSION: (28, 31),
     STREAMS_VERSION: (29,),
     TRANSACTION_VERSION: (24, 24),
 }
@@ -108,6 +108,21 @@ class FeaturesImage(NamedTuple):
     def has_cordoned_directories(self) -> bool:
         """Whether the metadata version supports cordoned log directories (KIP-1066), which Kafka 4.3 added."""
         return self.metadata_version >= 30
+
+    @property
+    def has_cidr_acls(self) -> bool:
+        """Whether the host of a new ACL may be a CIDR range, which 4.4-IV1 added."""
+        return self.metadata_version >= 32
+
+    @property
+    def has_controller_unregistration(self) -> bool:
+        """Whether the metadata version has UnregisterControllerRecord, which 4.4-IV2 added."""
+        return self.metadata_version >= 33
+
+    @property
+    def has_dead_letter_queues(self) -> bool:
+        """Whether share groups can have dead letter queues (KIP-1191)."""
+        return self.level(SHARE_VERSION) >= 2
 
     def to_records(self) -> Iterator[Record]:
         if METADATA_VERSION in self.levels:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 FIRST_LEVEL_BY_RELEASE: Final = {
+    "4.4": 31,
     "4.3": 30,
     "4.2": 28,
     "4.1": 26,
@@ -21,7 +22,7 @@ FIRST_LEVEL_BY_RELEASE: Final = {
     "3.3": 7,
 }
 """The first metadata.version of each Kafka release, newest release first."""
-LATEST_LEVEL: Final = 30
+LATEST_LEVEL: Final = 33
 
 
 def release_of(level: int) -> str:

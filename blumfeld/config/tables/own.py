@@ -5,7 +5,7 @@ from __future__ import annotations
 from blumfeld.config.values import Between, OneOf, Option, Type
 
 PREFIX = "blumfeld."
-KAFKA_RELEASES = (*(f"3.{minor}" for minor in range(10)), *(f"4.{minor}" for minor in range(4)))
+KAFKA_RELEASES = (*(f"3.{minor}" for minor in range(10)), *(f"4.{minor}" for minor in range(5)))
 
 OPTIONS = (
     Option(

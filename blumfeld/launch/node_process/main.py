@@ -55,7 +55,7 @@ MIN_ISR_HINT = (
     "--add-config"
 )
 RELEASE_UPGRADE_HINT = (
-    "Run `blumfeld features --release 4.3` to preview the upgrade to all features of Apache Kafka 4.3. The "
+    "Run `blumfeld features --release 4.4` to preview the upgrade to all features of Apache Kafka 4.4. The "
     "upgrade cannot be undone, and earlier releases cannot open the data afterwards"
 )
 LOG_FORMAT = "%(asctime)s.%(msecs)03d %(levelname)-7s %(message)s"

@@ -35,7 +35,7 @@ def test_reachable_broker_passes_all_checks(kafka_broker: Cluster) -> None:
     found = run_doctor(f"PLAINTEXT://localhost:{port}", healthy=True)
     assert list(found) == ["name", "port", "protocol", "versions", "cluster", "broker"]
     assert all(finding["ok"] for finding in found.values())
-    assert "feature level of Apache Kafka 4.3" in found["versions"]["found"]
+    assert "feature level of Apache Kafka 4.4" in found["versions"]["found"]
     text = CliRunner().invoke(cli, ["doctor", f"{HOST}:{port}"]).output
     assert f"ok      {HOST}:{port}  broker 1 is reachable" in text
     assert "blumfeld-doctor" not in "".join(kafka_broker.logs)

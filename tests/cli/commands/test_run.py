@@ -138,7 +138,7 @@ def test_client_tools_are_appended_to_the_path(tmp_path):
     """
     done = blumfeld("run", "--", "sh", "-ec", inside, PATH=f"{tmp_path}:/usr/bin:/bin")
     assert done.stdout.splitlines() == ["Created topic orders.", "original", "absent"], done.stderr
-    assert blumfeld("run", "--", "kafka-topics", "--version", PATH="").stdout == "4.3.0\n"
+    assert blumfeld("run", "--", "kafka-topics", "--version", PATH="").stdout == "4.4.0\n"
 
 
 @pytest.mark.slow

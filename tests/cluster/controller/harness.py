@@ -37,11 +37,11 @@ from blumfeld.security.principal import ANONYMOUS
 
 CLUSTER_ID = "AAAAAAAAQAC5AAAAAAAAAA"
 FEATURES = {
-    "metadata.version": (7, 30),
+    "metadata.version": (7, 33),
     "eligible.leader.replicas.version": (0, 1),
     "transaction.version": (0, 2),
     "group.version": (0, 1),
-    "share.version": (0, 1),
+    "share.version": (0, 2),
     "streams.version": (0, 1),
 }
 

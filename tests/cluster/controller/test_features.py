@@ -57,7 +57,7 @@ def test_feature_requires_its_minimum_metadata_version() -> None:
 REJECTED = {
     "unknown type": (("metadata.version", 24, 7), "The controller does not support the given upgrade type."),
     "negative": (("metadata.version", -1, SAFE), "A feature version cannot be less than 0."),
-    "not supported here": (("metadata.version", 31, UPGRADE), "Local controller 9 only supports versions 17-30"),
+    "not supported here": (("metadata.version", 34, UPGRADE), "Local controller 9 only supports versions 17-33"),
     "unknown feature": (("test.feature.version", 1, UPGRADE), "Local controller 9 does not support this feature."),
     "downgrade with the upgrade type": (
         ("metadata.version", 24, UPGRADE),
@@ -141,12 +141,12 @@ def test_producer_ids_come_in_blocks_that_never_overlap() -> None:
     assert stale.error_code == ErrorCode.STALE_BROKER_EPOCH
 
 
-def test_bootstrap_records_match_apache_kafka_4_3() -> None:
+def test_bootstrap_records_match_apache_kafka_4_4() -> None:
     assert activation_records(EMPTY_IMAGE, in_transaction=False, min_in_sync=2) == [
-        FeatureLevelRecord(name="metadata.version", feature_level=30),
+        FeatureLevelRecord(name="metadata.version", feature_level=33),
         FeatureLevelRecord(name="eligible.leader.replicas.version", feature_level=1),
         FeatureLevelRecord(name="group.version", feature_level=1),
-        FeatureLevelRecord(name="share.version", feature_level=1),
+        FeatureLevelRecord(name="share.version", feature_level=2),
         FeatureLevelRecord(name="streams.version", feature_level=1),
         FeatureLevelRecord(name="transaction.version", feature_level=2),
         ConfigRecord(resource_type=4, resource_name="", name="min.insync.replicas", value="2"),
@@ -157,7 +157,7 @@ def test_bootstrap_records_match_apache_kafka_4_3() -> None:
         FeatureLevelRecord(name="group.version", feature_level=1),
         FeatureLevelRecord(name="transaction.version", feature_level=2),
     ]
-    with pytest.raises(UnsupportedFeature, match=r"metadata.version at level 33, .* supports only levels 17 to 30"):
-        activation_records(EMPTY_IMAGE, in_transaction=False, first=feature_records({"metadata.version": 33}))
+    with pytest.raises(UnsupportedFeature, match=r"metadata.version at level 34, .* supports only levels 17 to 33"):
+        activation_records(EMPTY_IMAGE, in_transaction=False, first=feature_records({"metadata.version": 34}))
     assert activation_records(Controller().image, in_transaction=False) == []
     assert isinstance(activation_records(Controller().image, in_transaction=True)[0], AbortTransactionRecord)

@@ -46,15 +46,15 @@ async def test_inactive_controller_returns_not_controller(harness: Harness) -> N
 async def test_activation_on_an_empty_log_writes_the_latest_feature_levels(harness: Harness) -> None:
     harness.quorum.elect(1)
     assert harness.controller.is_active
-    assert harness.controller.image.features.metadata_version == 30
+    assert harness.controller.image.features.metadata_version == 33
     assert harness.loader.image.features.levels == {}
     harness.quorum.commit()
     assert harness.loader.image.features.levels == {
-        "metadata.version": 30,
+        "metadata.version": 33,
         "eligible.leader.replicas.version": 1,
         "transaction.version": 2,
         "group.version": 1,
-        "share.version": 1,
+        "share.version": 2,
         "streams.version": 1,
     }
 

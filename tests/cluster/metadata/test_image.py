@@ -153,7 +153,7 @@ def test_image_round_trips_through_its_records(records: list[Record]) -> None:
 @given(data=st.data())
 @settings(max_examples=60, deadline=None)
 def test_image_round_trips_after_random_cluster_operations(data: st.DataObject) -> None:
-    controller = Controller(levels=default_levels(data.draw(st.sampled_from([25, 30])))).with_brokers(1, 2, 3)
+    controller = Controller(levels=default_levels(data.draw(st.sampled_from([25, 30, 33])))).with_brokers(1, 2, 3)
     for _ in range(data.draw(st.integers(1, 25))):
         before = controller.image
         apply_random_operation(controller, data)

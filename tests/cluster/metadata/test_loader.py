@@ -134,7 +134,7 @@ def test_snapshot_replaces_the_image(harness: LoaderHarness) -> None:
     assert len(delta.topics.changed) == 1
 
 
-@pytest.mark.parametrize(("name", "level"), [("metadata.version", 31), ("transaction.version", 3)])
+@pytest.mark.parametrize(("name", "level"), [("metadata.version", 34), ("transaction.version", 3)])
 def test_unsupported_feature_level_stops_the_node_with_a_downgrade_hint(
     harness: LoaderHarness, name: str, level: int
 ) -> None:

@@ -35,7 +35,7 @@ def test_a_brokers_epoch_is_the_offset_of_its_registration(controller: Controlle
     broker = controller.image.cluster.brokers[1]
     assert (broker.epoch, broker.fenced, broker.directories) == (offset, True, (uuid(1001),))
     assert broker.listeners["PLAINTEXT"].port == 9001
-    assert broker.features["metadata.version"] == (7, 30)
+    assert broker.features["metadata.version"] == (7, 33)
 
 
 def test_new_incarnation_is_rejected_until_the_session_expires(controller: Controller) -> None:
@@ -137,7 +137,7 @@ REJECTED: dict[str, tuple[dict[str, Any], ErrorCode]] = {
 @pytest.mark.parametrize("case", REJECTED)
 def test_invalid_registrations_are_rejected(controller: Controller, case: str) -> None:
     changes, code = REJECTED[case]
-    both = {"metadata.version": (7, 30), "group.version": (0, 1)}
+    both = {"metadata.version": (7, 33), "group.version": (0, 1)}
     controller.with_brokers(1, features=both)
     controller.append([FeatureLevelRecord(name="group.version", feature_level=1)])
     response = controller.register(2, **{"features": both, **changes})
