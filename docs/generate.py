@@ -319,7 +319,10 @@ def plugin_blocks() -> Iterator[str]:
         'The mark\'s `isolation` argument and the ini option `kafka_isolation` are `"topics"` by default. With '
         '`"reset"`, the cluster is [restored before each test](../guides/testing.md#isolate-tests).'
     )
-    yield "`@pytest.mark.no_kafka_chaos` runs a test without the faults of [`--kafka-chaos`](../guides/chaos.md)."
+    yield wrap(
+        "`@pytest.mark.no_kafka_chaos` runs a test without the faults of [`--kafka-chaos`](../guides/chaos.md). "
+        "`@pytest.mark.kafka_chaos(faults=..., exempt=...)` [chooses them](../guides/chaos.md#choose-the-faults)."
+    )
     options = {f"--kafka{suffix}": attributes for suffix, attributes in plugin.OPTIONS.items()}
     for call in ast.walk(tree):
         is_option = isinstance(call, ast.Call) and ast.unparse(call.func).endswith(".addoption")

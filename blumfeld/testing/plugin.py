@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from blumfeld.testing.pytest_support import chaos, marks, run_notice, short_names
+from blumfeld.testing.pytest_support import chaos, chaos_options, marks, run_notice, short_names
 from blumfeld.testing.pytest_support.isolation import Isolation
 from blumfeld.testing.pytest_support.unfired_faults import UnfiredFaults
 
@@ -44,7 +44,7 @@ OPTIONS: dict[str, dict[str, Any]] = {
             "existing cluster, the default is $SCHEMA_REGISTRY_URL."
         ),
     },
-    "-chaos": chaos.OPTION,
+    **chaos_options.OPTIONS,
 }
 """The command-line options, by the suffix that follows `--kafka` or `--blumfeld`."""
 INTERNAL_PACKAGES = frozenset({"blumfeld", "asyncio", "concurrent"})
@@ -63,6 +63,7 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     _add_options(parser, short_names.LONG)
     if any(str(name).endswith("conftest.py") for name, _ in pluginmanager.list_name_plugin()):
         _add_options(parser, short_names.SHORT)  # the hook below does not run if a conftest loads this plugin
+    chaos_options.add_ini_settings(parser)
     for prefix in marks.MARKS:
         parser.addini(
             f"{prefix}_isolation",
@@ -145,7 +146,7 @@ def pytest_load_initial_conftests(
     iteration order of sets of strings, so the seed alone would not reproduce a run.
     """
     _add_options(parser, short_names.SHORT)
-    if chaos.separate_paths(args) or "--kafka" in args:  # parse again, to tell values from test paths
+    if chaos_options.separate_paths(args) or "--kafka" in args:  # parse again, to tell values from test paths
         early_config.known_args_namespace = parser.parse_known_args(args, copy(early_config.option))
     needs_fixed_hashes = (
         early_config.known_args_namespace.seeds and os.environ.get("PYTHONHASHSEED", "random") == "random"

@@ -20,9 +20,9 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
+from blumfeld.cli import run_chaos
 from blumfeld.cli.commands import up
 from blumfeld.env.platform import system
-from blumfeld.launch.cluster_control import chaos
 from blumfeld.launch.healthcheck import READY_FILE
 from blumfeld.launch.processes.proxy_bypass import loopback_bypass
 from blumfeld.launch.processes.registry_environment import OWN_URL, with_registry
@@ -44,7 +44,7 @@ _INTERNAL_OPTIONS: Final = frozenset(
 """The options of `up` that `run` sets itself or does not offer."""
 _OTHER_CLUSTER_VARIABLES: Final = (
     *("BLUMFELD_COMMAND_CONFIG", "BLUMFELD_TOKEN", "BLUMFELD_CONTROL", "BLUMFELD_CLUSTER_CONTROL"),
-    chaos.SEED_VARIABLE,
+    *run_chaos.VARIABLES,
     OWN_URL,
 )
 _CONTROL_PORT_VARIABLE: Final = "KAFKA_BLUMFELD_CONTROL_PORT"
@@ -65,7 +65,8 @@ class _RunCommand(click.Command):
         for_up = given[: len(given) - len(words)]
         if for_up[-1:] == ["--"]:
             del for_up[-1]
-        for_up = _without_chaos(for_up)
+        for_up = run_chaos.without_options(for_up)
+        chaos = run_chaos.from_parameters(ctx.params, for_up)
         has_free_port = ctx.params.get("port") == 0
         if ctx.params.get("config_file") is None:
             if ctx.params.get("port") is None and not ctx.params.get("ports"):
@@ -74,30 +75,11 @@ class _RunCommand(click.Command):
                 for_up += ["--free-registry-port"]
             if ctx.params.get("profile") is None and ctx.params.get("data") is None:
                 for_up += ["--default-profile", "test"]
-        ctx.params = {"words": words, "for_up": for_up, "has_free_port": has_free_port, "seed": ctx.params.get("chaos")}
+        ctx.params = {"words": words, "for_up": for_up, "has_free_port": has_free_port, "chaos": chaos}
         return rest
 
 
-def _without_chaos(options: Sequence[str]) -> list[str]:
-    """Return `options` without `--chaos` and its random seed argument, because `up` does not accept that option."""
-    return [
-        option
-        for previous, option in zip(["", *options], options, strict=False)
-        if option.partition("=")[0] != "--chaos" and not (previous == "--chaos" and chaos.is_seed(option))
-    ]
-
-
-def _parse_seed(context: click.Context, parameter: click.Parameter, text: str | None) -> int | None:
-    try:
-        return None if text is None else chaos.parse_seed(text)
-    except ValueError as error:
-        raise click.BadParameter(
-            f"{error}. Write --chaos=SEED to set a seed. For a random seed, put -- before the command, as in "
-            "`--chaos -- CMD`."
-        ) from error
-
-
-def _run(words: Sequence[str], for_up: Sequence[str], has_free_port: bool, seed: int | None) -> None:
+def _run(words: Sequence[str], for_up: Sequence[str], has_free_port: bool, chaos: run_chaos.RunChaos | None) -> None:
     """Start a broker, run CMD with $KAFKA_BOOTSTRAP_SERVERS set to its address, and then stop the broker.
 
     Accepts the options of `blumfeld up`. The exit code is that of CMD. If the cluster is secured,
@@ -126,7 +108,7 @@ def _run(words: Sequence[str], for_up: Sequence[str], has_free_port: bool, seed:
         if shutil.which(words[0], path=tools["PATH"]) is None:
             click.echo(f"Error: the command {words[0]!r} was not found or is not executable", err=True)
             sys.exit(NOT_FOUND)
-        up_process = _UpProcess(for_up, temp_dir, has_free_port=has_free_port, needs_control_port=seed is not None)
+        up_process = _UpProcess(for_up, temp_dir, has_free_port=has_free_port, needs_control_port=chaos is not None)
         cleanup.callback(up_process.stop)
         up_process.start()
         try:
@@ -140,9 +122,8 @@ def _run(words: Sequence[str], for_up: Sequence[str], has_free_port: bool, seed:
         control_url = ready.cluster_control or _open_control_port(up_process, ready, cleanup)
         if control_url:
             environment["BLUMFELD_CLUSTER_CONTROL"] = control_url
-        if seed is not None:
-            _start_chaos(control_url, seed)
-            environment[chaos.SEED_VARIABLE] = str(seed)
+        if chaos is not None:
+            environment |= chaos.start(control_url, temp_dir)
         code = forwarder.run(words, environment)
         if not up_process.process.is_running and not up_process.is_stopped_on_request:
             exit_code = up_process.process.exit_code
@@ -150,8 +131,11 @@ def _run(words: Sequence[str], for_up: Sequence[str], has_free_port: bool, seed:
             click.echo(up_process.process.tail(), err=True)
         elif code != 0:
             _show_warnings(up_process.process.log_file)
-        if seed is not None:
-            _report_chaos(control_url, seed, has_failed=code != 0)
+        if chaos is not None:
+            chaos.finish(control_url, has_failed=code != 0)
+    if chaos is not None and 0 < code < SIGNALLED:
+        _SignalForwarder()  # a signal now ends this process, and with it the rerun
+        chaos.shrink_if_requested(code)
     sys.exit(code)
 
 
@@ -221,36 +205,6 @@ def _open_control_port(broker: _UpProcess, ready: Ready, cleanup: ExitStack) -> 
     port = ClusterPort([broker], ready.control.values(), None if is_restartable else restart_problem)
     cleanup.callback(port.shut_down)
     return port.url
-
-
-def _start_chaos(control_url: str, seed: int) -> None:
-    from blumfeld.launch.cluster_control.client import Control, ControlError
-
-    try:
-        Control(control_url or None, "the cluster").call("chaos/start", seed=seed)
-    except ControlError as error:
-        raise click.ClickException(f"Cannot start chaos mode: {error}") from error
-    click.echo(f"chaos seed  {seed}", err=True)
-
-
-def _report_chaos(control_url: str, seed: int, *, has_failed: bool) -> None:
-    """Stop the random fault injection of `--chaos` and report the faults.
-
-    Print each fault if the user's command failed, and only the number of faults if it succeeded.
-    """
-    from blumfeld.launch.cluster_control.client import Control, ControlError
-
-    try:
-        report = Control(control_url, "the cluster").call("chaos/stop")
-    except ControlError as error:
-        click.echo(f"Cannot list the faults of chaos seed {seed}: {error}", err=True)
-        return
-    if report is None:
-        click.echo(f"No faults to report: your command stopped chaos mode itself (seed {seed}).", err=True)
-    elif has_failed:
-        click.echo(f"{chaos.format_report(report, seed)}\nTo repeat the run, use --chaos={seed}", err=True)
-    else:
-        click.echo(f"Chaos seed {seed} injected {report['count']} fault(s).", err=True)
 
 
 def _show_saved_settings(output: str) -> None:
@@ -350,17 +304,7 @@ command = _RunCommand(
     context_settings={"allow_interspersed_args": False},
     params=[
         *(_with_run_default(option) for option in up.command.params if option.name not in _INTERNAL_OPTIONS),
-        click.Option(
-            ["--chaos"],
-            is_flag=False,
-            flag_value=chaos.RANDOM,
-            metavar="[SEED]",
-            callback=_parse_seed,
-            help=(
-                "Inject faults that a correct Kafka application must survive, and list the injected faults if CMD "
-                "fails.  [default seed: random]"
-            ),
-        ),
+        *run_chaos.OPTIONS,
         click.Argument(["words"], nargs=-1, required=True, type=click.UNPROCESSED, metavar="-- CMD…"),
     ],
 )

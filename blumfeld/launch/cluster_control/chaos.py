@@ -8,19 +8,37 @@ so the list is collected before the broker is stopped.
 
 from __future__ import annotations
 
+import json
 import os
+import shlex
 import threading
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final
+
+from blumfeld.control.injection.chaos_plan import ChaosPlan
 
 if TYPE_CHECKING:
     from blumfeld.launch.cluster_control.client import Control
 
 SEED_VARIABLE: Final = "BLUMFELD_CHAOS_SEED"
 """The variable in which `blumfeld run --chaos` passes its seed to the command."""
+LIST_VARIABLES: Final = {name: f"BLUMFELD_CHAOS_{name.upper()}" for name in ("faults", "exempt", "replay")}
+"""The variable for each list of a `ChaosPlan`."""
+LOG_VARIABLE: Final = "BLUMFELD_CHAOS_LOG"
+RUN_VARIABLE: Final = "BLUMFELD_CHAOS_RUN"
+"""The variable in which `blumfeld run --chaos` passes the start of the command line that repeats it."""
+TEST_VARIABLE: Final = "BLUMFELD_CHAOS_TEST"
+"""The variable that restricts pytest to the one test that is being shrunk."""
 RANDOM: Final = "random"
+HELP: Final = {
+    "faults": "Inject only these chaos faults: the groups retries, duplicates and rebalances, or single kinds.",
+    "exempt": "Spare these from chaos faults: client:ID, group:ID or topic:NAME, with * as a wildcard.",
+    "replay": "Inject exactly these chaos faults, each written as KIND:API:RESOURCE:OCCURRENCE.",
+    "shrink": "After a failure, rerun with fewer chaos faults, and print a command that replays the necessary ones.",
+    "log": "Write every chaos fault to this file, as one line of JSON.",
+}
 MAX_SEED_DIGITS: Final = 20
 MAX_LISTED_FAULTS: Final = 50
 
@@ -43,8 +61,8 @@ class ChaosRun:
     Brokers can be added and removed during the session. Any hashable key can identify a broker.
     """
 
-    def __init__(self, seed: int) -> None:
-        self._seed = seed
+    def __init__(self, plan: ChaosPlan) -> None:
+        self._plan = plan
         self._lock = threading.Lock()
         self._active: dict[object, tuple[int, Control]] = {}
         self._finished: list[tuple[int, Any]] = []
@@ -55,7 +73,7 @@ class ChaosRun:
             known = self._active.get(key)
             if known is not None and known[1].url == control.url:
                 return
-            control.send("chaos/start", seed=self._seed)
+            control.send("chaos/start", seed=self._plan.seed, **self._plan.lists())
             if known is not None:  # the broker has crashed and restarted
                 self._finished.append((node_id, None))
             self._active[key] = node_id, control
@@ -76,17 +94,43 @@ class ChaosRun:
     def report(self) -> dict[str, Any]:
         """Return the chaos report: the seed, the number of injected faults, and the faults in order.
 
-        The report also lists the brokers whose faults could not be collected.
+        The report also lists the brokers whose faults could not be collected, and the faults of a replay that did not
+        fire.
         """
         with self._lock:
             parts = [*self._finished, *((node_id, _ask(port, "chaos")) for node_id, port in self._active.values())]
         faults = [{"broker": node_id, **fault} for node_id, part in parts if part for fault in part["faults"]]
         return {
-            "seed": self._seed,
+            "seed": self._plan.seed,
             "count": sum(part["count"] for _, part in parts if part),
             "faults": sorted(faults, key=lambda fault: fault["at_ms"]),
             "missing": sorted({node_id for node_id, part in parts if not part}),
+            "unfired": unfired(self._plan, faults),
         }
+
+
+def unfired(plan: ChaosPlan, faults: Iterable[Mapping[str, Any]]) -> list[str]:
+    """Return the selectors of a replay that caused none of the given faults."""
+    fired = {fault.get("replays") for fault in faults}
+    return [text for text in map(str, plan.replay or ()) if text not in fired]
+
+
+def format_options(plan: ChaosPlan, option: str) -> str:
+    """Return the command-line options that repeat a plan. `option` is `--chaos` or `--kafka-chaos`."""
+    lists = (f"{option}-{name}={','.join(items)}" for name, items in plan.lists().items())
+    return shlex.join([f"{option}={plan.seed}", *lists])
+
+
+def append_to_log(path: str, faults: Iterable[Mapping[str, Any]]) -> None:
+    """Append faults to a JSON-lines file in one write, so that several processes can share it. Raises OSError."""
+    with open(path, "ab", buffering=0) as log:
+        log.write("".join(f"{json.dumps(fault)}\n" for fault in faults).encode())
+
+
+def read_log(path: str) -> list[dict[str, Any]]:
+    """Return the faults in a JSON-lines file. Raises OSError or ValueError."""
+    with open(path, encoding="utf-8") as log:
+        return [json.loads(line) for line in log]
 
 
 def _ask(control: Control, endpoint: str) -> Any:
@@ -116,4 +160,5 @@ def format_report(report: Mapping[str, Any], seed: int) -> str:
         f"  Broker {node_id} crashed or is paused, so the faults that it injected are not listed."
         for node_id in report["missing"]
     ]
+    lines += [f"  Did not fire: {selector}" for selector in report.get("unfired", ())]
     return "\n".join(lines)

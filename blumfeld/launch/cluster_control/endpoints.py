@@ -18,6 +18,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from blumfeld.control import routes
+from blumfeld.control.injection.chaos_plan import ChaosPlan
 from blumfeld.control.node import BadRequest
 from blumfeld.launch.cluster_control import snapshots
 from blumfeld.launch.cluster_control.chaos import ChaosRun
@@ -184,9 +185,19 @@ class ClusterEndpoints:
 
     # --- Chaos mode ---
 
-    def start_chaos(self, *, seed: int) -> None:
+    def start_chaos(
+        self,
+        *,
+        seed: int,
+        faults: list[str] | None = None,
+        exempt: list[str] | None = None,
+        replay: list[str] | None = None,
+    ) -> None:
         """Start chaos mode, which randomly injects lost responses, retriable errors, leader moves and rebalances."""
-        self._chaos = ChaosRun(seed)
+        try:
+            self._chaos = ChaosRun(ChaosPlan.parse(seed, faults, exempt, replay))
+        except ValueError as error:
+            raise BadRequest(str(error)) from error
         for broker in self._ready(None):
             self._chaos.add(broker, broker.id, _control(broker))
 

@@ -3,76 +3,63 @@
 Chaos mode is on during the body of each test, but not while fixtures are set up or torn down. A test's faults depend on
 the seed and the test's ID. A test therefore gets the same faults whether it runs alone, with other tests or in any
 pytest-xdist worker.
+
+Under `blumfeld run`, the plugin controls that command's cluster in the same way. Workers of pytest-xdist cannot do so,
+because they share the cluster.
 """
 
 from __future__ import annotations
 
 import os
 import shlex
-from collections.abc import Generator, Iterator
+import sys
+import time
+from collections.abc import Generator, Iterator, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 from zlib import crc32
 
 import pytest
 
-from blumfeld.launch.cluster_control.chaos import RANDOM, SEED_VARIABLE, ChaosRun, format_report, is_seed, parse_seed
+from blumfeld.control.injection.chaos_plan import ChaosPlan
+from blumfeld.launch.cluster_control import chaos
 from blumfeld.testing.faults import broker_events
+from blumfeld.testing.pytest_support import chaos_options
 
 if TYPE_CHECKING:
     from blumfeld.testing.cluster import BrokerHandle
 
-OPTION: Final[dict[str, Any]] = {
-    "nargs": "?",
-    "const": RANDOM,
-    "metavar": "SEED",
-    "help": "Run the tests under faults that a correct Kafka application must survive. The default seed is random.",
-}
-_OPTION_NAMES: Final = ("--kafka-chaos", "--blumfeld-chaos")
-_OPT_OUT_MARKS: Final = ("no_kafka_chaos", "no_blumfeld_chaos")
-_WORKER_SEED: Final = "blumfeld_chaos_seed"
 _REPORT: Final = pytest.StashKey[dict[str, Any]]()
-
-
-def separate_paths(args: list[str]) -> bool:
-    """Rewrite a bare `--kafka-chaos` in `args` to `--kafka-chaos=random`.
-
-    Otherwise pytest would parse a test path after the option as the seed. Return whether the option is present, in
-    which case the arguments must be parsed again.
-    """
-    for index, (argument, following) in enumerate(zip(args, [*args[1:], ""], strict=False)):
-        if argument in _OPTION_NAMES and (not is_seed(following) or os.path.exists(following)):
-            args[index] = f"{argument}={RANDOM}"
-    return any(argument.startswith(_OPTION_NAMES) for argument in args)
+_SHARED_WARNING: Final = (
+    "Warning: the pytest-xdist workers share the cluster of `blumfeld run`, so its faults cannot be attributed to "
+    "tests, and chaos marks and pytest's chaos settings do not apply to it. Add -n 0 to get faults per test."
+)
 
 
 def configure(config: pytest.Config, *, is_external: bool) -> None:
-    """Enable chaos mode if the user requested it, and register the pytest marks that disable it for a test.
+    """Enable chaos mode if the user requested it with `--kafka-chaos` or `blumfeld run --chaos`.
 
-    The user requests chaos mode with `--kafka-chaos` or `blumfeld run --chaos`. Raises `pytest.UsageError` if the seed
-    is invalid or chaos mode is combined with an external cluster.
+    Raises `pytest.UsageError` if a setting is invalid or chaos mode is combined with an external cluster.
     """
-    for mark in _OPT_OUT_MARKS:
-        config.addinivalue_line("markers", f"{mark}: Run this test without the faults of --kafka-chaos.")
-    given = config.option.blumfeld_chaos
-    if is_external:
-        if given is not None:
+    chaos_options.add_marks(config)
+    url = os.environ.get("BLUMFELD_CLUSTER_CONTROL") if os.environ.get("BLUMFELD_READY_FILE") else None
+    if is_external and not (url and config.option.blumfeld == os.environ.get("KAFKA_BOOTSTRAP_SERVERS")):
+        if chaos_options.is_on_command_line(config):
             raise pytest.UsageError(
                 "--kafka-chaos cannot inject faults into the external cluster given by --kafka: "
                 "remove --kafka-chaos or --kafka"
             )
         return
-    source = "--kafka-chaos"
-    if given is None:
-        source, given = SEED_VARIABLE, os.environ.get(SEED_VARIABLE) or None
-    if given is not None:
-        try:
-            seed = parse_seed(given)
-        except ValueError as error:
-            hint = "" if source == SEED_VARIABLE else "; write --kafka-chaos=SEED, or put test paths before the option"
-            raise pytest.UsageError(f"{source}: {error}{hint}") from error
-        seed = getattr(config, "workerinput", {}).get(_WORKER_SEED, seed)
-        config.pluginmanager.register(_ChaosPlugin(seed), "blumfeld-chaos")
+    plan = chaos_options.session_plan(config)
+    if plan is None:
+        return
+    if url and config.option.blumfeld_chaos_shrink:
+        raise pytest.UsageError(
+            "--kafka-chaos-shrink cannot restart the cluster of `blumfeld run` for each rerun: "
+            "use `blumfeld run --chaos-shrink -- pytest` instead"
+        )
+    config.pluginmanager.register(_ChaosPlugin(config, plan, url), "blumfeld-chaos")
 
 
 def _command_line_id(item: pytest.Item) -> str:
@@ -82,7 +69,7 @@ def _command_line_id(item: pytest.Item) -> str:
     return "".join((path.as_posix(), *item.nodeid.partition("::")[1:]))
 
 
-class _TestChaos(ChaosRun):
+class _TestChaos(chaos.ChaosRun):
     """Chaos mode on all brokers that run during one test."""
 
     def broker_ready(self, broker: BrokerHandle) -> None:
@@ -97,53 +84,184 @@ class _TestChaos(ChaosRun):
 
 
 class _ChaosPlugin:
-    def __init__(self, seed: int) -> None:
-        self._seed = seed
+    def __init__(self, config: pytest.Config, plan: ChaosPlan, run_url: str | None) -> None:
+        self._config = config
+        self._plan = plan
+        self._run_url = run_url
+        """The control port of the cluster of `blumfeld run`, if pytest runs under that command."""
+        self._is_worker = hasattr(config, "workerinput")
+        self._only_test = os.environ.get(chaos.TEST_VARIABLE)
+        if self._only_test:  # a rerun for shrinking must neither wait for the user nor start workers
+            vars(config.option).update(blumfeld_keep=False, usepdb=False, numprocesses=0, dist="no", tx=[])
+        self._is_shared = bool(run_url and (self._is_worker or getattr(config.option, "numprocesses", None)))
+        self._must_resume = False
+        given_log = None if self._only_test else config.option.blumfeld_chaos_log
+        self._logs = {os.path.abspath(path) for path in (given_log, os.environ.get(chaos.LOG_VARIABLE)) if path}
+        try:
+            if given_log and not self._is_worker:
+                open(given_log, "wb").close()
+            self._log([])
+        except OSError as error:
+            raise pytest.UsageError(f"cannot write the chaos log {error.filename}: {error.strerror}") from error
         self._fault_count = 0
         self._test_count = 0
+        self._failures: list[dict[str, Any]] = []
+        self._notes: list[str] = [_SHARED_WARNING] if self._is_shared else []
+
+    def _log(self, faults: list[dict[str, Any]]) -> None:
+        for path in self._logs:
+            chaos.append_to_log(path, faults)
+
+    def _call_run_cluster(self, endpoint: str, **arguments: Any) -> Any:
+        """Call the control port of `blumfeld run`. If that fails, add a warning to the summary and return None."""
+        from blumfeld.launch.cluster_control.client import Control, ControlError
+
+        try:
+            return Control(self._run_url, "the cluster of `blumfeld run`").call(endpoint, **arguments)
+        except ControlError as error:
+            self._notes.append(f"Warning: {endpoint} failed, so faults are missing: {error}")
+            return None
+
+    def _command(self, plan: ChaosPlan, test: str) -> str:
+        """Return the shell command that runs one test with the given settings."""
+        if self._run_url is None:
+            return f"pytest {chaos.format_options(plan, '--kafka-chaos')} {shlex.quote(test)}"
+        run = os.environ.get(chaos.RUN_VARIABLE, "blumfeld run")
+        pytest_command = f"pytest {shlex.quote(test)}"
+        if self._config.option.blumfeld != "builtin":
+            pytest_command = f"sh -c {shlex.quote(f'{pytest_command} --kafka=$KAFKA_BOOTSTRAP_SERVERS')}"
+        return f"{run} {chaos.format_options(plan, '--chaos')} -- {pytest_command}"
 
     def pytest_report_header(self) -> str:
-        return f"Kafka chaos seed: {self._seed}"
+        return f"Kafka chaos seed: {self._plan.seed}"
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_configure_node(self, node: Any) -> None:
         """Pass the seed to a pytest-xdist worker."""
-        node.workerinput[_WORKER_SEED] = self._seed
+        node.workerinput[chaos_options.WORKER_SEED] = self._plan.seed
+
+    def pytest_sessionstart(self) -> None:
+        """Take over chaos mode from `blumfeld run`."""
+        if self._run_url and not self._is_shared and (earlier := self._call_run_cluster("chaos/stop")):
+            self._must_resume = chaos.SEED_VARIABLE in os.environ
+            self._log(earlier["faults"])
+
+    def pytest_unconfigure(self) -> None:
+        """Return chaos mode to `blumfeld run`, whose command may continue after pytest."""
+        if self._must_resume:
+            lists = {name: [os.environ[key]] for name, key in chaos.LIST_VARIABLES.items() if key in os.environ}
+            self._call_run_cluster("chaos/start", seed=self._plan.seed, **lists)
+
+    def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
+        if self._only_test:
+            items[:] = [item for item in items if item.nodeid == self._only_test]
+
+    def pytest_runtest_setup(self, item: pytest.Item) -> None:
+        try:
+            chaos_options.plan_for_test(self._plan, item)
+        except ValueError as error:
+            raise pytest.fail.Exception(f"@pytest.mark.kafka_chaos: {error}", pytrace=False) from None
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_call(self, item: pytest.Item) -> Iterator[None]:
-        if any(item.get_closest_marker(mark) for mark in _OPT_OUT_MARKS):
+        plan = chaos_options.plan_for_test(self._plan, item)
+        if plan is None:
             yield
             return
-        chaos = _TestChaos(self._seed + crc32(item.nodeid.encode(errors="replace")))
+        plan = replace(plan, seed=plan.seed + crc32(item.nodeid.encode(errors="replace")))
+        own, controls_run = _TestChaos(plan), self._run_url and not self._is_shared
+        if controls_run:
+            self._call_run_cluster("chaos/start", seed=plan.seed, **plan.lists())
         try:
-            with broker_events.observed_by(chaos):
+            with broker_events.observed_by(own):
                 yield
         finally:
-            item.stash[_REPORT] = chaos.stop()
+            report = own.stop()
+            if controls_run and (other := self._call_run_cluster("chaos/stop")):
+                report = _merge(plan, report, other)
+            item.stash[_REPORT] = report
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_makereport(self, item: pytest.Item) -> Generator[None, Any, None]:
         outcome = yield
-        faults = item.stash.get(_REPORT, None)
-        if faults is None or outcome.excinfo is not None:
+        injected = item.stash.get(_REPORT, None)
+        if injected is None or outcome.excinfo is not None:
             return
         report = outcome.get_result()
+        test = _command_line_id(item)
         if report.when == "call":
-            report.kafka_chaos_faults = faults["count"]  # pytest-xdist sends extra attributes to the main process
+            faults = [{**fault, "test": item.nodeid, "test_failed": report.failed} for fault in injected["faults"]]
+            self._log(faults)
+            report.kafka_chaos = {  # pytest-xdist sends extra attributes to the main process
+                "count": injected["count"],
+                "unfired": injected["unfired"],
+                "test": test,
+                "faults": faults if report.failed else [],
+            }
         if report.failed:
-            test = shlex.quote(_command_line_id(item))
-            text = f"{format_report(faults, self._seed)}\nTo repeat: pytest --kafka-chaos={self._seed} {test}"
-            report.sections.append(("Kafka chaos", text))
+            report.sections.append(("Kafka chaos", self._failure_section(injected, test)))
+
+    def _failure_section(self, injected: Mapping[str, Any], test: str) -> str:
+        if self._is_shared and not injected["count"]:
+            return _SHARED_WARNING
+        lines = [chaos.format_report(injected, self._plan.seed), f"To repeat: {self._command(self._plan, test)}"]
+        return "\n".join([*lines, _SHARED_WARNING] if self._is_shared else lines)
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        count = getattr(report, "kafka_chaos_faults", 0)
-        self._fault_count += count
-        self._test_count += count > 0
+        result = getattr(report, "kafka_chaos", None)
+        if result is None:
+            return
+        self._fault_count += result["count"]
+        self._test_count += result["count"] > 0
+        self._notes += [f"Did not fire in {report.nodeid}: {selector}" for selector in result["unfired"]]
+        if result["faults"] and self._config.option.blumfeld_chaos_shrink:
+            self._failures.append(result)
+
+    @pytest.hookimpl(hookwrapper=True, tryfirst=True)
+    def pytest_runtestloop(self) -> Generator[None, Any, None]:
+        """Shrink after the last test, but before other plugins write reports that a rerun would overwrite."""
+        started_s = time.monotonic()
+        outcome = yield
+        is_interrupted = outcome.excinfo is not None and outcome.excinfo[0] is KeyboardInterrupt
+        if self._failures and not (self._is_worker or self._only_test or is_interrupted):
+            self._shrink(time.monotonic() - started_s)
+
+    def _shrink(self, duration_s: float) -> None:
+        from blumfeld.launch.cluster_control import chaos_shrink
+
+        invocation = self._config.invocation_params
+        arguments = [*map(str, invocation.args)]
+        chaos_options.separate_paths(arguments)
+        arguments = chaos_shrink.without_option(arguments, ("--kafka-chaos-replay", "--blumfeld-chaos-replay"))
+
+        def command(plan: ChaosPlan) -> list[str]:
+            options = shlex.split(chaos.format_options(plan, "--blumfeld-chaos"))
+            return [sys.executable, "-m", "pytest", *arguments, *options]
+
+        for number, failure in enumerate(self._failures):
+            test = failure["test"]
+            if number >= chaos_shrink.MAX_TESTS:
+                self._notes.append(f"Not shrunk, because the limit is {chaos_shrink.MAX_TESTS} tests: {test}")
+                continue
+            rerun = chaos_shrink.ProcessRerun(
+                self._plan, command, pytest.ExitCode.TESTS_FAILED, duration_s, failure["faults"][0]["test"]
+            )
+            result = chaos_shrink.shrink(failure["faults"], replace(rerun, directory=str(invocation.dir)))
+            replay = self._command(replace(self._plan, replay=result.selectors), test)
+            self._notes.append(f"{test}: {result.describe(replay)}")
 
     def pytest_terminal_summary(self, terminalreporter: Any) -> None:
+        for note in dict.fromkeys(self._notes):
+            terminalreporter.write_line(note, yellow=True)
         terminalreporter.write_line(
             f"Kafka chaos injected {self._fault_count} fault(s) into {self._test_count} test(s) with "
-            f"--kafka-chaos={self._seed}",
+            f"--kafka-chaos={self._plan.seed}",
             yellow=not self._fault_count,
         )
+
+
+def _merge(plan: ChaosPlan, first: Mapping[str, Any], second: Mapping[str, Any]) -> dict[str, Any]:
+    """Combine the reports of two clusters that ran under the same plan."""
+    merged = {name: value if name == "seed" else value + second[name] for name, value in first.items()}
+    faults = sorted(merged["faults"], key=lambda fault: fault["at_ms"])
+    return merged | {"faults": faults, "unfired": chaos.unfired(plan, faults)}

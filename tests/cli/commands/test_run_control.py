@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import sys
 from pathlib import Path
@@ -67,10 +68,10 @@ def test_a_secured_single_broker_has_a_secret_and_cannot_be_killed() -> None:
 
 @pytest.mark.slow
 def test_a_failed_command_shows_the_faults_and_the_seed(tmp_path: Path) -> None:
-    done = blumfeld("run", "--chaos", "5", "--data", str(tmp_path), sys.executable, "-c", PRELUDE + LOSE_A_RESPONSE)
+    done = blumfeld("run", "--chaos", "6", "--data", str(tmp_path), sys.executable, "-c", PRELUDE + LOSE_A_RESPONSE)
     assert done.returncode == 12, done.stderr
     assert "broker 1: lost response: PRODUCE for orders-0 from waiter" in done.stderr
-    assert done.stderr.endswith("To repeat the run, use --chaos=5\n")
+    assert done.stderr.endswith("To repeat the run, use --chaos=6\n")
 
 
 def test_the_command_is_not_taken_as_the_seed() -> None:
@@ -93,3 +94,91 @@ def test_pytest_reports_the_second_broker_and_inherits_the_seed(tmp_path: Path) 
     assert re.search(r"fixtures and \$KAFKA_BOOTSTRAP_SERVERS \(127.0.0.1:\d+\) name different brokers", done.stdout)
     (seed,) = re.findall(r"chaos seed  (\d+)", done.stderr)
     assert f"--kafka-chaos={seed}\n" in done.stdout
+
+
+CHAOS_SUITE = """
+import os, pytest
+from blumfeld.testing import Kafka
+from confluent_kafka import Producer
+
+def copies(topic, client_id="till"):
+    servers = os.environ["KAFKA_BOOTSTRAP_SERVERS"]
+    with Kafka(servers) as kafka:
+        kafka.topic(topic)
+        producer = Producer({"bootstrap.servers": servers, "client.id": client_id})
+        for _ in range(2):
+            producer.produce(topic, b"x")
+            assert producer.flush(60) == 0
+        return len(kafka.consume(topic)) / 2
+
+def test_written_once():
+    assert copies("first") == 1
+
+@pytest.mark.no_kafka_chaos
+def test_opted_out():
+    assert copies("second") == 1
+
+@pytest.mark.kafka_chaos(faults="retries")
+def test_retries_only():
+    assert copies("third") == 1
+
+def test_exempt_by_the_ini_file():
+    assert copies("fourth", "setup-1") == 1
+
+if __name__ == "__main__":
+    raise SystemExit(3 if [copies(topic) for topic in "abc"][1] > 1 else 0)
+"""
+
+
+def run_suite(directory: Path, options: list[str], *pytest_options: str):
+    (directory / "test_suite.py").write_text(CHAOS_SUITE)
+    (directory / "pytest.ini").write_text("[pytest]\nkafka_chaos_exempt = client:setup-*\n")
+    quick = ["-q", "--strict-markers", "-p", "no:hypothesispytest", "-p", "no:asyncio", *pytest_options]
+    command = [sys.executable, "-m", "pytest", *quick, str(directory)]
+    return blumfeld("run", "--chaos=5", "--chaos-faults", "lost-response", *options, "--", *command)
+
+
+@pytest.mark.slow
+def test_pytest_controls_the_cluster_for_each_test(tmp_path: Path) -> None:
+    log = tmp_path / "faults.jsonl"
+    done = run_suite(tmp_path, ["--chaos-log", str(log)])
+    assert "1 failed, 3 passed" in done.stdout, done.stdout
+    assert "lost response: PRODUCE for first-0 from till" in done.stdout
+    assert "To repeat: blumfeld run --chaos=5 --chaos-faults=lost-response " in done.stdout
+    faults = [json.loads(line) for line in log.read_text().splitlines()]
+    assert {(fault["test"], fault["group"]) for fault in faults} == {("test_suite.py::test_written_once", "duplicates")}
+    assert f"injected {len(faults)} fault(s)." in done.stderr
+
+
+@pytest.mark.full
+def test_xdist_workers_warn_about_the_shared_cluster(tmp_path: Path) -> None:
+    done = run_suite(tmp_path, [], "-n", "2")
+    assert "its faults cannot be attributed to tests" in done.stdout
+    assert "lost response: PRODUCE for first-0 from till" in done.stderr
+
+
+@pytest.mark.full
+def test_a_failed_pytest_test_is_shrunk_alone(tmp_path: Path) -> None:
+    done = run_suite(tmp_path, ["--chaos-shrink"])
+    replay = r"To replay: \S+test_written_once blumfeld run .* --chaos-replay=lost-response:PRODUCE:first:\d --"
+    assert re.search(replay, done.stderr), done.stderr
+
+
+@pytest.mark.full
+def test_any_command_is_shrunk(tmp_path: Path) -> None:
+    done = blumfeld("run", "--chaos=0", "--chaos-shrink", "--", sys.executable, "-c", CHAOS_SUITE)
+    assert done.returncode == 3
+    assert re.search(r"--chaos-replay=[a-z-]+:PRODUCE:b:\d -- ", done.stderr), done.stderr
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        (["--chaos-exempt", "till"], "write client:ID, group:ID or topic:NAME"),
+        (["--chaos-shrink", "--data", "kept"], "remove --data"),
+    ],
+)
+def test_invalid_chaos_options_are_usage_errors(options: list[str], message: str) -> None:
+    done = blumfeld("run", *options, "--", "true")
+    assert done.returncode == 2
+    assert message in done.stderr

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from typing import Any
 
 import pytest
@@ -31,10 +31,10 @@ def cluster() -> Iterator[Cluster]:
 
 
 @contextmanager
-def chaos(cluster: Cluster, seed: int) -> Iterator[list[str]]:
+def chaos(cluster: Cluster, seed: int, **settings: Any) -> Iterator[list[str]]:
     """Run chaos mode. The list has the names of the injected faults after the block."""
     port, faults = Control(cluster.control_url), []
-    port.call("chaos/start", seed=seed)
+    port.call("chaos/start", seed=seed, **settings)
     try:
         yield faults
     finally:
@@ -77,7 +77,7 @@ def test_idempotent_producers_write_each_record_once_and_in_order(cluster: Clust
     with chaos(cluster, seed) as faults:
         produce(cluster.clients.confluent, topic)
     assert [record.value for record in cluster.kafka.consume(topic)] == VALUES
-    assert faults or seed == 3
+    assert faults
 
 
 @pytest.mark.slow
@@ -102,6 +102,90 @@ def test_the_test_client_and_writes_without_acks_are_exempt(cluster: Cluster) ->
         produce_confluent({**cluster.clients.confluent, "enable.idempotence": False, "acks": 0}, topic)
         cluster.kafka.assert_produced(topic, times=1 + len(VALUES), timeout=TIMEOUT_S)
     assert faults == []
+
+
+@seeds(1, 3)
+async def test_a_producer_with_acks_1_gets_no_replication_errors(cluster: Cluster, seed: int) -> None:
+    from aiokafka import AIOKafkaProducer
+
+    topic = cluster.kafka.topic()
+    with chaos(cluster, seed) as faults:
+        async with AIOKafkaProducer(**cluster.clients.aiokafka) as producer:
+            await producer.send_and_wait(topic, b"only")
+    assert faults == [["lost response"], ["leader move"], []][seed % 3]
+    assert len(cluster.kafka.consume(topic)) == 1 + faults.count("lost response")
+
+
+@pytest.mark.parametrize("settings", [{"faults": ["retries"]}, {"exempt": ["topic:*"]}, {"exempt": ["client:rd*"]}])
+def test_unselected_writes_without_idempotence_are_spared(cluster: Cluster, settings: dict[str, Any]) -> None:
+    topic = cluster.kafka.topic()
+    with chaos(cluster, LOST_RESPONSE, **settings) as faults:
+        produce_confluent({**cluster.clients.confluent, "enable.idempotence": False, "client.id": "rdkafka"}, topic)
+    assert faults == []
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("seed", range(3))
+async def test_default_clients_hide_the_retries_group(cluster: Cluster, seed: int) -> None:
+    from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
+    from confluent_kafka import Consumer, Producer
+    from kafka import KafkaConsumer, KafkaProducer
+
+    topics = [cluster.kafka.topic() for _ in range(3)]
+    seen: list[list[bytes]] = [[], [], []]
+    manual = {"auto_offset_reset": "earliest", "enable_auto_commit": False}
+    with chaos(cluster, seed, faults=["retries"]) as faults:
+        producer = Producer(cluster.clients.confluent)
+        for value in VALUES:
+            producer.produce(topics[0], value)
+            assert producer.flush(TIMEOUT_S) == 0
+        settings = {name.replace("_", "."): value for name, value in manual.items()}
+        with closing(Consumer({**cluster.clients.confluent, **settings, "group.id": topics[0]})) as consumer:
+            consumer.subscribe([topics[0]])
+            for _ in VALUES:
+                message = consumer.poll(TIMEOUT_S)
+                seen[0].append(message.value())
+                assert consumer.commit(message, asynchronous=False)[0].error is None
+
+        with closing(KafkaProducer(**cluster.clients.kafka_python)) as producer:
+            for value in VALUES:
+                producer.send(topics[1], value).get(TIMEOUT_S)
+        with closing(
+            KafkaConsumer(topics[1], group_id=topics[1], **cluster.clients.kafka_python, **manual)
+        ) as consumer:
+            for _ in VALUES:
+                seen[1].append(next(consumer).value)
+                consumer.commit()
+
+        async with AIOKafkaProducer(**cluster.clients.aiokafka) as producer:
+            for value in VALUES:
+                await producer.send_and_wait(topics[2], value)
+        async with AIOKafkaConsumer(topics[2], group_id=topics[2], **cluster.clients.aiokafka, **manual) as consumer:
+            for _ in VALUES:
+                seen[2].append((await consumer.getone()).value)
+                await consumer.commit()
+    assert seen == [VALUES] * 3
+    assert faults.count("coordinator loading") >= 3
+
+
+def test_a_rebalance_skips_the_commit_of_the_starting_position(cluster: Cluster) -> None:
+    from confluent_kafka import Consumer, KafkaException, TopicPartition
+
+    topic, group = cluster.kafka.topic(), unique_name("group")
+    cluster.kafka.produce(topic, "before")
+    with chaos(cluster, REBALANCE) as faults:
+        consumer = Consumer({**cluster.clients.confluent, "group.id": group, "enable.auto.commit": False})
+        try:
+            consumer.subscribe([topic])
+            wait_until(lambda: consumer.poll(0.05) or consumer.assignment(), "the partition is assigned")
+            end = consumer.get_watermark_offsets(TopicPartition(topic, 0), TIMEOUT_S)[1]
+            consumer.commit(offsets=[TopicPartition(topic, 0, end)], asynchronous=False)
+            cluster.kafka.produce(topic, "after")
+            with pytest.raises(KafkaException, match="UNKNOWN_MEMBER_ID"):
+                consumer.commit(offsets=[TopicPartition(topic, 0, end + 1)], asynchronous=False)
+        finally:
+            consumer.close()
+    assert faults == ["rebalance"]
 
 
 def test_a_fault_of_the_test_takes_precedence(cluster: Cluster) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import shlex
 import subprocess
 import sys
 from pathlib import Path
@@ -11,7 +12,7 @@ from textwrap import dedent
 
 import pytest
 
-from blumfeld.testing.pytest_support.chaos import separate_paths
+from blumfeld.testing.pytest_support.chaos_options import separate_paths
 
 PYTEST = [sys.executable, "-m", "pytest", "-p", "no:hypothesispytest", "-p", "no:cacheprovider", "-p", "no:asyncio"]
 SUITE = """
@@ -21,7 +22,7 @@ SUITE = """
 
     def write(servers):
         producer = Producer({"bootstrap.servers": servers, "client.id": "waiter"})
-        for topic in "abcde":  # the first requests of five topics get all five effects
+        for topic in "aa":  # every seed affects one of the first two requests
             producer.produce(topic, b"two coffees")
             assert producer.flush(60) == 0
 
@@ -85,9 +86,38 @@ def test_a_failure_shows_the_faults_and_the_seed(tmp_path: Path, workers: str) -
     output = run(tmp_path, "-n", workers, "--strict-markers", "--kafka-chaos", "chosen")
     assert "1 failed, 2 passed" in output, output
     (seed,) = re.findall(r"Kafka chaos seed: (\d+)", output)
-    assert "broker 1: lost response: PRODUCE for " in output
+    assert "PRODUCE for a-0 from waiter" in output
     assert f"To repeat: pytest --kafka-chaos={seed} chosen/test_suite.py::test_own_cluster" in output
     assert re.search(rf"injected \d+ fault\(s\) into 1 test\(s\) with --kafka-chaos={seed}", output)
+
+
+SHRUNK_SUITE = """
+    import pytest
+    from confluent_kafka import Producer
+
+    @pytest.mark.kafka_chaos(faults="lost-response")
+    def test_generated_names(kafka):
+        topics = [kafka.topic() for _ in range(3)]
+        producer = Producer({"bootstrap.servers": kafka.bootstrap_servers})
+        for topic in topics * 2:
+            producer.produce(topic, b"two coffees")
+            assert producer.flush(60) == 0
+        assert len(kafka.consume(topics[1])) == 2
+"""
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("workers", ["0", "2"])
+def test_shrinking_prints_a_command_that_replays_one_fault(tmp_path: Path, workers: str) -> None:
+    (tmp_path / "test_suite.py").write_text(dedent(SHRUNK_SUITE))
+    output = run(tmp_path, "-n", workers, "--kafka-chaos=1", "--kafka-chaos-shrink", "--kafka-chaos-exempt=topic:x")
+    assert re.search(r"Shrunk \d+ fault\(s\) to 1 in", output), output
+    (command,) = re.findall(r"To replay: pytest (.*)", output)
+    assert "--kafka-chaos-replay=lost-response:PRODUCE:@2:" in command
+    replayed = run(tmp_path, *shlex.split(command), "--kafka-chaos-replay=rebalance:OFFSET_COMMIT:absent:1")
+    assert "1 failed" in replayed
+    assert "injected 1 fault(s) into 1 test(s)" in replayed
+    assert "Did not fire: rebalance:OFFSET_COMMIT:absent:1" in replayed
 
 
 @pytest.mark.slow
@@ -95,6 +125,7 @@ def test_a_failure_shows_the_faults_and_the_seed(tmp_path: Path, workers: str) -
     ("arguments", "message"),
     [
         (["--kafka-chaos=tests/"], "the seed must be a non-negative integer, got 'tests/'"),
+        (["--kafka-chaos-faults=retry"], "unknown chaos fault 'retry'"),
         (["--kafka-chaos", "--kafka=127.0.0.1:1"], "cannot inject faults into the external cluster"),
     ],
 )

@@ -1,0 +1,115 @@
+"""Read the settings of chaos mode from pytest's options, ini file and marks, and from environment variables.
+
+The selected faults come from the first of these that names any: the closest mark, the option, the variable and the ini
+file. The exemptions from all of them apply.
+"""
+
+from __future__ import annotations
+
+import os
+from typing import Any, Final
+
+import pytest
+
+from blumfeld.control.injection.chaos_plan import ChaosPlan, split
+from blumfeld.launch.cluster_control.chaos import HELP, LIST_VARIABLES, RANDOM, SEED_VARIABLE, is_seed, parse_seed
+from blumfeld.testing.pytest_support.marks import MARKS
+
+OPTIONS: Final[dict[str, dict[str, Any]]] = {
+    "-chaos": {
+        "nargs": "?",
+        "const": RANDOM,
+        "metavar": "SEED",
+        "help": "Run the tests under faults that a correct Kafka application must survive. The default seed is random.",
+    },
+    **{f"-chaos-{name}": {"action": "append", "metavar": "LIST", "help": HELP[name]} for name in LIST_VARIABLES},
+    "-chaos-shrink": {"action": "store_true", "help": HELP["shrink"]},
+    "-chaos-log": {"metavar": "FILE", "help": HELP["log"]},
+}
+"""The command-line options, by the suffix that follows `--kafka` or `--blumfeld`."""
+WORKER_SEED: Final = "blumfeld_chaos_seed"
+_OPTION_NAMES: Final = ("--kafka-chaos", "--blumfeld-chaos")
+_SHARED_SETTINGS: Final = ("faults", "exempt")
+"""The settings that the ini file and the marks can also have."""
+
+
+def add_ini_settings(parser: pytest.Parser) -> None:
+    """Declare `kafka_chaos_faults` and `kafka_chaos_exempt`."""
+    for prefix in MARKS:
+        for name in _SHARED_SETTINGS:
+            parser.addini(f"{prefix}_chaos_{name}", HELP[name], type="linelist")
+
+
+def add_marks(config: pytest.Config) -> None:
+    """Declare the marks that restrict or disable chaos mode for a test."""
+    for prefix in MARKS:
+        config.addinivalue_line("markers", f"no_{prefix}_chaos: Run this test without the faults of --kafka-chaos.")
+        config.addinivalue_line(
+            "markers",
+            f"{prefix}_chaos(faults='retries', exempt='client:ID'): Choose the faults of --kafka-chaos for this test.",
+        )
+
+
+def separate_paths(args: list[str]) -> bool:
+    """Rewrite a bare `--kafka-chaos` in `args` to `--kafka-chaos=random`.
+
+    Otherwise pytest would parse a test path after the option as the seed. Return whether the option is present, in
+    which case the arguments must be parsed again.
+    """
+    for index, (argument, following) in enumerate(zip(args, [*args[1:], ""], strict=False)):
+        if argument in _OPTION_NAMES and (not is_seed(following) or os.path.exists(following)):
+            args[index] = f"{argument}={RANDOM}"
+    return any(argument.startswith(_OPTION_NAMES) for argument in args)
+
+
+def is_on_command_line(config: pytest.Config) -> bool:
+    """Return whether any chaos option was given. Each of them switches chaos mode on."""
+    values = (getattr(config.option, f"blumfeld{suffix}".replace("-", "_")) for suffix in OPTIONS)
+    return any(value not in (None, False) for value in values)
+
+
+def session_plan(config: pytest.Config) -> ChaosPlan | None:
+    """Return the session's chaos settings, or None if chaos mode is off. Raises `pytest.UsageError`."""
+    source, given = "--kafka-chaos", config.option.blumfeld_chaos
+    if given is None:
+        source, given = SEED_VARIABLE, os.environ.get(SEED_VARIABLE) or None
+    if given is None and not is_on_command_line(config):
+        return None
+    try:
+        seed = parse_seed(RANDOM if given is None else given)
+    except ValueError as error:
+        hint = "" if source == SEED_VARIABLE else "; write --kafka-chaos=SEED, or put test paths before the option"
+        raise pytest.UsageError(f"{source}: {error}{hint}") from error
+
+    def sources(name: str) -> list[tuple[str, ...]]:
+        in_file = [config.getini(f"{prefix}_chaos_{name}") for prefix in MARKS if name in _SHARED_SETTINGS]
+        found = getattr(config.option, f"blumfeld_chaos_{name}"), os.environ.get(LIST_VARIABLES[name]), *in_file
+        return [items for items in map(split, found) if items]
+
+    try:
+        return ChaosPlan.parse(
+            getattr(config, "workerinput", {}).get(WORKER_SEED, seed),
+            next(iter(sources("faults")), None),
+            [pattern for patterns in sources("exempt") for pattern in patterns],
+            next(iter(sources("replay")), None),
+        )
+    except ValueError as error:
+        raise pytest.UsageError(str(error)) from error
+
+
+def plan_for_test(plan: ChaosPlan, item: pytest.Item) -> ChaosPlan | None:
+    """Apply a test's marks to the session's settings. Return None if the test opts out.
+
+    Raises ValueError if a mark is invalid.
+    """
+    if any(item.get_closest_marker(f"no_{prefix}_chaos") for prefix in MARKS):
+        return None
+    faults: tuple[str, ...] = ()
+    exempt = plan.exempt
+    for mark in item.iter_markers():
+        if mark.name in (f"{prefix}_chaos" for prefix in MARKS):
+            if mark.args or mark.kwargs.keys() - _SHARED_SETTINGS:
+                raise ValueError("only the keyword arguments `faults` and `exempt` are accepted")
+            faults = faults or split(mark.kwargs.get("faults"))
+            exempt += split(mark.kwargs.get("exempt"))
+    return ChaosPlan.parse(plan.seed, faults or plan.faults, exempt, plan.lists().get("replay"))
