@@ -58,6 +58,7 @@ _SHARED = {
         *("wait", "wait_for", "wrap_future"),
     },
     "concurrent.futures": {"Executor", "Future"},
+    "fnmatch": {"fnmatchcase"},
     "http": {"HTTPStatus"},
     "importlib": {"import_module", "machinery", "util"},
     "importlib.machinery": {"PathFinder"},
@@ -69,7 +70,7 @@ _SHARED = {
     },
     "sys": {"float_info", "modules", "stdout"},
     "threading": {"Event", "Lock"},
-    "urllib.parse": {"parse_qsl"},
+    "urllib.parse": {"parse_qsl", "quote", "unquote"},
 }
 """The allowed names of modules that can also open connections or start threads and processes."""
 
