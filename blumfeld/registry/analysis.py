@@ -17,7 +17,6 @@ from dataclasses import dataclass
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from blumfeld.registry.errors import Code, RegistryError
-from blumfeld.registry.policies import violations
 from blumfeld.schemas.limits import MAX_MESSAGES
 from blumfeld.schemas.parsing import InvalidSchemaError, MissingDependencyError, Schema, parse
 
@@ -177,7 +176,7 @@ class Compare(Job[list[str]]):
     policy: str = "STRICT"
 
     def run(self, parser: Parser) -> list[str]:
-        new = parser.parse(self.source)
+        new, is_lenient = parser.parse(self.source), self.policy == "LENIENT"
         for number, source in reversed(self.stored):
             try:
                 old = parser.parse(source)
@@ -189,12 +188,12 @@ class Compare(Job[list[str]]):
             if not self.level.startswith("FORWARD"):
                 messages += [
                     f"The new schema cannot read data written with version {number}: {m}"
-                    for m in violations(new, old, self.policy)
+                    for m in new.incompatibilities(old, lenient=is_lenient)
                 ]
             if not self.level.startswith("BACKWARD"):
                 messages += [
                     f"Version {number} cannot read data written with the new schema: {m}"
-                    for m in violations(old, new, self.policy)
+                    for m in old.incompatibilities(new, lenient=is_lenient)
                 ]
             if messages:
                 return messages[:MAX_MESSAGES]

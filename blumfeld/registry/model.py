@@ -20,6 +20,7 @@ COMPATIBILITY_LEVELS: Final = (
     "FULL",
     "FULL_TRANSITIVE",
 )
+POLICIES: Final = ("STRICT", "LENIENT")
 MODES: Final = ("READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT")
 _VERSION_PROPERTY: Final = "confluent:version"
 

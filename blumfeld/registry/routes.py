@@ -14,8 +14,7 @@ from blumfeld import __version__
 from blumfeld.registry import decisions, queries
 from blumfeld.registry.decisions import Decision
 from blumfeld.registry.errors import Code, RegistryError
-from blumfeld.registry.model import COMPATIBILITY_LEVELS, MODES, Version
-from blumfeld.registry.policies import POLICIES
+from blumfeld.registry.model import COMPATIBILITY_LEVELS, MODES, POLICIES, Version
 from blumfeld.registry.subjects import context_of, qualify
 from blumfeld.schemas.parsing import SCHEMA_TYPES
 

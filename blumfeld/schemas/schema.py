@@ -46,12 +46,16 @@ class Schema(ABC):
         """Return a text that is equal for all the spellings of this schema that a lookup must find."""
         return self.text
 
-    def incompatibilities(self, writer: Schema) -> list[str]:
-        """Return the reasons why this schema cannot read data written with `writer`, or an empty list if it can."""
+    def incompatibilities(self, writer: Schema, *, lenient: bool = False) -> list[str]:
+        """Return the reasons why this schema cannot read data written with `writer`, or an empty list if it can.
+
+        With `lenient`, the JSON Schema properties that only one of the schemas declares are ignored.
+        """
         if not isinstance(writer, type(self)):
             return [f"The reader's schema type is {self.schema_type}, but the writer's is {writer.schema_type}."]
         try:
-            return list(dict.fromkeys(islice(self._compare(writer), MAX_MESSAGES)))
+            reasons = self._compare_leniently(writer) if lenient else self._compare(writer)
+            return list(dict.fromkeys(islice(reasons, MAX_MESSAGES)))
         except ComparisonLimitError as error:
             advice = "Simplify the schema, or set the subject's compatibility level to NONE."
             return [f"The compatibility check exceeded its limit of {error}. {advice}"]
@@ -59,3 +63,6 @@ class Schema(ABC):
     @abstractmethod
     def _compare(self, writer: Self) -> Iterable[str]:
         """Yield the incompatibilities with a writer's schema of the same format."""
+
+    def _compare_leniently(self, writer: Self) -> Iterable[str]:
+        return self._compare(writer)

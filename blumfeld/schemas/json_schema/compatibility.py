@@ -41,16 +41,21 @@ class _Problem(NamedTuple):
     is_type_mismatch: bool = False
 
 
-def compare(reader: Node, writer: Node) -> Iterator[str]:
-    """Yield the reasons why `reader` rejects values that `writer` accepts."""
-    for problem in _Comparison().check(reader, [writer]):
+def compare(reader: Node, writer: Node, *, lenient: bool = False) -> Iterator[str]:
+    """Yield the reasons why `reader` rejects values that `writer` accepts.
+
+    With `lenient`, the properties that only one of the schemas declares are ignored.
+    """
+    for problem in _Comparison(lenient=lenient).check(reader, [writer]):
         subject = f"Property '{problem.path.removeprefix('.')}'" if problem.path else "The top-level value"
         yield f"{subject} {problem.text}."
 
 
 class _Comparison:
-    def __init__(self) -> None:
-        self._budget = Budget()
+    def __init__(self, *, lenient: bool = False, parent: _Comparison | None = None) -> None:
+        self._is_lenient = lenient
+        self._parent = parent
+        self._budget: Budget = parent._budget if parent else Budget()
         self._equal = Equality(self._budget)
         self._indexes: dict[frozenset[Node], Alternatives] = {}
         self._failures: dict[_Key, list[_Problem]] = {}
@@ -60,6 +65,8 @@ class _Comparison:
 
         The value is true if a recursive comparison has already assumed that this one succeeds.
         """
+        self._strict = _Comparison(parent=self) if lenient else self
+        """The comparison for conditions such as `not`, in which an ignored property would prove too much."""
 
     def check(self, reader: Node, writers: Sequence[Node]) -> list[_Problem]:
         """Return the incompatibilities between a reader's subschema and the writer's subschemas for the same value.
@@ -75,7 +82,7 @@ class _Comparison:
         if key in self._active:
             self._active[key] = True
             return []
-        if len(self._active) >= MAX_COMPARISON_DEPTH:
+        if len(self._active) + (len(self._parent._active) if self._parent else 0) >= MAX_COMPARISON_DEPTH:
             raise ComparisonLimitError(f"{MAX_COMPARISON_DEPTH} nested subschemas")
         self._active[key], earlier_successes = False, len(self._successes)
         problems = list(dict.fromkeys(islice(self._compare(reader, Written(writers, self._budget)), MAX_MESSAGES)))
@@ -135,11 +142,15 @@ class _Comparison:
         incompatibilities of the branch that has the fewest, ignoring branches that reject the value's type.
         """
         others: Iterator[Node] = iter(())
-        if len(branches) > _MAX_UNINDEXED_BRANCHES:
+        if self._is_lenient and not self._strict._alternatives(branches, members, written):
+            return []
+        if self._is_lenient or len(branches) > _MAX_UNINDEXED_BRANCHES:
             if members not in self._indexes:
                 self._indexes[members] = Alternatives(branches, self._budget)
             others = self._indexes[members].candidates(written)
             branches = [next(others)]
+            if self._is_lenient:  # an unrelated branch would pass, because all of its properties are ignored
+                others = iter(())
         if any(self._is_unchanged(branch, written) for branch in branches):
             return []
         if written.alternatives():  # the caller checks each of the writer's branches instead
@@ -171,25 +182,24 @@ class _Comparison:
             path, writers = f".{name[:100]}", written.property(name)
             for schema in schemas:
                 problems = self.check(schema, writers)
-                if problems and schema is NOTHING:
-                    yield _Problem(path, _REMOVED)
-                elif problems and all(node is ANYTHING for node in writers) and name not in written_names:
-                    yield _Problem(path, _ADDED)
-                else:
+                is_added = name not in written_names and all(node is ANYTHING for node in writers)
+                if not (schema is NOTHING or is_added):
                     yield from _below(path, problems)
+                elif problems and not (self._is_lenient and (is_added or name not in declared)):
+                    yield _Problem(path, _REMOVED if schema is NOTHING else _ADDED)
         for pattern, schema in patterns.items():
             for writers in [shared[pattern]] if pattern in shared else written.undeclared_properties():
                 yield from _below(f"./{pattern[:100]}/", self.check(schema, writers))
         for writers in written.undeclared_properties(patterns):
             problems = self.check(additional, writers)
-            if problems and additional is NOTHING:
+            if additional is not NOTHING:
+                yield from _below(".*", problems)
+            elif problems and not self._is_lenient:
                 yield _Problem(
                     "",
                     'has "additionalProperties": false in the reader\'s schema, '
                     "but the writer's schema allows additional properties",
                 )
-            else:
-                yield from _below(".*", problems)
         if "propertyNames" in reader.single:
             problems = self.check(reader.single["propertyNames"], [_STRING, *written.schemas("propertyNames")])
             yield from _below(".(propertyNames)", problems)
@@ -232,7 +242,7 @@ class _Comparison:
             return False
         ours, theirs = reader.single["contains"], writer.single["contains"]
         if "maxContains" not in reader.values:
-            return not self.check(ours, [theirs])
+            return not self._strict.check(ours, [theirs])
         is_bounded = "maxContains" in writer.values and writer.values["maxContains"] <= reader.values["maxContains"]
         return is_bounded and self._equal(ours, theirs)
 
@@ -240,7 +250,7 @@ class _Comparison:
         if "not" in reader.single:
             excluded = reader.single["not"]
             is_possible = Written([*written.nodes, excluded], self._budget).types
-            if is_possible and all(self.check(node, [excluded]) for node in written.schemas("not")):
+            if is_possible and all(self._strict.check(node, [excluded]) for node in written.schemas("not")):
                 yield _Problem(
                     "", 'has a "not" constraint in the reader\'s schema that may reject values that the writer allows'
                 )

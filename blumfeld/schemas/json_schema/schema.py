@@ -30,3 +30,6 @@ class JsonSchema(Schema):
 
     def _compare(self, writer: Self) -> Iterable[str]:
         return compare(self._root, writer._root)
+
+    def _compare_leniently(self, writer: Self) -> Iterable[str]:
+        return compare(self._root, writer._root, lenient=True)
