@@ -77,3 +77,6 @@ def test_an_imported_message_may_move_to_another_package() -> None:
     assert pin("geo.v2").incompatibilities(old) == old.incompatibilities(pin("geo.v2")) == []
     assert "'x' (number 1) of geo.v2.Point" in pin("geo.v2", type_name="string").incompatibilities(old)[0]
     assert "has the type geo.v2.Place" in pin("geo.v2", "Place").incompatibilities(old)[0]
+    own = parse("PROTOBUF", "message Pin { optional Point at = 1; } message Point { optional double x = 1; }")
+    assert "has the type Point" in own.incompatibilities(old)[0]
+    assert "Message Point of the writer's schema is missing" in old.incompatibilities(own)[0]

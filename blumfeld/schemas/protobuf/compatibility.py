@@ -80,13 +80,14 @@ def _types_match(field: Proto, old: Proto, reader: Compiled, writer: Compiled) -
         return True
     if reader.messages[_type(field)].options.map_entry and writer.messages[_type(old)].options.map_entry:
         return True  # renaming a map field renames its entry
-    return _name_in_package(field, reader) == _name_in_package(old, writer)
+    name = _imported_name(field, reader)
+    return name is not None and name == _imported_name(old, writer)
 
 
-def _name_in_package(field: Proto, compiled: Compiled) -> str:
-    """Return the name of a field's message type without the package, which an imported type may change."""
-    package = compiled.file.pool.FindMessageTypeByName(_type(field)).file.package
-    return _type(field).removeprefix(f"{package}.")
+def _imported_name(field: Proto, compiled: Compiled) -> str | None:
+    """Return the name of a field's message type without its package, or None if the type is not imported."""
+    file = compiled.file.pool.FindMessageTypeByName(_type(field)).file
+    return None if file.name == compiled.file.name else _type(field).removeprefix(f"{file.package}.")
 
 
 def _changes_repetition(field: Proto, old: Proto, writer: Compiled) -> bool:
