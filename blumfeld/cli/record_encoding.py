@@ -5,11 +5,15 @@ Invariant: data that is already in the wire format is sent unchanged, so that co
 
 from __future__ import annotations
 
+import json
 import os
 import re
 from collections.abc import Container, Mapping
 from dataclasses import replace
+from functools import partial
 from typing import Any, Final
+
+import click
 
 from blumfeld.client import exact_json, record_json
 from blumfeld.client.producing import Message
@@ -17,7 +21,7 @@ from blumfeld.client.record_json import InvalidRecordJson
 from blumfeld.client.union_values import without_branch_names
 from blumfeld.launch.text_files import read_text_file
 from blumfeld.schemas.registry_client import RegistryClient, RegistryError
-from blumfeld.schemas.serde import Encoder, Serde, guess_schema_type
+from blumfeld.schemas.serde import Decoded, Encoder, Serde, guess_schema_type
 from blumfeld.schemas.wire_format import HEADER_NAMES, PARTS, read_frame
 
 _SCHEMA_FILE: Final = re.compile(r".*\.(avsc|proto|json)", re.DOTALL)
@@ -47,6 +51,8 @@ class RecordEncoder:
     ) -> None:
         self._serde = Serde(registry)
         self._uses_header = uses_header
+        self._warned: set[str] = set()
+        self.skipped_lines = 0
         self._selected_parts = {part for part in PARTS if schemas[part] is not None}
         self.encoders: dict[str, Encoder] = {}
         for part in PARTS:
@@ -82,9 +88,11 @@ class RecordEncoder:
             raise
 
     def skips(self, line: bytes) -> bool:
-        """Return whether an input line is blank and is not a value of the schema, as an empty string can be."""
+        """Return whether a line is blank and is not a value of the schema, as a string can be. Count such lines."""
         encoder = self.encoders.get("value")
-        return encoder is not None and not line.strip() and not encoder.accepts(line.decode())
+        is_skipped = encoder is not None and not line.strip() and not encoder.accepts(line.decode())
+        self.skipped_lines += is_skipped
+        return is_skipped
 
     def encode(self, message: Message) -> Message:
         """Encode a message whose key and value are JSON text. Raises `InvalidRecordJson`."""
@@ -127,7 +135,7 @@ class RecordEncoder:
             raise ValueError(f"the registry has no schema {schema_id}")
         original = self._serde.decode(data, part, message.headers, as_json=True)
         is_same_schema = original is not None and schema_id in (original.schema.id, original.schema.guid)
-        if original is not None and is_same_schema and _is_unedited(value, original.value):
+        if original is not None and is_same_schema and self._is_unedited(part, value, original):
             return message  # the original bytes also keep unknown Protobuf fields
         if value is None and (data is not None or not Encoder(loaded).accepts(None)):
             return replace(message, **{part: None})  # type: ignore[arg-type]
@@ -136,19 +144,38 @@ class RecordEncoder:
 
     def _with_value(self, message: Message, part: str, encoder: Encoder, value: Any) -> Message:
         headers = [header for header in message.headers if header[0] != HEADER_NAMES[part]]
+        warn = partial(self._warn_once, f"{part} truncated")
         if self._uses_header or not encoder.schema.id:
-            data, header = encoder.encode_with_header(value, part)
+            data, header = encoder.encode_with_header(value, part, warn)
             headers.append(header)
         else:
-            data = encoder.encode(value)
+            data = encoder.encode(value, warn)
         changes: dict[str, Any] = {part: data, "headers": tuple(headers)}
         return replace(message, **changes)
 
+    def _is_unedited(self, part: str, value: Any, original: Decoded) -> bool:
+        """Return whether a value is the JSON form of its original bytes.
 
-def _is_unedited(value: Any, original: Any) -> bool:
-    """Return whether a value is the JSON form of its original bytes. Exports of release 0.2 name no union branches."""
-    text = exact_json.dumps(value)
-    return text == exact_json.dumps(original) or text == exact_json.dumps(without_branch_names(original))
+        Exports of release 0.2 name no union branches, and round JSON numbers to doubles.
+        """
+        # The order of a Protobuf map's entries differs from process to process.
+        dumps = partial(exact_json.dumps, sort_keys=original.schema.schema_type == "PROTOBUF")
+        text, exact = dumps(value), dumps(original.value)
+        if text == exact or text == dumps(without_branch_names(original.value)):
+            return True
+        if text != dumps(json.loads(exact)):
+            return False
+        self._warn_once(
+            f"{part} rounded",
+            f"`{part}` differs from `{part}_base64` only by rounded numbers, so the original bytes are sent. To send "
+            f"the rounded numbers, remove `{part}_base64`",
+        )
+        return True
+
+    def _warn_once(self, kind: str, text: str) -> None:
+        if kind not in self._warned:
+            self._warned.add(kind)
+            click.echo(f"Warning: {text}. This warning is not repeated for later records.", err=True)
 
 
 def _without_schemas(fields: dict[str, Any], encoded_parts: Container[str]) -> dict[str, Any]:

@@ -11,6 +11,7 @@ from typing import NamedTuple
 from blumfeld.client import exact_json
 from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.console.contents import MAX_JSON_BYTES
+from blumfeld.schemas.codecs.codec import Warn
 from blumfeld.schemas.serde import Encoder, Serde
 from blumfeld.schemas.wire_format import HEADER_NAMES, PARTS, Headers, read_frame
 
@@ -52,7 +53,9 @@ def initial_values(serde: Serde, topic: str, record: Consumed | None) -> dict[st
     return values
 
 
-def encode(serde: Serde, topic: str, part: str, text: str, record: Consumed | None) -> tuple[bytes, Headers]:
+def encode(
+    serde: Serde, topic: str, part: str, text: str, record: Consumed | None, warn: Warn
+) -> tuple[bytes, Headers]:
     """Encode a key or value with its schema, and return the bytes and an optional schema header.
 
     The header is returned only if it is needed to identify the schema. `record` is the record that the user is copying,
@@ -68,8 +71,8 @@ def encode(serde: Serde, topic: str, part: str, text: str, record: Consumed | No
         try:
             if encoder := preferred or serde.latest(topic, part):
                 if encoder.schema.id:
-                    return encoder.encode(encoder.parse(text)), []
-                data, header = encoder.encode_with_header(encoder.parse(text), part)
+                    return encoder.encode(encoder.parse(text), warn), []
+                data, header = encoder.encode_with_header(encoder.parse(text), part, warn)
                 return data, [header]
         except ValueError as mismatch:
             error = mismatch

@@ -10,7 +10,7 @@ from time import monotonic
 from typing import Any, Final, NamedTuple
 
 from blumfeld.client import exact_json
-from blumfeld.schemas.codecs.codec import FORMAT_NAMES, AmbiguousValueError, Codec, create_codec
+from blumfeld.schemas.codecs.codec import FORMAT_NAMES, AmbiguousValueError, Codec, Warn, create_codec
 from blumfeld.schemas.registry_client import RegisteredSchema, RegistryClient, RegistryError
 from blumfeld.schemas.wire_format import HEADER_NAMES, Headers, read_frame, write_schema_id
 
@@ -59,11 +59,16 @@ class Encoder:
         self._message = message
         self._message_type = loaded.codec.write_message_type(message)
 
-    def encode(self, value: Any) -> bytes:
-        """Serialize a value in Confluent's wire format, with the schema ID as a prefix."""
-        return write_schema_id(self.schema.id) + self._message_type + self._payload(value)
+    def encode(self, value: Any, warn: Warn | None = None) -> bytes:
+        """Serialize a value in Confluent's wire format, with the schema ID as a prefix.
 
-    def encode_with_header(self, value: Any, part: str = "value") -> tuple[bytes, tuple[str, bytes]]:
+        `warn` is called if the text of a time loses digits.
+        """
+        return write_schema_id(self.schema.id) + self._message_type + self._payload(value, warn)
+
+    def encode_with_header(
+        self, value: Any, part: str = "value", warn: Warn | None = None
+    ) -> tuple[bytes, tuple[str, bytes]]:
         """Serialize a key or value whose schema is identified by a record header instead of a prefix.
 
         Return the serialized bytes and the header, which holds the schema's GUID.
@@ -73,7 +78,8 @@ class Encoder:
                 f"Cannot identify {self.title} in a record header, because the registry has no GUID for it. Use the "
                 "schema ID prefix instead."
             )
-        return self._payload(value), (HEADER_NAMES[part], write_schema_id(self.schema.guid) + self._message_type)
+        header = HEADER_NAMES[part], write_schema_id(self.schema.guid) + self._message_type
+        return self._payload(value, warn), header
 
     def parse(self, text: str) -> Any:
         """Parse JSON text into a value that this encoder can serialize.
@@ -98,9 +104,9 @@ class Encoder:
             return isinstance(error, AmbiguousValueError)
         return True
 
-    def _payload(self, value: Any) -> bytes:
+    def _payload(self, value: Any, warn: Warn | None) -> bytes:
         try:
-            return self._codec.encode(value, self._message)
+            return self._codec.encode(value, self._message, warn)
         except ValueError as error:
             raise ValueError(f"The data does not match {self.title}: {error}") from None
 

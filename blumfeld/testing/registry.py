@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import logging
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
@@ -148,7 +149,7 @@ class SchemaRegistry:
             The schema ID prefix and the serialized value.
         """
         encoder = self._serde.encoder(subject, version, message or message_name(value))
-        return encoder.encode(value if type(value) is str else _parsed(encoder, value))
+        return encoder.encode(value if type(value) is str else _parsed(encoder, value), _warn)
 
     def decode(self, data: bytes) -> Any:
         """Deserialize a key or value in Confluent's wire format. Raises ValueError if it has no known schema ID."""
@@ -186,7 +187,7 @@ class SchemaRegistry:
             if encoder is None:
                 return value
             try:
-                return encoder.encode(_parsed(encoder, value))
+                return encoder.encode(_parsed(encoder, value), _warn)
             except ValueError as error:
                 raise ValueError(
                     f"cannot serialize the {part} for {topic}: {error} (pass bytes to produce it unchanged)"
@@ -218,6 +219,11 @@ class SchemaRegistry:
         return DecodedRecord(
             record.topic, record.partition, record.offset, record.timestamp, headers=record.headers, raw=record, **found
         )
+
+
+def _warn(text: str) -> None:
+    """Log a warning. `warnings.warn` would fail the tests of a project that turns warnings into errors."""
+    logging.getLogger("blumfeld.testing").warning("%s", text)
 
 
 def _parsed(encoder: Encoder, value: object) -> object:

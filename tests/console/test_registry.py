@@ -58,6 +58,31 @@ async def test_records_are_decoded_searched_and_produced(kafka: Kafka, registry:
     assert serde.decode(edited.value, "value", edited.headers).value["amount"] == 301
 
 
+async def test_the_form_keeps_exact_numbers_and_union_branches(kafka: Kafka, registry: RegistryClient) -> None:
+    def record(name: str, **types: object) -> dict[str, object]:
+        return {"type": "record", "name": name, "fields": [{"name": n, "type": kind} for n, kind in types.items()]}
+
+    schema = record(
+        "Loan",
+        total={"type": "bytes", "logicalType": "decimal", "precision": 20, "scale": 2},
+        at={"type": "int", "logicalType": "time-millis"},
+        outcome=[record("Approved", by="string"), record("Rejected", by="string")],
+    )
+    topic = kafka.topic()
+    registry.register(f"{topic}-value", json.dumps(schema))
+    text = '{"total": 987654321098765.43, "at": "09:30:00.0019", "outcome": %s}'
+    async with console(kafka, registry) as surfer:
+        form = await surfer.get(f"/topics/{topic}/messages/new")
+        assert "Approved and Rejected" in (await surfer.send(form, "Produce", value=text % '{"by": "Ada"}')).main
+        assert "was truncated" in (await surfer.send(form, "Produce", value=text % '{"Rejected": {"by": "Ada"}}')).html
+        copy = await surfer.get(f"/topics/{topic}/messages/new?partition=0&offset=0")
+        await surfer.send(copy, "Produce", value=copy.soup.select_one("[name=value]").text.replace("Ada", "Bob"))
+    assert [Serde(registry).decode(sent.value, as_json=True).value for sent in kafka.consume(topic)] == [
+        {"total": "987654321098765.43", "at": "09:30:00.001000", "outcome": {"Rejected": {"by": name}}}
+        for name in ("Ada", "Bob")
+    ]
+
+
 async def test_an_unreachable_registry_does_not_hide_records(kafka: Kafka, refusing_address: str) -> None:
     topic = kafka.topic()
     kafka.produce(topic, b'\0\0\0\0\7{"a": 1}', b"\0\0\0\0\7\2", "plain")

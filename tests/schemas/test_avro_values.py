@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 
 import pytest
@@ -114,14 +114,46 @@ def test_json_forms(schema, payload, text):
         ("double", "1e400", "expected double"),
         (record("R", note="string"), '{"note": 1.00000000000000000001}', "expected string"),
         (decimal(30, 18), "1.0000000000000000001", "without rounding"),
-        (MILLIS, '"2024-01-01T00:00:00.0001Z"', "without rounding"),
-        (logical("long", "timestamp-nanos"), '"2024-01-01T00:00:00.0000000001Z"', "without rounding"),
         (logical("string", "uuid"), '"n/a"', "uuid"),
     ],
 )
 def test_input_that_would_need_a_guess_or_rounding_is_refused(schema, text, reason):
     with pytest.raises(ValueError, match=reason):
         encode(schema, text)
+
+
+@pytest.mark.parametrize(
+    ("schema", "value", "payload", "type_name"),
+    [
+        (MILLIS, "1970-01-01T00:00:00.001999", b"\2", "timestamp-millis"),
+        (MILLIS, "1970-01-01T00:00:00.001000", b"\2", None),
+        (["null", MILLIS, "string"], "1970-01-01T00:00:00.0019Z", b"\2\2", "timestamp-millis"),
+        (logical("int", "time-millis"), "00:00:00.0019", b"\2", "time-millis"),
+        (logical("long", "timestamp-nanos"), "1970-01-01T00:00:00.0000000019Z", b"\2", "timestamp-nanos"),
+        (
+            [record("A", at=logical("int", "time-millis"), id="string"), record("B", at="string", id="int")],
+            {"at": "00:00:00.0019", "id": 1},
+            b"\2" + sized(b"00:00:00.0019") + b"\2",
+            None,
+        ),
+    ],
+)
+def test_text_that_is_finer_than_its_type_is_truncated_with_a_warning(schema, value, payload, type_name):
+    warnings = []
+    assert codec_of(schema).encode(value, warn=warnings.append) == payload
+    assert warnings == ([f"{value!r} was truncated to the precision of {type_name}"] if type_name else [])
+
+
+def test_a_duration_without_months_is_a_timedelta():
+    codec = codec_of({"type": "fixed", "name": "D", "size": 12, "logicalType": "duration"})
+    payload = b"\0\0\0\0\1\0\0\0\2\0\0\0"
+    assert codec.decode(payload) == timedelta(days=1, milliseconds=2)
+    assert codec.encode(codec.decode(payload)) == payload
+    for raw in (b"\1" + payload[1:], b"\0" * 4 + b"\xff" * 8):
+        assert codec.decode(raw) == raw
+    for value in (timedelta(microseconds=1), timedelta(-1)):
+        with pytest.raises(ValueError, match="expected"):
+            codec.encode(value)
 
 
 def test_a_datetime_object_is_truncated_as_by_other_serializers():

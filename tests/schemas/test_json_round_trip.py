@@ -69,3 +69,12 @@ async def test_a_printed_record_is_produced_as_an_equal_record(seeds):
             produced = copier.produce(line)
             assert produced is not None, f"seed {seed}: {text} became a tombstone"
             assert meaning(produced) == meaning(text), f"seed {seed}"
+
+
+async def test_an_export_with_rounded_numbers_restores_the_original_bytes(capsys):
+    copier, payload = Copier("{}", "JSON"), b'{"total":987654321098765.43}'
+    line = await copier.consume(payload, has_base64=True)
+    rounded = json.dumps(json.loads(line))  # as release 0.2 prints it
+    assert [copier.produce(rounded), copier.produce(rounded)] == [payload, payload]
+    assert capsys.readouterr().err.count("only by rounded numbers") == 1
+    assert copier.produce(line.replace(".43", ".44")) == payload.replace(b".43", b".44")

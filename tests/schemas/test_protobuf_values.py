@@ -23,6 +23,7 @@ from blumfeld.schemas.parsing import parse
 from blumfeld.schemas.protobuf.descriptors import SCALARS, TYPE_NAMES, has_label, map_value
 from blumfeld.schemas.registry_client import RegisteredSchema
 from blumfeld.schemas.wire_format import write_schema_id
+from tests.schemas.record_copies import Copier
 
 FILES = ("any", "duration", "field_mask", "struct", "timestamp", "wrappers")
 IMPORTS = "".join(f'import "google/protobuf/{name}.proto";' for name in FILES)
@@ -257,7 +258,6 @@ def test_other_spellings_are_accepted(type_name, given, stored):
         ("M", "[]", "an object with the fields of M"),
         ("repeated M", '[{}, {"b": 1}]', r"a\[1\]\.b: M has no such field"),
         ("map<int32, bool>", '{"1": true, "01": false}', "already has this key"),
-        ("google.protobuf.Duration", '"0.0000000001s"', "nine fractional digits"),
         ("google.protobuf.Struct", '{"id": 9007199254740993}', r"a\[id\]: .* would round"),
         ("google.protobuf.Any", '{"@type": "x.io/hr.Pay"}', "does not define the type x.io/hr.Pay"),
     ],
@@ -273,3 +273,17 @@ def test_a_field_or_a_oneof_is_set_only_once():
         with pytest.raises(ValueError, match="only one of"):
             codec.encode(value)
     assert codec.decode(codec.encode({"a": None, "b": None})) == {"b": None}
+
+
+def test_a_duration_is_rounded_to_nanoseconds_with_a_warning():
+    codec, warnings = codec_of("google.protobuf.Duration a = 1;"), []
+    assert codec.decode(codec.encode({"a": f"{0.1 + 0.2}s"}, warn=warnings.append)) == {"a": "0.300s"}
+    assert warnings == ["'0.30000000000000004s' was rounded to the precision of google.protobuf.Duration"]
+
+
+async def test_the_order_of_map_entries_is_not_an_edit():
+    copier = Copier('syntax = "proto3"; message M { map<string, int32> m = 1; }', "PROTOBUF")
+    payload = b"\0" + b"\n\5\n\1a\x10\1" + b"\n\5\n\1b\x10\2" + b"\x10\5"  # the last field is unknown
+    fields = exact_json.loads(await copier.consume(payload, has_base64=True))
+    for entries in ({"a": 1, "b": 2}, {"b": 2, "a": 1}):
+        assert copier.produce(exact_json.dumps(fields | {"value": {"m": entries}})) == payload

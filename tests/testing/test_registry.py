@@ -123,6 +123,16 @@ topics:
     assert [(r.key, r.value) for r in records] == [(4, {"order": {"id": 1, "note": ""}}), (None, b"raw")]
 
 
+def test_text_finer_than_its_type_is_truncated_and_logged(cluster: Cluster, caplog: pytest.LogCaptureFixture) -> None:
+    kafka, topic, text = cluster.kafka, "punches", "2024-01-01T00:00:00.123456"
+    schema = {"type": "long", "logicalType": "timestamp-millis"}
+    kafka.seed({"schemas": {f"{topic}-value": {"schema": schema}}, "topics": {topic: {"records": [text]}}})
+    kafka.produce(topic, text)
+    kafka.assert_produced(topic, text, times=2)
+    assert [record.value.microsecond for record in kafka.consume(topic, decode=True)] == [123_000, 123_000]
+    assert caplog.text.count(f"{text!r} was truncated") == 2
+
+
 def test_seed_that_the_registry_rejects_creates_no_topic(cluster: Cluster) -> None:
     with pytest.raises(ValueError, match=r"schemas\.bad\[1\].*409"):
         cluster.kafka.seed({"schemas": {"bad": [{"schema": '"int"'}, {"schema": '"string"'}]}, "topics": ["bad"]})

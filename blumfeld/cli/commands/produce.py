@@ -272,7 +272,9 @@ async def command(
             records = f"{sender.sent} record{'' if sender.sent == 1 else 's'}"
             schema = f" with {encoder.encoders['value'].title}" if encoder and "value" in encoder.encoders else ""
             source = f" (converted from {lines.encoding})" if lines.encoding not in (None, AS_BYTES, encoding) else ""
-            click.echo(f"Produced {records} to {topic}{'' if from_json else schema}{source}", err=True)
+            blank = encoder.skipped_lines if encoder else 0
+            skipped = f"; skipped {blank} blank line{'' if blank == 1 else 's'}" if blank else ""
+            click.echo(f"Produced {records} to {topic}{'' if from_json else schema}{source}{skipped}", err=True)
     if failures:
         raise click.exceptions.Exit(1)
 

@@ -116,6 +116,7 @@ def _run(words: Sequence[str], for_up: Sequence[str], has_free_port: bool, chaos
         except StartFailed as error:
             raise click.ClickException(str(error)) from error
         _show_saved_settings(up_process.process.tail(SETTINGS_TAIL_LINES))
+        _show_seed_warnings(up_process.process.log_file)
         if ready.console:
             click.echo(f"console  {ready.console}", err=True)
         environment = _environment(ready, up_process.ready_file) | tools
@@ -217,6 +218,15 @@ def _show_saved_settings(output: str) -> None:
     lines = [line.strip() for line in output.splitlines() if line.startswith(LINE_PREFIX)]
     if len(lines) > 1:
         click.echo("\n".join(lines), err=True)
+
+
+def _show_seed_warnings(log_file: str) -> None:
+    """Print the warnings about seed values that lost digits, which matter even if the command succeeds."""
+    from blumfeld.cli.broker_warnings import find_warnings
+
+    with suppress(OSError), open(log_file, encoding="utf-8", errors="replace") as log:
+        for warning in find_warnings(line for line in log if " Seed topic " in line):
+            click.echo(warning, err=True)
 
 
 def _show_warnings(log_file: str) -> None:

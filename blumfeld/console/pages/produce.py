@@ -86,9 +86,10 @@ async def send(visit: Visit) -> Response:
     if record is not None and form["same_headers"]:
         headers = (*record.headers, *headers)
     key = None
+    warnings: list[str] = []
     if form["key"] or form["key_as"] not in ("text", "schema"):
-        key, headers = await _encode(visit, name, "key", record, headers)
-    value, headers = await _encode(visit, name, "value", record, headers)
+        key, headers = await _encode(visit, name, "key", record, headers, warnings)
+    value, headers = await _encode(visit, name, "value", record, headers, warnings)
     if record is not None and partition is None and (name, key) == (record.topic, record.key):
         partition = record.partition  # the original's producer may have used another partitioner
     producer = IdempotentProducer(visit.cluster, delivery_timeout_s=WRITE_RETRY_S)
@@ -97,18 +98,22 @@ async def send(visit: Visit) -> Response:
         position = outcome.partition_and_offset()
     finally:
         await producer.close()
-    return visit.redirect(
-        url("topics", name, "messages", *position), f"Produced to partition {position[0]} at offset {position[1]:,}."
-    )
+    message = f"Produced to partition {position[0]} at offset {position[1]:,}."
+    return visit.redirect(url("topics", name, "messages", *position), message + "".join(f" {w}." for w in warnings))
 
 
 async def _encode(
-    visit: Visit, topic: str, part: str, record: Consumed | None, headers: tuple[tuple[str, bytes | None], ...]
+    visit: Visit,
+    topic: str,
+    part: str,
+    record: Consumed | None,
+    headers: tuple[tuple[str, bytes | None], ...],
+    warnings: list[str],
 ) -> tuple[bytes | None, tuple[tuple[str, bytes | None], ...]]:
     """Convert the form's key or value to bytes.
 
     Return the bytes and the record's updated headers. Encoding with a schema can add, replace or remove the header that
-    identifies the schema.
+    identifies the schema, and can add to `warnings`.
     """
     text, encoding, serde = visit.form[part], visit.form[f"{part}_as"], visit.console.schemas.serde
     if encoding != "schema":
@@ -116,7 +121,7 @@ async def _encode(
     if serde is None:
         raise ValueError(f"{part}: the console is not connected to a schema registry")
     data, added = await run_in_daemon_thread(
-        partial(schema_fields.encode, serde, topic, part, text, record), "registry"
+        partial(schema_fields.encode, serde, topic, part, text, record, warnings.append), "registry"
     )
     return data, (*(header for header in headers if header[0] != HEADER_NAMES[part]), *added)
 

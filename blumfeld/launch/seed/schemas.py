@@ -5,6 +5,7 @@ Invariant: a subject that already exists is not changed.
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -16,6 +17,8 @@ from blumfeld.schemas.wire_format import PARTS
 
 if TYPE_CHECKING:
     from blumfeld.launch.seed.seed_file import SeedSchema, SeedTopic
+
+_log = logging.getLogger("blumfeld")
 
 
 def register_schemas(client: RegistryClient, schemas: Sequence[SeedSchema]) -> None:
@@ -54,13 +57,17 @@ def encode_records(client: RegistryClient, topic: SeedTopic, schemas: Sequence[S
         if not records or all(schema.subject != subject for schema in schemas):
             continue
         encoder = Serde(client).encoder(subject)
+        warnings: list[str] = []
         for index, record in enumerate(records):
             data = getattr(record, part)
             if data is None or (index, part) in topic.binary_parts:
                 continue
             try:
-                encoded = encoder.encode(encoder.parse(data.decode()))
+                encoded = encoder.encode(encoder.parse(data.decode()), warnings.append)
             except ValueError as error:
                 raise ValueError(f"topics.{topic.name}.records[{index}].{part}: {error}") from None
             records[index] = replace(record, key=encoded) if part == "key" else replace(record, value=encoded)
+        if warnings:
+            others = f", and {len(warnings) - 1} more" if len(warnings) > 1 else ""
+            _log.warning("Seed topic %s, %s: %s%s", topic.name, part, warnings[0], others)
     return replace(topic, records=records)

@@ -8,6 +8,7 @@ keep this invariant: it drops branches, rounds decimals, and fails on times that
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from functools import cache
 from typing import Any, Final, cast
 
@@ -15,7 +16,7 @@ from blumfeld.schemas.avro.model import Type
 from blumfeld.schemas.avro.schema import AvroSchema
 from blumfeld.schemas.codecs.avro_reader import AvroReader, Naming, bytes_to_json
 from blumfeld.schemas.codecs.avro_writer import AvroWriter, to_bytes
-from blumfeld.schemas.codecs.codec import Codec
+from blumfeld.schemas.codecs.codec import Codec, Warn
 from blumfeld.schemas.errors import InvalidSchemaError
 from blumfeld.schemas.parsing import parse
 
@@ -41,8 +42,17 @@ class AvroCodec(Codec):
         self._is_bytes = self.root.kind == "bytes" and not self.root.properties
         """Whether the schema is plain `bytes`, which Confluent's serializers write without a length prefix."""
 
-    def encode(self, value: Any, message: str = "") -> bytes:
-        return to_bytes(value) if self._is_bytes else AvroWriter().serialize(self.root, value)
+    def encode(self, value: Any, message: str = "", warn: Warn | None = None) -> bytes:
+        if self._is_bytes:
+            return to_bytes(value)
+        writer = AvroWriter()
+        payload = writer.serialize(self.root, value)
+        if warn and writer.truncation:
+            with suppress(ValueError):  # the writer may have truncated only in a union branch that it did not select
+                if AvroWriter(truncates=False).serialize(self.root, value) == payload:
+                    return payload
+            warn(writer.truncation)
+        return payload
 
     def decode(self, payload: bytes, message: str = "", *, as_json: bool = False) -> Any:
         return self._decode(payload, as_json, "if ambiguous" if as_json else "never")

@@ -7,6 +7,7 @@ express keeps a raw form: the number for a date or a time, and `{"raw": ...}` fo
 from __future__ import annotations
 
 import re
+import struct
 from collections.abc import Callable, Mapping
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import MAX_EMAX, MIN_EMIN, Context, Decimal, Inexact, InvalidOperation
@@ -23,6 +24,8 @@ _EXACT: Final = Context(MAX_DECIMAL_DIGITS, Emin=MIN_EMIN, Emax=MAX_EMAX, traps=
 _TOO_MANY_DIGITS: Final = 10**MAX_DECIMAL_DIGITS
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _UNIT_NS: Final = {"millis": 10**6, "micros": 10**3, "nanos": 1}
+_DURATION: Final = struct.Struct("<III")
+"""Months, days and milliseconds."""
 _UUID: Final = re.compile(r"[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")
 _BELOW_MICROSECONDS: Final = re.compile(r"[.,][0-9]{6}([0-9]{1,3})([0-9]*)")
 _TIME_ORIGINS: Final[dict[tuple[str, str], tuple[date, timedelta]]] = {
@@ -35,6 +38,10 @@ _TIME_ORIGINS: Final[dict[tuple[str, str], tuple[date, timedelta]]] = {
     ("local-timestamp-micros", "long"): (_EPOCH.replace(tzinfo=None), timedelta(microseconds=1)),
 }
 """The origin and the unit of each type that Python's `datetime` module can hold. It has no nanoseconds."""
+
+
+class TruncatedTime(Inexact):
+    """The error raised when the text of a time has more digits than its type. Its argument is the truncated value."""
 
 
 def logical_type(schema: Type) -> str:
@@ -54,6 +61,8 @@ def from_underlying(schema: Type, *, as_json: bool) -> Callable[[Any], Any] | No
         return partial(_read_decimal, schema.properties["precision"], schema.properties.get("scale", 0), as_json)
     if (name, schema.kind) == ("uuid", "string"):
         return partial(_read_uuid, as_json)
+    if (name, schema.size) == ("duration", _DURATION.size) and not as_json:
+        return _read_duration
     if (name, schema.kind) in _TIME_ORIGINS:
         return partial(_read_time, *_TIME_ORIGINS[name, schema.kind], name.startswith("time-"), as_json)
     return None
@@ -76,6 +85,15 @@ def _read_uuid(as_json: bool, text: str) -> Any:
         return UUID(text)
     except ValueError:
         return text
+
+
+def _read_duration(data: bytes) -> timedelta | bytes:
+    """Return a duration as a timedelta, unless it is too long or has months, whose length varies."""
+    months, days, milliseconds = _DURATION.unpack(data)
+    try:
+        return data if months else timedelta(days, milliseconds=milliseconds)
+    except OverflowError:
+        return data
 
 
 def _read_time(origin: Any, unit: timedelta, is_time_of_day: bool, as_json: bool, count: int) -> Any:
@@ -107,6 +125,10 @@ def to_underlying(schema: Type, value: Any) -> Any:
             return str(value) if _UUID.fullmatch(str(value)) else str(UUID(str(value)))
         case "uuid", "fixed", UUID():
             return value.bytes
+        case "duration", "fixed", timedelta() if value.days >= 0:
+            if value.microseconds % 1000:
+                raise Inexact
+            return _DURATION.pack(0, value.days, value.seconds * 1000 + value.microseconds // 1000)
         case "date", "int", str() | date() if not isinstance(value, datetime):
             return (date.fromisoformat(str(value)) - _EPOCH.date()).days
         case "time", "int" | "long", str() | time() if unit in _UNIT_NS:
@@ -122,7 +144,7 @@ def to_underlying(schema: Type, value: Any) -> Any:
     count, rest = divmod((moment - _EPOCH) // timedelta(microseconds=1) * 1000 + int(f"{nanos:0<3}"), _UNIT_NS[unit])
     # Every serializer truncates an object such as `datetime.now()`, but text is a value that someone spelled out.
     if isinstance(value, str) and (rest or beyond.strip("0")):
-        raise Inexact
+        raise TruncatedTime(count)
     return count
 
 

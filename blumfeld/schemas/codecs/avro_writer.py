@@ -22,7 +22,7 @@ from blumfeld.client.exact_json import LongNumber
 from blumfeld.client.union_values import UnionDict
 from blumfeld.protocol.primitives import encode_varint
 from blumfeld.schemas.avro.model import Field, Type
-from blumfeld.schemas.codecs.avro_logical import RAW, logical_type, to_underlying
+from blumfeld.schemas.codecs.avro_logical import RAW, TruncatedTime, logical_type, to_underlying
 from blumfeld.schemas.codecs.codec import AmbiguousValueError
 
 MAX_FAILED_BRANCHES: Final = 1_000_000
@@ -75,7 +75,10 @@ def to_bytes(value: Any) -> bytes:
 class AvroWriter:
     """A serializer for one value, which must not change while the serializer is in use."""
 
-    def __init__(self, max_failed_branches: int = MAX_FAILED_BRANCHES) -> None:
+    def __init__(self, max_failed_branches: int = MAX_FAILED_BRANCHES, *, truncates: bool = True) -> None:
+        self._truncates = truncates
+        self.truncation = ""
+        """A description of the last time whose text had more digits than its type."""
         self._max_failed_branches = max_failed_branches
         self._failed_branches = 0
         self._names: dict[Type, dict[str, int]] = {}
@@ -121,6 +124,11 @@ class AvroWriter:
         if schema.properties and (name := logical_type(schema)):
             try:
                 value = to_underlying(schema, value)
+            except TruncatedTime as truncated:
+                if not self._truncates:
+                    raise _expected(name, value) from None
+                self.truncation = f"{value[:60]!r} was truncated to the precision of {name}"
+                value = truncated.args[0]
             except (ValueError, ArithmeticError) as error:
                 limits = [
                     f"{key} {schema.properties[key]}" for key in ("precision", "scale") if key in schema.properties

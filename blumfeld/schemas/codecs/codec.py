@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from importlib import import_module
-from typing import Any, ClassVar, Final
+from typing import Any, ClassVar, Final, TypeAlias
 
 from blumfeld.schemas.dependencies import require
 from blumfeld.schemas.errors import InvalidSchemaError
 
+Warn: TypeAlias = Callable[[str], None]
 FORMAT_NAMES: Final = {"AVRO": "Avro", "PROTOBUF": "Protobuf", "JSON": "JSON Schema"}
 _CODECS: Final = {
     "AVRO": ("avro", "AvroCodec", ()),
@@ -35,8 +36,8 @@ class Codec(ABC):
     schema_type: ClassVar[str]
 
     @abstractmethod
-    def encode(self, value: Any, message: str = "") -> bytes:
-        """Serialize a Python value or its JSON form."""
+    def encode(self, value: Any, message: str = "", warn: Warn | None = None) -> bytes:
+        """Serialize a Python value or its JSON form. `warn` is called if the text of a time loses digits."""
 
     @abstractmethod
     def decode(self, payload: bytes, message: str = "", *, as_json: bool = False) -> Any:

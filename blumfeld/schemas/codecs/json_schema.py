@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from blumfeld.client import exact_json
 from blumfeld.schemas import json_text
-from blumfeld.schemas.codecs.codec import Codec
+from blumfeld.schemas.codecs.codec import Codec, Warn
 from blumfeld.schemas.dependencies import require
 
 if TYPE_CHECKING:
@@ -44,7 +44,7 @@ class JsonCodec(Codec):
         except Exception as error:  # noqa: BLE001  jsonschema raises many exception types on an invalid schema
             raise ValueError(f"cannot validate the value against the JSON schema: {str(error)[:300]}") from None
 
-    def encode(self, value: Any, message: str = "") -> bytes:
+    def encode(self, value: Any, message: str = "", warn: Warn | None = None) -> bytes:
         require("JSON Schema", "jsonschema")
         from jsonschema.exceptions import best_match
 

@@ -13,7 +13,7 @@ from typing import Any
 from google.protobuf import descriptor_pool, message_factory, unknown_fields
 from google.protobuf.message import DecodeError, EncodeError, Message
 
-from blumfeld.schemas.codecs.codec import Codec
+from blumfeld.schemas.codecs.codec import Codec, Warn
 from blumfeld.schemas.errors import InvalidSchemaError
 from blumfeld.schemas.protobuf.compiler import compile_file
 from blumfeld.schemas.protobuf.json_parser import JsonParser
@@ -73,12 +73,12 @@ class ProtobufCodec(Codec):
             return self._names[tuple(indexes)], payload
         return "", body  # KafkaJS's registry client writes no indexes
 
-    def encode(self, value: Any, message: str = "") -> bytes:
+    def encode(self, value: Any, message: str = "", warn: Warn | None = None) -> bytes:
         descriptor = self.message_type(message)
         if not isinstance(value, Message):
             fields, value = value, message_factory.GetMessageClass(descriptor)()
             try:
-                JsonParser([self._pool]).message(value, fields)
+                JsonParser([self._pool], warn).message(value, fields)
             except (TypeError, RecursionError) as error:
                 raise ValueError(str(error)) from None
         elif descriptor.full_name != value.DESCRIPTOR.full_name:

@@ -24,7 +24,8 @@ _ESCAPE: Final = (
 )
 _UNIT: Final = (
     rf"(?s){_ESCAPE}"
-    r"|\[(?P<members>(?:\\.|[^\]\\])*?)(?:&&\[(?P<also>(?:\\.|[^\[\]\\])*+)\])?(?:\]|(?P<unclosed>\\?\Z))"
+    # In `[^]]`, the first `]` is a member, as in Java. ECMAScript's Unicode mode rejects the unpaired second one.
+    r"|\[(?P<members>(?:\^?\](?=(?:\\.|[^\[\]\\])*+\]))?+(?:\\.|[^\]\\])*?)(?:&&\[(?P<also>(?:\\.|[^\[\]\\])*+)\])?(?:\]|(?P<unclosed>\\?\Z))"
     r"|\(\?P?<(?P<name>[\w$]+)>|\(\?(?P<flags>[a-z]{0,5}-?[a-z]{1,5})(?P<scope>[:)])|\(\??|\{,|."
 )
 _SETS: Final = {

@@ -1,6 +1,7 @@
 """Conversion of JSON or Python values to Protobuf messages. It accepts everything that `json_printer` prints.
 
-Invariant: a value is stored as given or rejected, except that a `float` or `double` field stores the nearest number.
+Invariant: a value is stored as given or rejected, except that a `float` or `double` field stores the nearest number,
+and a time is rounded to nanoseconds with a warning.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ import re
 import reprlib
 import struct
 from base64 import b64decode, b64encode
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, date, datetime, time
 from decimal import Decimal
@@ -68,8 +69,9 @@ class JsonParser:
     `pools` holds the descriptor pools in which the type of an `Any` is looked up.
     """
 
-    def __init__(self, pools: Sequence[Any]) -> None:
+    def __init__(self, pools: Sequence[Any], warn: Callable[[str], None] | None = None) -> None:
         self._pools = pools
+        self._warn = warn
 
     def message(self, message: Any, value: Any, depth: int = 0) -> None:
         """Fill a message that `depth` other messages enclose."""
@@ -81,12 +83,12 @@ class JsonParser:
             self._pack(message, value, depth)
         elif name in TEXT_TYPES and not is_object:
             text = _text(value)
-            if _SUB_NANOSECOND.search(text):
-                raise _expected("at most nine fractional digits", text)
             try:
                 message.FromJsonString(text)
             except OverflowError:
                 raise _expected(f"a value in the range of {name}", text) from None
+            if self._warn and _SUB_NANOSECOND.search(text):
+                self._warn(f"{text[:60]!r} was rounded to the precision of {name}")
         elif name == VALUE and is_object and value.get("@type") == VALUE:
             self.fields(message, _without_type(value), depth)
         elif name == VALUE:

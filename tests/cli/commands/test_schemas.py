@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import socket
+import sys
 from pathlib import Path
 
 import pytest
@@ -130,3 +131,23 @@ def test_exact_numbers_and_a_blank_last_line(shell: Shell, kafka: Kafka, registr
         shell("produce", topic, option, stdin="987654321098765.43\n2\n\n")
     assert shell("consume", prices, "--from-start", option, "--format", "{value}") == "987654321098765.43\n2.00\n"
     assert [record.value[6:] for record in kafka.consume(notes)] == [b"987654321098765.43", b"2", b""]
+
+
+def test_produce_reports_truncated_times_and_skipped_lines(kafka: Kafka, registry: RegistryClient):
+    topic, option = kafka.topic(), f"--registry={registry.url}"
+    registry.register(f"{topic}-value", '{"type": "int", "logicalType": "time-millis"}')
+    lines = "00:00:00.0019\n\n00:00:00.0029\n \n"
+    done = blumfeld("produce", topic, option, stdin=lines, bootstrap=kafka.bootstrap_servers)
+    assert (done.returncode, done.stderr.count("was truncated")) == (0, 1)
+    assert "skipped 2 blank lines" in done.stderr
+    assert [record.value[5:] for record in kafka.consume(topic)] == [b"\2", b"\4"]
+
+
+@pytest.mark.slow
+def test_run_warns_of_truncated_times_in_the_seed(tmp_path: Path):
+    schemas = {"punches-value": {"schema": {"type": "int", "logicalType": "time-millis"}}}
+    file = tmp_path / "seed.json"
+    file.write_text(json.dumps({"schemas": schemas, "topics": {"punches": {"records": ["00:00:00.0019"]}}}))
+    done = blumfeld("run", "--seed", str(file), "--", sys.executable, "-c", "")
+    assert done.returncode == 0, done.stderr
+    assert "Seed topic punches, value: '00:00:00.0019' was truncated" in done.stderr
