@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from datetime import UTC, datetime
+from decimal import Decimal
 from pathlib import Path
 from typing import Any
 
@@ -131,6 +132,14 @@ def test_text_finer_than_its_type_is_truncated_and_logged(cluster: Cluster, capl
     kafka.assert_produced(topic, text, times=2)
     assert [record.value.microsecond for record in kafka.consume(topic, decode=True)] == [123_000, 123_000]
     assert caplog.text.count(f"{text!r} was truncated") == 2
+
+
+def test_a_failed_assertion_shows_all_digits(cluster: Cluster) -> None:
+    kafka, topic = cluster.kafka, cluster.kafka.topic()
+    cluster.registry.register(f"{topic}-value", '{"properties": {"total": {"type": "number"}}}')
+    kafka.produce(topic, {"total": Decimal("987654321098765.43")})
+    with pytest.raises(AssertionError, match=r"(?s)'total': 987654321098765\.43.*found 987654321098765\.43"):
+        kafka.assert_produced(topic, {"total": Decimal("987654321098765.42")}, timeout=0)
 
 
 def test_seed_that_the_registry_rejects_creates_no_topic(cluster: Cluster) -> None:

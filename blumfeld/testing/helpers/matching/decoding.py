@@ -133,4 +133,7 @@ class RecordFormatter:
         value, codec = data.value, cast("Any", data.loaded.codec)
         if codec.schema_type == "AVRO":
             value = codec.decode_with_branches(data.payload, "if ambiguous")
+        elif codec.schema_type == "JSON":
+            with suppress(ValueError):
+                value = codec.decode(data.payload, as_json=True)  # with all digits
         return show(value) if part == "key" else f"{show(value)} ({data.loaded.title})"

@@ -219,4 +219,6 @@ def _format(value: object) -> str:
         return f"{{{', '.join([*fields, '...'] if isinstance(value, SomeFields) else fields)}}}"
     if isinstance(value, list):
         return f"[{', '.join(map(_format, value))}]"
+    if isinstance(value, forms.JsonNumber):
+        return value.digits
     return value.isoformat() if isinstance(value, date | time) else repr(value)
