@@ -1,11 +1,15 @@
 """Finds Apache Kafka's JARs for benchmarks and interoperability tests.
 
-The JARs are in $KAFKA_LIBS or ~/.cache/apache-kafka. Maven downloads them on first use; pom.xml names the release.
+The JARs are in ~/.cache/apache-kafka/RELEASE. Maven downloads them on first use; pom.xml names the release. To use
+another release, set $KAFKA_LIBS to its `libs` directory.
+
+Invariant: a directory that holds the JARs of one release never receives those of another.
 """
 
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import subprocess
 from functools import cache
@@ -15,7 +19,6 @@ from tempfile import TemporaryDirectory
 POM = Path(__file__).parent / "pom.xml"
 FETCH_TIMEOUT_S = 600
 BROKER = "kafka_2*.jar"
-LAST = "connect-mirror-[0-9]*.jar"
 """The JAR that is moved into place last, so that its presence means the download is complete."""
 
 
@@ -23,20 +26,21 @@ class JarsMissing(Exception):
     """The JARs are missing and cannot be downloaded."""
 
 
+def kafka_release() -> str:
+    """Return the Apache Kafka release that pom.xml names, such as `4.4.0`."""
+    return str(re.findall(r"<kafka\.version>(.*?)<", POM.read_text(encoding="utf-8"))[0])
+
+
 def libs_directory() -> Path:
     """Return the directory for the JARs."""
-    return Path(os.environ.get("KAFKA_LIBS") or Path.home() / ".cache" / "apache-kafka")
+    return Path(os.environ.get("KAFKA_LIBS") or Path.home() / ".cache" / "apache-kafka" / kafka_release())
 
 
 @cache
 def kafka_jars() -> list[str]:
     """Return the paths of Apache Kafka's JARs and dependencies, downloading them if needed, or raise JarsMissing."""
     if not _are_there():
-        try:
-            _fetch()
-        except JarsMissing:
-            if not any(libs_directory().glob(BROKER)):
-                raise  # An older, incomplete directory is enough for most tests.
+        _fetch()
     return sorted(str(jar) for jar in libs_directory().glob("*.jar"))
 
 
@@ -54,7 +58,7 @@ def library_jar(group: str, name: str, version: str) -> str:
 
 
 def _are_there() -> bool:
-    return any(libs_directory().glob(LAST))
+    return any(libs_directory().glob(BROKER))
 
 
 def _fetch() -> None:
@@ -62,6 +66,8 @@ def _fetch() -> None:
     import fcntl  # Imported here so that this module also loads on platforms without fcntl.
 
     libs = libs_directory()
+    if others := [jar.name for jar in libs.glob("kafka-*.jar") if not jar.stem.endswith(f"-{kafka_release()}")]:
+        raise JarsMissing(f"{libs} has {others[0]} but no broker JAR. Set KAFKA_LIBS to a complete or empty directory")
     maven = shutil.which("mvn")
     if maven is None:
         raise JarsMissing(f"no JARs in {libs}, and `mvn` is not on the PATH to download them")
@@ -71,7 +77,7 @@ def _fetch() -> None:
         if not _are_there():
             with TemporaryDirectory(dir=libs) as directory:
                 _run_maven(maven, directory, "dependency:copy-dependencies")
-                jars = sorted(Path(directory).glob("*.jar"), key=lambda jar: jar.match(LAST))
+                jars = sorted(Path(directory).glob("*.jar"), key=lambda jar: jar.match(BROKER))
                 for jar in jars:
                     jar.replace(libs / jar.name)
 

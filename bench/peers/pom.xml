@@ -6,7 +6,8 @@
   <version>1</version>
   <packaging>pom</packaging>
   <properties>
-    <kafka.version>4.3.1</kafka.version>
+    <kafka.version>4.4.0</kafka.version>
+    <mirror.version>4.3.1</mirror.version>
     <log4j.version>2.25.4</log4j.version>
   </properties>
   <dependencies>
@@ -33,6 +34,12 @@
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>connect-mirror</artifactId>
+      <version>${mirror.version}</version>
+    </dependency>
+    <!-- Without this entry, connect-mirror would choose the version of connect-api. -->
+    <dependency>
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>connect-api</artifactId>
       <version>${kafka.version}</version>
     </dependency>
     <dependency>

@@ -89,6 +89,29 @@ def test_failed_maven_download_leaves_no_jars(libs: Path, tmp_path: Path) -> Non
     assert not list(libs.rglob("*.jar"))
 
 
+def test_jars_of_another_release_are_never_mixed_with_a_download(libs: Path, tmp_path: Path) -> None:
+    calls = with_maven(tmp_path, 0)
+    libs.mkdir()
+    (libs / "kafka-clients-0.9.jar").touch()
+    with pytest.raises(jars.JarsMissing, match="no broker JAR"):
+        fetch()
+    (libs / "kafka_2.13-0.9.jar").touch()
+    assert fetch() == ["kafka-clients-0.9.jar", "kafka_2.13-0.9.jar"]
+    assert not calls.exists()
+
+
+def test_each_release_has_its_own_cache_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("KAFKA_LIBS", raising=False)
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv("PATH", str(tmp_path / "bin"))
+    with_maven(tmp_path, 0)
+    cache = tmp_path / ".cache" / "apache-kafka"
+    cache.mkdir(parents=True)
+    (cache / "kafka_2.13-0.9.jar").touch()
+    assert fetch() == JARS
+    assert jars.libs_directory() == cache / jars.kafka_release()
+
+
 def test_error_without_maven_names_the_jar_directory(libs: Path) -> None:
     with pytest.raises(jars.JarsMissing, match=str(libs)):
         fetch()
