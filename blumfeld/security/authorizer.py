@@ -26,7 +26,7 @@ from blumfeld.security.acls import (
     ResourceType,
     operation_masks,
 )
-from blumfeld.security.principal import Principal, canonical_address
+from blumfeld.security.principal import Principal, canonical_address, is_in_range
 
 MAX_CACHE_ENTRIES: Final = 10_000
 """The maximum number of cached decisions, and of cached (principal, host) pairs."""
@@ -258,7 +258,7 @@ class Authorizer:
         self._acls: Mapping[bytes, Acl] = {}
         self._by_principal: dict[str, dict[bytes, Acl]] = {}
         self._permissions: dict[tuple[Principal, str], Permissions | None] = {}
-        self._rules: dict[tuple[str, str], AclIndex] = {}
+        self._rules: dict[tuple[str, frozenset[str]], AclIndex] = {}
         self._all: AclIndex | None = None
 
     def update_acls(self, acls: Mapping[bytes, Acl]) -> None:
@@ -291,13 +291,11 @@ class Authorizer:
             return None
         canonical_host = _canonical(host)
         acls = [*self._by_principal.get(name, {}).values(), *self._by_principal.get(WILDCARD_PRINCIPAL, {}).values()]
-        key = (
-            name if name in self._by_principal else WILDCARD_PRINCIPAL,
-            canonical_host if any(_canonical(acl.host) == canonical_host for acl in acls) else WILDCARD,
-        )
+        hosts = frozenset(pattern for pattern in {acl.host for acl in acls} if _matches(pattern, canonical_host))
+        key = (name if name in self._by_principal else WILDCARD_PRINCIPAL, hosts)
         rules = self._rules.get(key)
         if rules is None:
-            applicable = (acl for acl in acls if acl.host == WILDCARD or _canonical(acl.host) == canonical_host)
+            applicable = (acl for acl in acls if acl.host in hosts)
             rules = self._rules[key] = AclIndex(applicable, self._every_acl() if self._allow_if_no_acl else None)
         return Permissions(rules, principal, host, self._log_denial)
 
@@ -305,6 +303,13 @@ class Authorizer:
         if self._all is None:
             self._all = AclIndex(self._acls.values())
         return self._all
+
+
+def _matches(pattern: str, canonical_host: str) -> bool:
+    """Return whether an ACL's host, which is a wildcard, an address or a CIDR range, matches a client's address."""
+    if "/" in pattern:
+        return is_in_range(canonical_host, pattern)
+    return pattern == WILDCARD or _canonical(pattern) == canonical_host
 
 
 def _canonical(host: str) -> str:

@@ -163,6 +163,26 @@ def test_ipv4_host_matches_an_ipv4_mapped_address() -> None:
     assert may(guard.permissions_for(ALICE, "::ffff:10.0.0.1"), "read", "topic", "a")
 
 
+@pytest.mark.parametrize(
+    ("written", "inside", "outside"),
+    [
+        ("10.0.0.0/24", "10.0.0.0 10.0.0.255 ::ffff:10.0.0.7", "10.0.1.0 9.255.255.255 ::a00:1"),
+        ("010.0.0.77/24", "10.0.0.1", "8.0.0.1"),
+        ("0.0.0.0/0", "192.168.1.1", "::1 unknown"),
+        ("2001:db8::/32", "2001:db8:0:0:0:0:0:1 2001:db8:ffff::", "2001:db9:: 10.0.0.1"),
+        ("[fe80::1]/10", "fe80::2%eth0", "::1"),
+        ("10.0.0.0/255.0.0.0", "", "10.0.0.1"),
+    ],
+)
+def test_cidr_range_allows_and_denies_the_addresses_in_it(written: str, inside: str, outside: str) -> None:
+    guard = authorizer(
+        f"allow alice read topic a @{written}", "allow alice read topic b", f"deny * read topic b @{written}"
+    )
+    for host in (*inside.split(), *outside.split()):
+        access, is_inside = guard.permissions_for(ALICE, host), host in inside.split()
+        assert (may(access, "read", "topic", "a"), may(access, "read", "topic", "b")) == (is_inside, not is_inside)
+
+
 def test_denials_are_logged_except_for_silent_checks() -> None:
     denials: list[str] = [""]
     access = authorizer(denials=denials).permissions_for(ALICE, CLIENT_HOST)

@@ -25,6 +25,7 @@ from blumfeld.protocol.messages.create_acls import CreateAclsRequest, CreateAcls
 from blumfeld.protocol.messages.delete_acls import DeleteAclsRequest, DeleteAclsResponse
 from blumfeld.protocol.messages.metadata_log import AccessControlEntryRecord, RemoveAccessControlEntryRecord
 from blumfeld.security.acls import CLUSTER_NAME, AclFilter, Operation, PatternType, Permission, ResourceType
+from blumfeld.security.principal import address_range
 
 if TYPE_CHECKING:
     from blumfeld.protocol.messages.describe_acls import DescribeAclsRequest
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
 _Rule = tuple[int, str, int, str, str, int, int]
 
 NO_AUTHORIZER_MESSAGE: Final = "No Authorizer is configured."
+_MAX_RANGE_LENGTH: Final = 100
 _ENUM_FIELDS: Final = {
     "resource type": (ResourceType, ResourceType.TOPIC),
     "pattern type": (PatternType, PatternType.LITERAL),
@@ -51,7 +53,7 @@ def create_acls(state: ControllerState, request: CreateAclsRequest) -> Decision[
         return Decision([], error_response(request, ErrorCode.SECURITY_DISABLED, NO_AUTHORIZER_MESSAGE))  # type: ignore[arg-type]
     results, requested = [], dict[_Rule, CreateAclsRequest.Creation]()
     for creation in request.creations:
-        error = _validate(creation)
+        error = _validate(creation, has_cidr_acls=state.image.features.has_cidr_acls)
         results.append(CreateAclsResponse.Result(error_code=error.code, error_message=error.message))
         if not error.is_failure:
             requested[_rule(creation)] = creation
@@ -95,7 +97,7 @@ def all_deleted(
     return rules.isdisjoint(_existing(acls, {acl.principal for acl in deleted}))
 
 
-def _validate(creation: CreateAclsRequest.Creation) -> ApiError:
+def _validate(creation: CreateAclsRequest.Creation, *, has_cidr_acls: bool) -> ApiError:
     numbers = (
         creation.resource_type,
         creation.resource_pattern_type,
@@ -111,6 +113,13 @@ def _validate(creation: CreateAclsRequest.Creation) -> ApiError:
         return _invalid("Invalid empty resource name")
     if ":" not in creation.principal:
         return _invalid(f"Invalid principal {creation.principal!r}: expected the form User:name")
+    if not creation.host:
+        return _invalid("Invalid empty host: expected an IP address, a CIDR range or *")
+    if "/" in creation.host and not has_cidr_acls:
+        message = "A CIDR range as host requires metadata.version 4.4-IV1. Run `blumfeld features --release 4.4`."
+        return ApiError(ErrorCode.UNSUPPORTED_VERSION, message)
+    if "/" in creation.host and (len(creation.host) > _MAX_RANGE_LENGTH or address_range(creation.host) is None):
+        return _invalid(f"Invalid CIDR range {creation.host[:80]!r}: expected a form such as 10.0.0.0/8 or fd00::/8")
     return NO_ERROR
 
 

@@ -57,6 +57,14 @@ def names(controller: Controller) -> set[tuple[str, str]]:
     return {(a.principal, a.resource_name) for a in controller.image.security.acls.values()}
 
 
+def test_cidr_host_must_be_valid_and_needs_metadata_version_4_4_iv1() -> None:
+    older, newer = (Controller(has_authorizer=True, levels={"metadata.version": level}) for level in (31, 32))
+    assert create(older, acl(host="10.0.0.0/8")) == [ErrorCode.UNSUPPORTED_VERSION]
+    assert create(newer, acl(host="10.0.0.1/8"), acl(host="fd00::/8")) == [NONE, NONE]
+    for host in ("", "/", "10.0.0.0/", "10.0.0.0/33", "10.0/8", "10.0.0.256/8", "::/129", "::ffff:10.0.0.0/104", "a/8"):
+        assert create(newer, acl(host=host)) == [INVALID], host
+
+
 def test_existing_acl_is_not_created_again() -> None:
     controller = controller_with(acl(), acl(), acl("User:bob"))
     assert len(controller.written) == 2
