@@ -32,6 +32,7 @@ from blumfeld.env.paths import join
 from blumfeld.node.errors import StartError
 from blumfeld.protocol.messages.metadata_log import AccessControlEntryRecord, decode_metadata_record
 from blumfeld.security.acls import AclBinding
+from blumfeld.security.principal import address_range
 from blumfeld.security.sasl.scram import MAX_ITERATIONS, MIN_ITERATIONS, SCRAM_MECHANISMS, credential, new_credential
 
 if TYPE_CHECKING:
@@ -107,6 +108,8 @@ def parse_acl(line: str, entropy: Entropy) -> AccessControlEntryRecord:
             f"blumfeld.create.acls: {line!r} must have seven tab-separated fields: principal, permission (allow or"
             " deny), operation, resource type, resource name, pattern type (literal or prefixed) and host"
         ) from None
+    if "/" in rule.host and address_range(rule.host) is None:
+        raise StartError(f"the ACL host {rule.host!r} is not a valid CIDR range. Use a form such as 10.0.0.0/8")
     return AccessControlEntryRecord(id=entropy.uuid(), **rule._asdict())
 
 

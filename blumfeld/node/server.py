@@ -151,9 +151,9 @@ class Node:
     def _is_controller(self) -> bool:
         return "controller" in self._config.list("process.roles")
 
-    def can_upgrade(self, feature: str) -> bool:
-        """Return whether this node is the active controller and `feature` is below its highest level."""
-        is_lower = self._loader.image.features.level(feature) < SUPPORTED_FEATURES[feature].high
+    def can_upgrade(self, feature: str, level: int) -> bool:
+        """Return whether this node is the active controller and `feature` is below `level`."""
+        is_lower = self._loader.image.features.level(feature) < level
         return is_lower and bool(self._loader.image.features.levels) and self._channel.leader_id == self.node_id
 
     @property

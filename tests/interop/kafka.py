@@ -105,7 +105,8 @@ class ApacheKafka:
         format_options: Sequence[str] | None = (),
         standalone: bool = True,
     ) -> None:
-        self._quorum_option = "--standalone" if standalone else "--no-initial-controllers"
+        is_static = "controller.quorum.voters" in (properties or {})
+        self._quorum_options = [] if is_static else ["--standalone" if standalone else "--no-initial-controllers"]
         self.port, self.controller_port = ports or free_ports(2)
         self._directory = directory
         self._jars = jars
@@ -170,7 +171,7 @@ class ApacheKafka:
         self.settings.write_text("".join(f"{name}={value}\n" for name, value in self._properties.items()))
         server = KafkaServer(self.settings, self.log, self._jars)
         if self._format_options is not None:
-            options = [self._quorum_option, "-t", CLUSTER_ID, "-c", str(self.settings), *self._format_options]
+            options = [*self._quorum_options, "-t", CLUSTER_ID, "-c", str(self.settings), *self._format_options]
             format_storage = [*server.java, "kafka.tools.StorageTool", "format", *options]
             subprocess.run(format_storage, check=True, capture_output=True, timeout=START_TIMEOUT_S)
         self._server = server.__enter__()

@@ -1,15 +1,17 @@
 """Tests that records, offsets and groups survive moving a data directory to or from Apache Kafka.
 
 Apache Kafka replaces a single Blumfeld broker and uses its metadata log, voter set and snapshots. Blumfeld replaces an
-Apache Kafka 4.3 node with all features enabled and uses the same server.properties.
+Apache Kafka node with all features enabled and uses the same server.properties.
 """
 
 from __future__ import annotations
 
 import random
+import re
 import shutil
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -35,8 +37,10 @@ from tests.interop.broker_swap import blumfeld_broker, unexpected_errors
 from tests.interop.clients.confluent import Confluent
 from tests.interop.clients.interface import ProducerRecord
 from tests.interop.java import require_java
-from tests.interop.kafka import SHORT_SESSION, ApacheKafka
+from tests.interop.java_tools import JavaTools
+from tests.interop.kafka import SHORT_SESSION, ApacheKafka, free_ports
 from tests.storage.builders import marker
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.java
 
@@ -342,22 +346,36 @@ def transact_as_a_client(kafka: Kafka, topic: str) -> None:
         wait_for_markers(kafka, name)
 
 
-def test_newer_metadata_version_is_rejected_without_damaging_the_directory(tmp_path: Path) -> None:
-    jars = require_java()
-    newest = ("--release-version", "4.4-IV0")
-    properties = {"unstable.feature.versions.enable": "true"}
-    theirs = ApacheKafka(tmp_path / "kafka", jars, properties=properties, format_options=newest)
-    with theirs, Kafka(theirs.bootstrap_servers) as kafka:
+def test_newer_metadata_version_is_rejected_until_the_suggested_downgrade_is_done(tmp_path: Path) -> None:
+    jars, (port, controller_port) = require_java(), free_ports(2)
+    properties = {
+        "unstable.feature.versions.enable": "true",
+        "controller.quorum.voters": f"1@127.0.0.1:{controller_port}",
+        "metadata.log.max.snapshot.interval.ms": "1000",
+    }
+    node = partial(ApacheKafka, tmp_path / "kafka", jars, ports=(port, controller_port), properties=properties)
+    with node(format_options=("--release-version", "4.5-IV0")) as theirs, Kafka(theirs.bootstrap_servers) as kafka:
         kafka.topic("t")
         kafka.produce("t", b"1", b"2")
     ours = blumfeld_broker(theirs, tmp_path)
     ours.start()
     assert ours.wait(60) == 1
     output = ours.tail()
-    assert "metadata.version at level" in output
-    assert "kafka-features.sh downgrade --release-version 4.3" in output
+    assert "metadata.version at level 34" in output
     assert "Traceback" not in output
-    ports = (theirs.port, theirs.controller_port)
-    again = ApacheKafka(tmp_path / "kafka", jars, ports=ports, properties=properties, format_options=None)
-    with again, Kafka(again.bootstrap_servers) as kafka:
-        assert [record.value for record in kafka.consume("t")] == [b"1", b"2"]
+    suggested = re.findall(r"`kafka-features.sh (.*?)`", output)[0].replace("HOST:PORT", theirs.bootstrap_servers)
+
+    def snapshots() -> set[Path]:
+        return set((theirs.data / "__cluster_metadata-0").glob("*.checkpoint"))
+
+    with node(format_options=None), closing(JavaTools()) as tools:
+        assert "metadata.version was downgraded to 33." in tools.run("FeatureCommand", *suggested.split())
+        before = snapshots()  # One snapshot from before the downgrade may still be in progress.
+        wait_until(lambda: len(snapshots() - before) >= 2, "Apache Kafka has written a metadata snapshot")
+    ours = blumfeld_broker(theirs, tmp_path)
+    ours.start()
+    try:
+        with Kafka(ours.wait_ready(60).bootstrap_servers) as kafka:
+            assert [record.value for record in kafka.consume("t")] == [b"1", b"2"]
+    finally:
+        ours.stop()

@@ -24,7 +24,9 @@ def tools() -> Iterator[JavaTools]:
     process.close()
 
 
-@pytest.mark.parametrize("release", ["3.7-IV2", "3.9", "4.0-IV1", "4.0", "4.1", "4.2-IV0", "4.2", "4.3"])
+@pytest.mark.parametrize(
+    "release", ["3.7-IV2", "3.9", "4.0-IV1", "4.0", "4.1", "4.2-IV0", "4.2", "4.3", "4.4-IV0", "4.4"]
+)
 def test_initial_feature_levels_match_apache_kafka_version_mapping(tools: JavaTools, release: str) -> None:
     mapped = tools.run("FeatureCommand", "version-mapping", "--release-version", release).split("\n")
     levels = {name: int(level.split()[0]) for name, _, level in (line.partition("=") for line in mapped if line)}
@@ -34,7 +36,7 @@ def test_initial_feature_levels_match_apache_kafka_version_mapping(tools: JavaTo
     assert {name: level for name, level in levels.items() if level} == default_levels(metadata_version)
 
 
-def test_features_upgrade_and_downgrade_but_4_3_cannot_be_downgraded(tools: JavaTools, tmp_path: Path) -> None:
+def test_features_upgrade_and_downgrade_but_not_across_a_format_change(tools: JavaTools, tmp_path: Path) -> None:
     data = ["--data", str(tmp_path / "data")]
     subprocess.run([sys.executable, "-m", "blumfeld", "format", *data, "--release-version", "4.0"], check=True)
     with Cluster(data=tmp_path / "data", timeout_s=60) as cluster:
@@ -69,8 +71,14 @@ def test_features_upgrade_and_downgrade_but_4_3_cannot_be_downgraded(tools: Java
         for unsafe in ([], ["--unsafe"]):
             with pytest.raises(ToolFailed, match="downgrade from 30 to 25"):
                 features("downgrade", "--release-version", "4.0", *unsafe)
+        assert "metadata.version was upgraded to 31." in features("upgrade", "--release-version", "4.4-IV0")
+        assert "share.version was downgraded to 1." in features("downgrade", "--release-version", "4.3")
+        features("upgrade", "--release-version", "4.4")
+        assert finalized() == {**everything, "metadata.version": "4.4-IV2", "share.version": "2"}
+        with pytest.raises(ToolFailed, match="downgrade from 33 to 32"):
+            features("downgrade", "--release-version", "4.4-IV1")
         assert "share.version was disabled." in features("disable", "--feature", "share.version")
         assert finalized()["share.version"] == "0"
         cluster.restart()
         assert [record.value for record in cluster.kafka.consume("orders")] == [b"two coffees"]
-        assert finalized() == {**everything, "metadata.version": "4.3-IV0", "share.version": "0"}
+        assert finalized() == {**everything, "metadata.version": "4.4-IV2", "share.version": "0"}

@@ -7,11 +7,14 @@ means that a feature is disabled, and disabled features are not stored.
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator, Mapping
-from typing import Final, NamedTuple
+from collections.abc import Iterator, Mapping
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld.protocol.messages.metadata_log import FeatureLevelRecord, ZkMigrationStateRecord
 from blumfeld.protocol.schema import Record
+
+if TYPE_CHECKING:
+    from blumfeld.cluster.metadata.cluster import VersionRange
 
 METADATA_VERSION: Final = "metadata.version"
 KRAFT_VERSION: Final = "kraft.version"
@@ -65,21 +68,33 @@ class UnsupportedFeature(Exception):
     """A feature is finalized at a level that this version does not support. The message states the fix."""
 
 
-def check_supported(record: FeatureLevelRecord, supported: Mapping[str, Container[object]]) -> None:
+def check_supported(record: FeatureLevelRecord, supported: Mapping[str, VersionRange]) -> None:
     """Raise UnsupportedFeature if the record sets an unsupported feature level. Level 0 is always supported."""
     name, level = record.name, record.feature_level
     if level == 0 or level in supported.get(name, ()):
         return
-    if name == METADATA_VERSION:
-        cause = f"supports only levels {MINIMUM_METADATA_VERSION} to {LATEST_METADATA_VERSION}"
-        downgrade_option = "--release-version 4.3"
+    levels = supported.get(name)
+    if levels is None:
+        cause, target = "does not support that feature", 0
     else:
-        cause = "does not support that level" if name in supported else "does not support that feature"
-        downgrade_option = f"--feature {name}=0"
+        cause, target = f"supports only levels {levels.low} to {levels.high}", min(max(level, levels.low), levels.high)
+    # `--release-version` would also set kraft.version, which fails on a static quorum.
+    command = (
+        f"kafka-features.sh --bootstrap-server HOST:PORT {'upgrade' if target > level else 'downgrade'} "
+        f"--feature {name}={target}"
+    )
+    fix = (
+        f"the cluster with the release that set this level, run `{command}`, and wait for the next metadata snapshot "
+        "(metadata.log.max.snapshot.interval.ms)"
+    )
+    if target > level:
+        fix = f"Start {fix}"
+    else:
+        fix = f"Upgrade Blumfeld. Alternatively, start {fix}"
+        if name == METADATA_VERSION:
+            fix += ". That downgrade is refused if the format of the metadata has changed in between"
     raise UnsupportedFeature(
-        f"The cluster has feature {name} at level {level}, but this Blumfeld version {cause}. Either upgrade "
-        "Blumfeld, or start the cluster with the release that set this level and run `kafka-features.sh downgrade "
-        f"{downgrade_option}`"
+        f"The cluster has feature {name} at level {level}, but this Blumfeld version {cause}. {fix}"
     )
 
 

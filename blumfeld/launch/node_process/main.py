@@ -39,10 +39,10 @@ _log = logging.getLogger("blumfeld")
 
 EXIT_FAULT = 70
 DISABLED_FEATURE_EFFECTS = {
-    "transaction.version": "Transactions work as in Apache Kafka 3.x",
-    "group.version": "Consumers with group.protocol=consumer are rejected",
-    "share.version": "Share groups are disabled",
-    "streams.version": "Kafka Streams applications with group.protocol=streams are rejected",
+    ("transaction.version", 2): "Transactions work as in Apache Kafka 3.x",
+    ("group.version", 1): "Consumers with group.protocol=consumer are rejected",
+    ("share.version", 1): "Share groups are disabled",
+    ("streams.version", 1): "Kafka Streams applications with group.protocol=streams are rejected",
 }
 FEATURE_UPGRADE_HINT = (
     "because the cluster was created with an earlier release. Once all brokers are upgraded, run: "
@@ -202,19 +202,19 @@ def _banner_head(node: Node, config: Config, ready: Ready, elapsed_s: float) -> 
 
 def _notes(node: Node, config: Config) -> list[str]:
     """Return the last lines of the banner: available upgrades, an overridden setting and the image's ready message."""
-    from blumfeld.cluster.controller.settings import SUPPORTED_FEATURES
+    from blumfeld.cluster.metadata.features import LATEST_METADATA_VERSION, METADATA_VERSION
 
     notes = [
-        f"  {effect}, {FEATURE_UPGRADE_HINT} {feature}={SUPPORTED_FEATURES[feature].high}"
-        for feature, effect in DISABLED_FEATURE_EFFECTS.items()
-        if node.can_upgrade(feature)
+        f"  {effect}, {FEATURE_UPGRADE_HINT} {feature}={level}"
+        for (feature, level), effect in DISABLED_FEATURE_EFFECTS.items()
+        if node.can_upgrade(feature, level)
     ]
     if node.overriding_min_isr is not None:
         notes.append(
             f"  min.insync.replicas is {node.overriding_min_isr} in this cluster, not {config.text(MIN_IN_SYNC)}."
             f" {MIN_ISR_HINT} {MIN_IN_SYNC}={config.text(MIN_IN_SYNC)}"
         )
-    if node.can_upgrade("metadata.version"):
+    if node.can_upgrade(METADATA_VERSION, LATEST_METADATA_VERSION):
         notes.append(f"  {RELEASE_UPGRADE_HINT}")
     if message := os.environ.get(READY_MESSAGE):
         notes.append(message.replace("{node_id}", str(node.node_id)))

@@ -134,9 +134,17 @@ def test_snapshot_replaces_the_image(harness: LoaderHarness) -> None:
     assert len(delta.topics.changed) == 1
 
 
-@pytest.mark.parametrize(("name", "level"), [("metadata.version", 34), ("transaction.version", 3)])
-def test_unsupported_feature_level_stops_the_node_with_a_downgrade_hint(
-    harness: LoaderHarness, name: str, level: int
+@pytest.mark.parametrize(
+    ("name", "level", "fix"),
+    [
+        ("metadata.version", 34, "downgrade --feature metadata.version=33"),
+        ("metadata.version", 14, "upgrade --feature metadata.version=17"),
+        ("share.version", 3, "downgrade --feature share.version=2"),
+        ("future.version", 1, "downgrade --feature future.version=0"),
+    ],
+)
+def test_unsupported_feature_level_stops_the_node_and_names_the_nearest_supported_level(
+    harness: LoaderHarness, name: str, level: int, fix: str
 ) -> None:
     harness.loader = MetadataLoader(harness.faults.append, SUPPORTED_FEATURES)
     harness.commit(FeatureLevelRecord(name="metadata.version", feature_level=25))
@@ -145,4 +153,4 @@ def test_unsupported_feature_level_stops_the_node_with_a_downgrade_hint(
     harness.commit(FeatureLevelRecord(name=name, feature_level=level))
     assert len(harness.faults) == 1
     assert f"{name} at level {level}" in harness.faults[0]
-    assert "kafka-features.sh downgrade" in harness.faults[0]
+    assert f"`kafka-features.sh --bootstrap-server HOST:PORT {fix}`" in harness.faults[0]
