@@ -45,10 +45,10 @@ _NO_SOURCE: Final = Source("", "")
 
 
 class Digests(NamedTuple):
-    """The hashes of a schema's canonical text and of its `Schema.identity`."""
+    """The hashes of a schema's canonical text and of its `Schema.identities`."""
 
     text: bytes
-    identity: bytes
+    identities: tuple[bytes, ...]
 
 
 class Parser:
@@ -89,10 +89,10 @@ class Parser:
             digests = None
         else:
             try:
-                identity = schema.identity()
+                identities = schema.identities()
             except InvalidSchemaError:  # it is nested too deeply with its references inlined
-                identity = repr((schema.text, source.references))
-            digests = Digests(_digest(schema.text), _digest(identity))
+                identities = [repr((schema.text, source.references))]
+            digests = Digests(_digest(schema.text), tuple(map(_digest, identities)))
         if len(self._digests) >= MAX_CACHED_DIGESTS:
             self._digests.clear()
         self._digests[key] = digests
@@ -149,7 +149,7 @@ class Render(Job[dict[int, str]]):
 class Match(Job[list[int]]):
     """The job that finds the registered versions of a submitted schema.
 
-    It returns the versions with the same canonical text or, if there are none, with the same `Schema.identity`. The
+    It returns the versions with the same canonical text or, if there are none, with one of its other spellings. The
     stored schemas are parsed first, because their text is not always canonical: another registry may have written it,
     or `normalize` may have been off.
     """
@@ -161,7 +161,7 @@ class Match(Job[list[int]]):
         if wanted is None:
             return []
         stored = {n: found for n, source in self.stored if (found := parser.digests(source, normalize=self.normalize))}
-        equal = [number for number, found in stored.items() if found.identity == wanted.identity]
+        equal = [number for number, found in stored.items() if wanted.identities[0] in found.identities]
         return [number for number in equal if stored[number].text == wanted.text] or equal
 
 

@@ -42,9 +42,9 @@ class Schema(ABC):
         """
         return self.text
 
-    def identity(self) -> str:
-        """Return a text that is equal for all the spellings of this schema that a lookup must find."""
-        return self.text
+    def identities(self) -> list[str]:
+        """Return the texts by which a lookup finds this schema. The first is equal for all spellings of the schema."""
+        return [self.text]
 
     def incompatibilities(self, writer: Schema, *, lenient: bool = False) -> list[str]:
         """Return the reasons why this schema cannot read data written with `writer`, or an empty list if it can.

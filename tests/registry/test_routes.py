@@ -351,6 +351,13 @@ async def test_avro_is_found_with_inlined_references_and_reordered_properties(ap
     assert (await api.ok("POST /subjects/c", schema=reordered))["id"] == 3
 
 
+async def test_avro_numbers_that_differ_beyond_a_double_make_a_new_version(api: Api) -> None:
+    schema = '{"type": "double", "rate": %s}'
+    assert await api.register("a", schema % "0.10000000000000000001") == (1, 1)
+    assert (await api.ok("POST /subjects/a", schema=schema % "0.1"))["id"] == 1  # as Java sends it
+    assert await api.register("a", schema % "0.10000000000000000002") == (2, 2)
+
+
 async def test_avro_files_that_java_accepts_are_registered(api: Api) -> None:
     fields = [{"name": "kg", "type": "float", "default": "2"}, {"name": "a", "type": "Leaf"}]
     fields.append({"name": "b", "type": json.loads(avro(name="Leaf"))})

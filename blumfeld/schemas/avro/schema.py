@@ -54,9 +54,10 @@ class AvroSchema(Schema):
     def render(self, format_name: str | None = None) -> str:
         return json_text.dump(Printer().print(self.root)) if format_name == "resolved" else self.text
 
-    def identity(self) -> str:
-        # Java's library reads each number with a fraction as a double, and prints it in its own way.
-        return json.dumps(json.loads(json_text.dump(Printer(normalize=True).print(self.root))))
+    def identities(self) -> list[str]:
+        exact = json_text.dump(Printer(normalize=True).print(self.root))
+        # Java's library reads each number with a fraction as a double, so its serializer sends the rounded value.
+        return [exact, json.dumps(json.loads(exact), separators=(",", ":"), ensure_ascii=False)]
 
     def _compare(self, writer: Self) -> Iterable[str]:
         return compare(self.root, writer.root)
