@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 from blumfeld.broker.forwarding import forward, forward_timeout_ms
 from blumfeld.broker.metadata.auto_topic_creation import have_leaders
 from blumfeld.broker.metadata.published_image import wait_for_metadata
+from blumfeld.cluster.controller.decision import MAX_RECORDS_PER_OPERATION
 from blumfeld.concurrency import budgets
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.frame import EncodedResponse
@@ -22,6 +23,8 @@ if TYPE_CHECKING:
 
 MAX_METADATA_WAIT_MS: Final = 5_000
 MAX_INLINE_TOPICS: Final = 50
+MAX_REJECTED_TOPICS: Final = 1_000
+"""The number of oversized topics per request to the controller."""
 
 
 async def create_topics(
@@ -48,19 +51,30 @@ async def create_topics(
 def _split_request(request: CreateTopicsRequest, default_partitions: int) -> Iterator[CreateTopicsRequest]:
     """Split a CreateTopics request with many partitions into several smaller requests.
 
-    A request that names a topic twice is not split.
+    A request that names a topic twice is not split. Topics that exceed the controller's partition limit on their own
+    are sent last and together, because the controller rejects such a request without examining its topics.
     """
-    topics, first, partitions = request.topics, 0, 0
-    if len({topic.name for topic in topics}) == len(topics):
-        for position, topic in enumerate(topics):
-            partition_count = len(topic.assignments) or (
-                topic.num_partitions if topic.num_partitions > 0 else default_partitions
-            )
-            if partitions and partitions + partition_count > budgets.CREATE_TOPICS_PARTITIONS:
-                yield _part(request, topics[first:position])
-                first, partitions = position, 0
-            partitions += partition_count
-    yield _part(request, topics[first:])
+    if len({topic.name for topic in request.topics}) < len(request.topics):
+        yield request
+        return
+    batch: list[CreateTopicsRequest.Topic] = []
+    oversized: list[CreateTopicsRequest.Topic] = []
+    partitions = 0
+    for topic in request.topics:
+        requested = len(topic.assignments) or topic.num_partitions
+        if requested > MAX_RECORDS_PER_OPERATION:
+            oversized.append(topic)
+            continue
+        count = requested if requested > 0 else default_partitions
+        if batch and partitions + count > budgets.CREATE_TOPICS_PARTITIONS:
+            yield _part(request, batch)
+            batch, partitions = [], 0
+        batch.append(topic)
+        partitions += count
+    if batch or not oversized:
+        yield _part(request, batch)
+    for first in range(0, len(oversized), MAX_REJECTED_TOPICS):
+        yield _part(request, oversized[first : first + MAX_REJECTED_TOPICS])
 
 
 def _part(request: CreateTopicsRequest, topics: list[CreateTopicsRequest.Topic]) -> CreateTopicsRequest:

@@ -62,6 +62,15 @@ async def test_many_topics_are_created_in_batches_with_one_response(admin: Admin
     assert [len(asked.topics) for asked in admin.channel.requests] == [2, 2, 2, 1]
 
 
+async def test_oversized_topics_are_rejected_with_few_controller_requests(admin: Admin) -> None:
+    topics = [new_topic(f"huge-{n}", 100_000, 1) for n in range(2_001)]
+    topics.insert(700, new_topic("small", 1, 1))
+    response = await admin.call(create_topics, CreateTopicsRequest(topics=topics))
+    expected = {topic.name: ErrorCode.POLICY_VIOLATION for topic in topics} | {"small": ErrorCode.NONE}
+    assert {topic.name: topic.error_code for topic in response.topics} == expected
+    assert [len(asked.topics) for asked in admin.channel.requests] == [1, 1_000, 1_000, 1]
+
+
 async def test_duplicate_topic_is_rejected_across_batches(admin: Admin) -> None:
     names = ["twice", *(f"topic-{n}" for n in range(3)), "twice"]
     request = CreateTopicsRequest(topics=[new_topic(name, budgets.CREATE_TOPICS_PARTITIONS, 1) for name in names])
