@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from blumfeld.config.kafka_config import Config, Source
 from blumfeld.config.options import BROKER_OPTIONS, TOPIC_OPTIONS, find_option
+from blumfeld.config.tables.replication import THROTTLE_RATES
 from blumfeld.config.topics import topic_default
 from blumfeld.config.values import ConfigError, Dynamic, Option, Type, format_value, parse
 
@@ -56,8 +57,9 @@ An example is `log.roll.ms` and `log.roll.hours`.
 
 
 def describe_broker(config: Config) -> Iterator[ConfigEntry]:
-    """Yield an entry for every broker option, sorted by name."""
-    for name in sorted(BROKER_OPTIONS):
+    """Yield an entry for every broker option, sorted by name. Throttle rates appear only if they are set."""
+    omitted = {option.name for option in THROTTLE_RATES if not config.is_given(option.name)}
+    for name in sorted(BROKER_OPTIONS.keys() - omitted):
         option = BROKER_OPTIONS[name]
         equivalents = _EQUIVALENT_PROPERTIES.get(name, (name,))
         synonyms = tuple(_starting_at(name, _settings(config, equivalents)))

@@ -131,6 +131,10 @@ def test_broker_configs_are_altered(three: Shell) -> None:
     wait_until(lambda: config("2") == ("3000000", "cluster"))
     misspelled = blumfeld("brokers", "alter", "2", "--delete-config", "message.max.byte", bootstrap=three.servers)
     assert "Did you mean message.max.bytes?" in misspelled.stderr
+    rate = "replica.alter.log.dirs.io.max.bytes.per.second"  # A broker lists it only while it is set.
+    throttled = blumfeld("brokers", "alter", "--all", "-c", f"{rate}=900", bootstrap=three.servers)
+    assert (throttled.stdout, throttled.stderr) == (f"all brokers: set {rate}=900\n", "")
+    assert three("brokers", "alter", "--all", "--delete-config", rate) == f"all brokers: deleted {rate}\n"
 
 
 @pytest.mark.slow

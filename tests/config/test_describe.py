@@ -5,6 +5,7 @@ from __future__ import annotations
 from blumfeld.config.describe import ConfigEntry, Synonym, describe_broker, describe_topic
 from blumfeld.config.kafka_config import Config, Source, load
 from blumfeld.config.options import BROKER_OPTIONS
+from blumfeld.config.tables.replication import THROTTLE_RATES
 from blumfeld.config.values import Type
 
 
@@ -39,7 +40,7 @@ def test_unset_config_is_described_as_default() -> None:
 
 def test_all_broker_configs_are_described_in_name_order() -> None:
     names = [entry.name for entry in describe_broker(Config())]
-    assert names == sorted(BROKER_OPTIONS)
+    assert names == sorted(BROKER_OPTIONS.keys() - {option.name for option in THROTTLE_RATES})
 
 
 def test_topic_config_lists_its_override_and_the_broker_value() -> None:

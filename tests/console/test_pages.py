@@ -105,6 +105,15 @@ async def test_cluster_default_config_is_set_and_reset(surfer: Surfer, kafka: Ka
     ]
 
 
+async def test_throttle_rate_can_be_set_although_the_broker_does_not_list_it(surfer: Surfer) -> None:
+    name = "leader.replication.throttled.rate"
+    url = f"/config?of=broker&id=1&name={name}"
+    changed = await surfer.send(await surfer.get(url), "Set", value="500")
+    assert changed.rows()[0] == {"config": name, "value": "500", "set by": "this broker"}
+    await surfer.send(await surfer.get(url), "Reset to default")
+    assert (await surfer.get(f"/brokers/1?q={name}")).rows() == [{"config": name, "value": "", "set by": "default"}]
+
+
 async def test_sensitive_config_values_are_never_shown(surfer: Surfer) -> None:
     name = "listener.name.plaintext.ssl.key.password"
     url = "/config?of=broker&id=1&name="

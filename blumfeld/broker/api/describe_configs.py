@@ -125,11 +125,11 @@ def _topic(node: NodeContext, config: Config, name: str) -> Iterable[ConfigEntry
 
 
 def _broker(node: NodeContext, config: Config, name: str) -> Iterable[ConfigEntry] | ApiError:
+    entries = chain(describe_broker(config), describe_others(config))
     if name:
-        entries = chain(describe_broker(config), describe_others(config))
         return _validate_broker_id(node, name, " or empty string,") or entries
     defaults = node.image.configs.cluster_defaults
-    return [_as_cluster_default(entry) for entry in describe_broker(config) if entry.name in defaults]
+    return [_as_cluster_default(entry) for entry in entries if entry.name in defaults]
 
 
 def _as_cluster_default(entry: ConfigEntry) -> ConfigEntry:

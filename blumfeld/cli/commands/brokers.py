@@ -21,6 +21,7 @@ from blumfeld.cli.session import EMPTY_CELL, bootstrap_option, client_command, c
 from blumfeld.client.admin.configs import EVERY_BROKER, ConfigResourceType, Configs, ConfigSource
 from blumfeld.client.admin.topology import describe_brokers, describe_partitions
 from blumfeld.client.cluster import ClusterClient
+from blumfeld.config.tables.replication import THROTTLE_RATES
 
 _SOURCES: dict[int, str] = {
     ConfigSource.BROKER: "broker",
@@ -144,6 +145,7 @@ async def alter(
         raise click.UsageError("Nothing to change: give --config or --delete-config")
     name, running = await _resolve_resource(cluster, broker, all_brokers)
     known = [setting.name for setting in await Configs(cluster).describe(ConfigResourceType.BROKER, str(running))]
+    known += [option.name for option in THROTTLE_RATES]
     values = await apply_changes(cluster, ConfigResourceType.BROKER, name, changes)
     warn_of_unknown_names(changes, known, ConfigResourceType.BROKER)
     if as_json:

@@ -8,6 +8,34 @@ _CLUSTER = Dynamic.CLUSTER_WIDE
 _MAX_LONG = (1 << 63) - 1
 RACK_AWARE = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
 
+THROTTLE_RATES = (
+    Option(
+        "leader.replication.throttled.rate",
+        Type.LONG,
+        _MAX_LONG,
+        "The maximum number of bytes per second that a leader sends to throttled replicas.",
+        Between(0),
+        Dynamic.CLUSTER_WIDE,
+    ),
+    Option(
+        "follower.replication.throttled.rate",
+        Type.LONG,
+        _MAX_LONG,
+        "The maximum number of bytes per second that a follower fetches for throttled replicas.",
+        Between(0),
+        Dynamic.CLUSTER_WIDE,
+    ),
+    Option(
+        "replica.alter.log.dirs.io.max.bytes.per.second",
+        Type.LONG,
+        _MAX_LONG,
+        "The maximum number of bytes per second for moving replicas between log directories.",
+        Between(0),
+        Dynamic.CLUSTER_WIDE,
+    ),
+)
+"""The options that DescribeConfigs lists only while they are set. Reassignment tools wait for them to disappear."""
+
 OPTIONS = (
     Option(
         "min.insync.replicas",
@@ -83,28 +111,5 @@ OPTIONS = (
         "(client.rack), or always the leader.",
         OneOf((RACK_AWARE, "org.apache.kafka.common.replica.LeaderSelector")),
     ),
-    Option(
-        "leader.replication.throttled.rate",
-        Type.LONG,
-        _MAX_LONG,
-        "The maximum number of bytes per second that a leader sends to throttled replicas.",
-        Between(0),
-        Dynamic.PER_BROKER,
-    ),
-    Option(
-        "follower.replication.throttled.rate",
-        Type.LONG,
-        _MAX_LONG,
-        "The maximum number of bytes per second that a follower fetches for throttled replicas.",
-        Between(0),
-        Dynamic.PER_BROKER,
-    ),
-    Option(
-        "replica.alter.log.dirs.io.max.bytes.per.second",
-        Type.LONG,
-        _MAX_LONG,
-        "The maximum number of bytes per second for moving replicas between log directories.",
-        Between(0),
-        Dynamic.PER_BROKER,
-    ),
+    *THROTTLE_RATES,
 )

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Final
 
 from starlette.responses import Response
 
 from blumfeld.client.admin.configs import EVERY_BROKER, ConfigEntry, ConfigResourceType, Configs, ConfigSource
+from blumfeld.config.tables.replication import THROTTLE_RATES
 from blumfeld.console import texts
 from blumfeld.console.page import Page
 from blumfeld.console.tables import Column, Table
@@ -32,7 +34,20 @@ async def settings(visit: Visit, owner: ConfigResourceType, name: str) -> list[C
     online = {str(broker.id) for broker in visit.overview.brokers.values() if broker.is_alive}
     if owner is ConfigResourceType.BROKER and name not in online:
         raise ValueError(f"broker {name} is offline, so its configs cannot be read")
-    return await visit.cached(("configs", owner, name), lambda: Configs(visit.cluster).describe(owner, name))
+    found = await visit.cached(("configs", owner, name), lambda: Configs(visit.cluster).describe(owner, name))
+    return _with_throttle_rates(found) if owner is ConfigResourceType.BROKER else found
+
+
+def _with_throttle_rates(found: list[ConfigEntry]) -> list[ConfigEntry]:
+    """Return a broker's configs with all throttle rates as editable entries.
+
+    Brokers omit a rate that is not set, and Apache Kafka reports one that is set as read-only.
+    """
+    by_name = {setting.name: setting for setting in found}
+    for option in THROTTLE_RATES:
+        unset = ConfigEntry(option.name, None, ConfigSource.DEFAULT, False, False, False, option.text)
+        by_name[option.name] = replace(by_name.get(option.name, unset), is_read_only=False)
+    return [by_name[name] for name in sorted(by_name)]
 
 
 def table(visit: Visit, owner: ConfigResourceType, name: str, found: list[ConfigEntry]) -> Table[ConfigEntry]:

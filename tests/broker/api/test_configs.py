@@ -127,6 +127,41 @@ async def test_cluster_wide_defaults_are_described_separately(admin: Admin) -> N
     assert await values(admin, BROKER, "") == {"background.threads": ("6", DEFAULT_BROKER_SOURCE)}
 
 
+@pytest.mark.parametrize(
+    "rate",
+    [
+        "leader.replication.throttled.rate",
+        "follower.replication.throttled.rate",
+        "replica.alter.log.dirs.io.max.bytes.per.second",
+    ],
+)
+async def test_throttle_rate_is_listed_only_while_it_is_set(admin: Admin, rate: str) -> None:
+    assert rate not in await values(admin, BROKER, "1")
+    assert await change(admin, BROKER, "", (rate, SET, "100")) == (ErrorCode.NONE, None)
+    await change(admin, BROKER, "1", (rate, SET, "200"))
+    assert await values(admin, BROKER, "") == {rate: ("100", DEFAULT_BROKER_SOURCE)}
+    assert await values(admin, BROKER, "1", rate) == {rate: ("200", BROKER_SOURCE)}
+    await change(admin, BROKER, "1", (rate, DELETE, None))
+    assert await values(admin, BROKER, "1", rate) == {rate: ("100", DEFAULT_BROKER_SOURCE)}
+    await change(admin, BROKER, "", (rate, DELETE, None))
+    assert rate not in await values(admin, BROKER, "1")
+
+
+@pytest.mark.parametrize(("name", "source"), [("", DEFAULT_BROKER_SOURCE), ("1", BROKER_SOURCE)])
+async def test_unknown_dynamic_config_is_listed_without_its_value(admin: Admin, name: str, source: int) -> None:
+    await change(admin, BROKER, name, ("plugin.token", SET, "secret"))
+    [config] = (await describe(admin, BROKER, name, "plugin.token", include_synonyms=True)).configs
+    assert (config.value, config.is_sensitive, config.config_source) == (None, True, source)
+    assert [(s.name, s.value, s.source) for s in config.synonyms] == [("plugin.token", None, source)]
+
+
+async def test_cluster_wide_listener_config_is_listed(admin: Admin) -> None:
+    name = "listener.name.plaintext.max.connections"
+    await change(admin, BROKER, "", (name, SET, "70"), ("max.connections", SET, "90"))
+    await change(admin, BROKER, "1", (name, SET, "80"))
+    assert await values(admin, BROKER, "", name) == {name: ("70", DEFAULT_BROKER_SOURCE)}
+
+
 async def test_groups_and_metrics_subscriptions_are_described(admin: Admin) -> None:
     assert (await values(admin, GROUP, "g"))["consumer.session.timeout.ms"] == ("45000", DEFAULT)
     await change(admin, GROUP, "g", ("consumer.session.timeout.ms", SET, "50000"))
