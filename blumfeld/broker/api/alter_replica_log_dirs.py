@@ -1,7 +1,8 @@
 """AlterReplicaLogDirs (key 34), versions 1–2: move replicas between this broker's log directories (KIP-113).
 
 The response reports whether each move has started, and DescribeLogDirs reports its progress. A replica that does not
-exist yet will be created in the requested directory. Requesting a replica's current directory cancels its move.
+exist yet will be created in the requested directory, even if its topic is still unknown. Requesting a replica's current
+directory cancels its move.
 """
 
 from __future__ import annotations
@@ -56,7 +57,7 @@ def _move(broker: Broker, topic: str, index: int, path: str) -> ErrorCode:
     if len(f"{topic}-{index}") > MAX_TOPIC_PARTITION_LENGTH:
         return ErrorCode.INVALID_TOPIC_EXCEPTION
     directories = replicas.logs.directories
-    directory = next((directory for directory in directories if directory.path == path), None)
+    directory = next((directory for directory in directories if directory.has_path(path)), None)
     if directory is None:
         return ErrorCode.LOG_DIR_NOT_FOUND
     if directory.offline:
@@ -66,10 +67,9 @@ def _move(broker: Broker, topic: str, index: int, path: str) -> ErrorCode:
     partition = replicas.find_by_name(topic, index)
     if partition is None:
         error = replicas.missing_partition_error(topic, index)
-        if error is ErrorCode.NOT_LEADER_OR_FOLLOWER:
+        if error is not ErrorCode.KAFKA_STORAGE_ERROR:
             replicas.logs.placement.prefer(topic, index, directory)
-            return ErrorCode.REPLICA_NOT_AVAILABLE
-        return error
+        return ErrorCode.REPLICA_NOT_AVAILABLE if error is ErrorCode.NOT_LEADER_OR_FOLLOWER else error
     if partition.log.log_dir.error is not None:
         return ErrorCode.KAFKA_STORAGE_ERROR
     if partition.log.log_dir is not directory and any(other.offline for other in directories):

@@ -39,7 +39,9 @@ def _describe_all(broker: Broker, request: DescribeLogDirsRequest) -> Generator[
     results = []
     for directory in manager.directories:
         if directory.offline:
-            results.append(_Result(error_code=ErrorCode.KAFKA_STORAGE_ERROR, log_dir=directory.path, topics=[]))
+            results.append(
+                _Result(error_code=ErrorCode.KAFKA_STORAGE_ERROR, log_dir=directory.absolute_path, topics=[])
+            )
         else:
             results.append(
                 (yield from _describe(broker, directory, [item for item in logs if item[0].log_dir is directory]))
@@ -63,7 +65,7 @@ def _describe(
         yield
     return _Result(
         error_code=ErrorCode.NONE,
-        log_dir=directory.path,
+        log_dir=directory.absolute_path,
         topics=[_Result.Topic(name=name, partitions=partitions) for name, partitions in by_topic.items()],
         total_bytes=directory.disk.total_bytes(directory.path),
         usable_bytes=directory.disk.free_bytes(directory.path),

@@ -19,8 +19,10 @@ import logging
 import threading
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from functools import cached_property
 from typing import TYPE_CHECKING
 
+from blumfeld.config import directories
 from blumfeld.env.disk import DiskBusy, make_durable_directories
 from blumfeld.protocol.primitives import uuid_from_text, uuid_to_text
 from blumfeld.storage.directories import checkpoint
@@ -53,6 +55,19 @@ class ManagedLogDirectory(LogDirectory):
     """The broker epoch stored by the previous clean shutdown, or None after an unclean shutdown."""
     damaged: dict[TopicPartition, CorruptLog]
     """The logs that could not be opened. They keep their checkpoint entries and prevent a clean shutdown marker."""
+
+    @cached_property
+    def absolute_path(self) -> str:
+        """The path that the Admin API reports."""
+        return directories.absolute_path(self.path)
+
+    def has_path(self, path: str) -> bool:
+        """Return whether `path` is this directory's absolute path or its entry in log.dirs."""
+        return directories.is_spelling(path, self._spellings)
+
+    @cached_property
+    def _spellings(self) -> frozenset[str]:
+        return directories.spellings(self.path)
 
     def open(self, cluster_id: str, node_id: int, entropy: Entropy) -> None:
         """Lock the directory, verify its identity and read its checkpoints. May raise `StorageError` or OSError."""

@@ -147,7 +147,7 @@ class Placement:
     def is_cordoned(self, directory: ManagedLogDirectory) -> bool:
         """Return whether a directory is cordoned, which means that it receives no new logs (KIP-1066)."""
         cordoned = self._config.list("cordoned.log.dirs")
-        return directory.path in cordoned or ALL_DIRECTORIES in cordoned
+        return ALL_DIRECTORIES in cordoned or any(map(directory.has_path, cordoned))
 
     @cached_property
     def ignores_case(self) -> bool:

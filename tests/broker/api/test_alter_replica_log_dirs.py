@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import os
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, NamedTuple
 
@@ -238,6 +239,34 @@ def test_invalid_moves_are_rejected() -> None:
         assert await harness.move(location.directory) is ErrorCode.NONE
 
     LogDirCluster(1, properties={"cordoned.log.dirs": C}).run(scenario)
+
+
+def test_directory_can_be_chosen_before_the_topic_exists() -> None:
+    async def scenario(harness: LogDirCluster) -> None:
+        (location,) = await harness.locations()  # The fullest directory, which the broker would not choose.
+        assert await harness.move(location.directory, "later") is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+        await harness.client.create_topic("later", 1, 1)
+        response = await harness.send(1, DescribeLogDirsRequest(topics=None))
+        found = [result.log_dir for result in response.results for topic in result.topics if topic.name == "later"]
+        assert found == [location.directory]
+
+    LogDirCluster(1).run(scenario)
+
+
+def test_relative_directories_are_reported_as_absolute_and_match_both_forms() -> None:
+    first, second = os.path.abspath("first"), os.path.abspath("second")
+
+    async def scenario(harness: LogDirCluster) -> None:
+        await harness.write(3)
+        for requested, reported in ((second, second), ("first", first), (f"{second}/", second)):
+            assert await harness.move(requested) is ErrorCode.NONE
+            await harness.until_in(reported)
+        for cordoned in (first, "first/"):
+            await harness.configure("cordoned.log.dirs", cordoned)
+            response = await harness.send(1, DescribeLogDirsRequest(topics=None))
+            assert {result.log_dir: result.is_cordoned for result in response.results} == {first: True, second: False}
+
+    LogDirCluster(1, properties={"log.dirs": "first/,second"}).run(scenario)
 
 
 def test_replaced_disk_is_refilled_by_replication() -> None:

@@ -22,7 +22,7 @@ def world() -> FakeCluster:
 class Directory:
     """A fake log directory with the attributes that the handler reads."""
 
-    path = "/data"
+    path = absolute_path = "/data"
     offline = False
 
     def __init__(self, disk: Any) -> None:
@@ -35,7 +35,7 @@ def test_partition_sizes_are_reported_per_directory(world: FakeCluster) -> None:
     logs = cast(Any, world[1].logs)
     directory = Directory(world[1].disk)
     failed = Directory(world[1].disk)
-    failed.path, failed.offline = "/broken", True
+    failed.absolute_path, failed.offline = "/broken", True
     logs.directories = [directory, failed]
     logs.placement = SimpleNamespace(is_cordoned=lambda each: each is directory)
     for log in world[1].logs.logs():

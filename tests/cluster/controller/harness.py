@@ -70,6 +70,8 @@ class Controller:
         )
         self.now = 100.0
         self.principal = ANONYMOUS
+        self.forwarded = True
+        """Whether requests arrive through a broker."""
         self.entropy = SeededEntropy(7)
         self.sessions = BrokerSessions(self.settings.session_timeout_s, own_id=9)
         self.periodic = PeriodicTasks(self.settings, self.sessions, self.now)
@@ -93,7 +95,7 @@ class Controller:
         return type(request).RESPONSE.decode(decision.response.encode(version), version)
 
     def turn(self, version: int = 0) -> ControllerState:
-        context = ControllerContext(version, self.principal)
+        context = ControllerContext(version, self.principal, forwarded=self.forwarded)
         time_ms = round(self.now * 1000)
         return ControllerState(
             self.image, self.sessions, self.settings, self.entropy, context, self.now, self.offset, time_ms

@@ -28,6 +28,7 @@ from blumfeld.cluster.controller.decision import (
 from blumfeld.cluster.controller.default_replication import MIN_ISR, TARGET_MIN_ISR, TARGETS
 from blumfeld.cluster.controller.min_isr import clear_elr_records, validate_min_isr_change
 from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType
+from blumfeld.config.values import split_list
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest, AlterConfigsResponse
 from blumfeld.protocol.messages.incremental_alter_configs import (
@@ -39,6 +40,7 @@ from blumfeld.protocol.messages.metadata_log import ConfigRecord
 if TYPE_CHECKING:
     from blumfeld.protocol.schema import Record
 
+_CORDONED = "cordoned.log.dirs"
 _NO_CORDONING = (
     "The cordoned.log.dirs configuration value cannot be set because it requires metadata.version >= 4.3-IV0"
 )
@@ -167,10 +169,11 @@ def _change(
     error = validate_min_isr_change(state, resource, changes)
     if error.is_failure:
         return error
-    is_cordoning = resource.type == ConfigResourceType.BROKER and "cordoned.log.dirs" in changes
-    if is_cordoning and not state.image.features.has_cordoned_directories:
-        return ApiError(ErrorCode.INVALID_CONFIG, _NO_CORDONING)
     current = state.image.configs.of(resource)
+    if resource.type == ConfigResourceType.BROKER and _CORDONED in changes:
+        error = _validate_cordoning(state, current.get(_CORDONED), changes[_CORDONED])
+        if error.is_failure:
+            return error
     if MIN_ISR in changes and TARGET_MIN_ISR in current:
         changes = {**changes, TARGET_MIN_ISR: None}
     merged = {**current, **changes}
@@ -191,6 +194,19 @@ def _change(
         return ApiError(ErrorCode.POLICY_VIOLATION, "Excessively large number of configs per request.")
     records.extend(new_records)
     return NO_ERROR
+
+
+def _validate_cordoning(state: ControllerState, old: str | None, new: str | None) -> ApiError:
+    """Validate a change of `cordoned.log.dirs`. Only a broker knows its paths, so additions must come through it."""
+    if not state.image.features.has_cordoned_directories:
+        return ApiError(ErrorCode.INVALID_CONFIG, _NO_CORDONING)
+    if state.context.forwarded or set(split_list(new or "")) <= set(split_list(old or "")):
+        return NO_ERROR
+    return ApiError(
+        ErrorCode.INVALID_CONFIG,
+        f"A controller can only remove entries from {_CORDONED}, because it cannot check a broker's paths. "
+        "To add an entry, send the request to the broker.",
+    )
 
 
 def _check_resource_exists(state: ControllerState, resource: ConfigResource) -> ApiError:

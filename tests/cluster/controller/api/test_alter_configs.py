@@ -167,3 +167,25 @@ def test_cordoned_log_dirs_requires_metadata_version_4_3() -> None:
     for level, error in ((25, ErrorCode.INVALID_CONFIG), (30, ErrorCode.NONE)):
         controller = Controller(levels={"metadata.version": level}).with_brokers(1)
         assert change(controller, BROKER, "1", ("cordoned.log.dirs", SET, "/data/a"))[0] is error
+
+
+@pytest.mark.parametrize(
+    ("operation", "value", "result"),
+    [
+        (SET, "/b, /a", "/b, /a"),
+        (SET, "/b", "/b"),
+        (SET, "", ""),
+        (SUBTRACT, "/a", "/b"),
+        (DELETE, None, None),
+        (SET, "/a,/c", "/a,/b"),
+        (SET, "*", "/a,/b"),
+        (APPEND, "/c", "/a,/b"),
+    ],
+)
+def test_only_a_broker_can_add_a_cordoned_directory(operation, value, result) -> None:
+    controller = Controller(levels={"metadata.version": 30}).with_brokers(1)
+    change(controller, BROKER, "1", ("cordoned.log.dirs", SET, "/a,/b"))
+    controller.forwarded = False
+    error, _ = change(controller, BROKER, "1", ("cordoned.log.dirs", operation, value))
+    assert error is (ErrorCode.INVALID_CONFIG if result == "/a,/b" else ErrorCode.NONE)
+    assert controller.image.configs.of_broker(1).get("cordoned.log.dirs") == result
