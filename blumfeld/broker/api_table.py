@@ -50,7 +50,7 @@ _ROWS = (
     _api(ApiKey.ADD_OFFSETS_TO_TXN, 0, 4),
     _api(ApiKey.END_TXN, 0, 5),
     _api(ApiKey.WRITE_TXN_MARKERS, 1, 2),
-    _api(ApiKey.TXN_OFFSET_COMMIT, 0, 5),
+    _api(ApiKey.TXN_OFFSET_COMMIT, 0, 6),
     _api(ApiKey.DESCRIBE_ACLS, 1, 3),
     _api(ApiKey.CREATE_ACLS, 1, 3),
     _api(ApiKey.DELETE_ACLS, 1, 3),
@@ -96,11 +96,13 @@ _ROWS = (
     _api(ApiKey.WRITE_SHARE_GROUP_STATE, 0, 1),
     _api(ApiKey.DELETE_SHARE_GROUP_STATE, 0, 0),
     _api(ApiKey.READ_SHARE_GROUP_STATE_SUMMARY, 0, 1),
-    _api(ApiKey.STREAMS_GROUP_HEARTBEAT, 0, 0),
-    _api(ApiKey.STREAMS_GROUP_DESCRIBE, 0, 0),
+    _api(ApiKey.STREAMS_GROUP_HEARTBEAT, 0, 1),
+    _api(ApiKey.STREAMS_GROUP_DESCRIBE, 0, 1),
     _api(ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, 0, 1),
     _api(ApiKey.ALTER_SHARE_GROUP_OFFSETS, 0, 0),
     _api(ApiKey.DELETE_SHARE_GROUP_OFFSETS, 0, 0),
+    _api(ApiKey.STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE, 0, 0),
+    _api(ApiKey.UNREGISTER_CONTROLLER, 0, 0),
 )
 
 SERVED = MappingProxyType({int(api.key): api for api in _ROWS})

@@ -8,7 +8,7 @@ from __future__ import annotations
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
-from blumfeld.config.values import Between, OneOf, Option, Type
+from blumfeld.config.values import Between, Members, OneOf, Option, Type
 
 OFFSET_RESET: Final = "share.auto.offset.reset"
 
@@ -17,12 +17,41 @@ class Bounds(NamedTuple):
     """The names of the broker properties that hold the minimum and maximum of a group config."""
 
     minimum: str | None
-    maximum: str
+    maximum: str | None
 
 
 def _number(name: str, text: str, minimum: int, default: str) -> Option:
     return Option(name, Type.INT, None, text, Between(minimum), synonyms=((default, 1),))
 
+
+def _offload(kind: str) -> Option:
+    text = "Whether assignments are computed in a background thread."
+    return Option(f"{kind}.assignor.offload.enable", Type.BOOLEAN, True, text, effect=False)
+
+
+_INTERNAL_ROWS: Final = (
+    *map(_offload, ("consumer", "share", "streams")),
+    Option(
+        "streams.acceptable.recovery.lag",
+        Type.LONG,
+        None,
+        "The changelog lag up to which a member considers a task to be caught up.",
+        Between(0),
+        synonyms=(("group.streams.acceptable.recovery.lag", 1),),
+    ),
+    Option(
+        "streams.num.warmup.replicas", Type.INT, 2, "The maximum number of warm-up tasks.", Between(0), effect=False
+    ),
+    _number(
+        "streams.task.offset.interval.ms",
+        "The interval at which members report the changelog offsets of their tasks.",
+        1,
+        "group.streams.task.offset.interval.ms",
+    ),
+)
+
+INTERNAL_GROUP_CONFIGS: Final = frozenset(option.name for option in _INTERNAL_ROWS)
+"""The group configs that DescribeConfigs lists only if they are set, as in Apache Kafka."""
 
 _ROWS: Final = (
     _number(
@@ -100,6 +129,14 @@ _ROWS: Final = (
         0,
         "group.streams.assignment.interval.ms",
     ),
+    Option(
+        "streams.assignor.name",
+        Type.STRING,
+        None,
+        "The task assignor of the streams group.",
+        OneOf(("sticky",)),
+        synonyms=(("group.streams.assignors", 1),),
+    ),
     _number(
         "streams.heartbeat.interval.ms",
         "The heartbeat interval of the streams group's members.",
@@ -118,6 +155,14 @@ _ROWS: Final = (
         0,
         "group.streams.num.standby.replicas",
     ),
+    Option(
+        "streams.rack.aware.assignment.tags",
+        Type.LIST,
+        None,
+        "The client tags that the streams group's members should have.",
+        Members(),
+        synonyms=(("group.streams.rack.aware.assignment.tags", 1),),
+    ),
     _number(
         "streams.session.timeout.ms",
         "The time without a heartbeat after which a member is removed from the streams group.",
@@ -126,7 +171,7 @@ _ROWS: Final = (
     ),
 )
 
-GROUP_OPTIONS = MappingProxyType({option.name: option for option in _ROWS})
+GROUP_OPTIONS = MappingProxyType({option.name: option for option in (*_ROWS, *_INTERNAL_ROWS)})
 
 BOUNDS = MappingProxyType(
     {
@@ -165,6 +210,7 @@ BOUNDS = MappingProxyType(
         "streams.session.timeout.ms": Bounds(
             "group.streams.min.session.timeout.ms", "group.streams.max.session.timeout.ms"
         ),
+        "streams.task.offset.interval.ms": Bounds("group.streams.min.task.offset.interval.ms", None),
     }
 )
 """The broker properties that limit each numeric group config."""

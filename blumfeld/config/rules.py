@@ -48,6 +48,7 @@ _AT_MOST = (
     ("group.streams.session.timeout.ms", "group.streams.max.session.timeout.ms"),
     ("group.streams.min.assignment.interval.ms", "group.streams.assignment.interval.ms"),
     ("group.streams.assignment.interval.ms", "group.streams.max.assignment.interval.ms"),
+    ("group.streams.min.task.offset.interval.ms", "group.streams.task.offset.interval.ms"),
     ("group.streams.num.standby.replicas", "group.streams.max.standby.replicas"),
 )
 """Pairs of properties in which the first must not exceed the second."""

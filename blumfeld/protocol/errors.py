@@ -182,3 +182,6 @@ class ErrorCode(IntEnum):
     STREAMS_INVALID_TOPOLOGY_EPOCH = 131, "The streams topology's epoch is not valid."
     STREAMS_TOPOLOGY_FENCED = 132, "The streams topology's epoch is outdated."
     SHARE_SESSION_LIMIT_REACHED = 133, "The broker has reached its limit of share sessions.", True
+    GROUP_DELETION_FAILED = 134, "The group could not be deleted."
+    STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED = 135, "The broker could not store the topology description."
+    CONTROLLER_ID_NOT_REGISTERED = 136, "No controller with that id is registered, so it cannot be unregistered."

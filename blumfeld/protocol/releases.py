@@ -14,7 +14,15 @@ ABSENT: Final = -1
 
 _LOWERED: Final[dict[str, dict[ApiKey, int]]] = {
     "4.4": {},
-    "4.3": {ApiKey.API_VERSIONS: 4, ApiKey.DELETE_GROUPS: 2},
+    "4.3": {
+        ApiKey.API_VERSIONS: 4,
+        ApiKey.DELETE_GROUPS: 2,
+        ApiKey.TXN_OFFSET_COMMIT: 5,
+        ApiKey.STREAMS_GROUP_HEARTBEAT: 0,
+        ApiKey.STREAMS_GROUP_DESCRIBE: 0,
+        ApiKey.STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE: ABSENT,
+        ApiKey.UNREGISTER_CONTROLLER: ABSENT,
+    },
     "4.2": {ApiKey.DESCRIBE_LOG_DIRS: 4},
     "4.1": {
         ApiKey.SHARE_ACKNOWLEDGE: 1,

@@ -245,7 +245,7 @@ def write_txn_markers(scene: BrokerHarness, kind: Any, version: int) -> Request:
 
 def txn_offset_commit(scene: BrokerHarness, kind: Any, version: int) -> Request:
     partitions = [kind.Topic.Partition(partition_index=p, committed_offset=3, committed_metadata="m") for p in (0, 9)]
-    topics = [kind.Topic(name=scene.topic, partitions=partitions)]
+    topics = [kind.Topic(name=scene.topic, topic_id=scene.topic_id, partitions=partitions)]
     return build(kind, transactional_id="nobody", group_id="g", producer_id=5, producer_epoch=0, topics=topics)
 
 
@@ -393,11 +393,13 @@ REQUESTS: dict[ApiKey, Callable[[BrokerHarness, Any, int], Request]] = {
     ApiKey.DESCRIBE_CLUSTER: lambda _, kind, version: build(kind),
     ApiKey.DESCRIBE_PRODUCERS: describe_producers,
     ApiKey.UNREGISTER_BROKER: lambda _, kind, version: build(kind, broker_id=77),
+    ApiKey.UNREGISTER_CONTROLLER: lambda _, kind, version: build(kind, controller_id=77),
     ApiKey.LIST_CONFIG_RESOURCES: lambda _, kind, version: build(kind),
     ApiKey.DESCRIBE_TOPIC_PARTITIONS: describe_topic_partitions,
     ApiKey.CONSUMER_GROUP_HEARTBEAT: consumer_group_heartbeat,
     ApiKey.CONSUMER_GROUP_DESCRIBE: lambda _, kind, version: build(kind, group_ids=["consumers", "nothing"]),
     ApiKey.STREAMS_GROUP_HEARTBEAT: with_group(member_id="m", member_epoch=-1, endpoint_information_epoch=0),
+    ApiKey.STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE: with_group(member_id="m", topology_epoch=0),
     ApiKey.STREAMS_GROUP_DESCRIBE: lambda _, kind, version: build(kind, group_ids=["nothing"]),
     ApiKey.SHARE_GROUP_HEARTBEAT: share_group_heartbeat,
     ApiKey.SHARE_GROUP_DESCRIBE: lambda _, kind, version: build(kind, group_ids=["shared", "nothing"]),

@@ -11,7 +11,7 @@ from blumfeld.protocol.errors import ErrorCode
 
 
 def test_error_codes_have_no_gaps() -> None:
-    assert [int(code) for code in ErrorCode] == list(range(-1, 134))
+    assert [int(code) for code in ErrorCode] == list(range(-1, 137))
 
 
 @pytest.mark.parametrize("code", ErrorCode, ids=lambda code: code.name)
@@ -38,7 +38,10 @@ def test_leadership_errors_are_retriable_and_fatal_errors_are_not() -> None:
     assert ErrorCode.COORDINATOR_LOAD_IN_PROGRESS.retriable
 
 
-@pytest.mark.parametrize("code", ErrorCode, ids=lambda code: code.name)
+# kio lacks the codes of Kafka 4.4, which start with GROUP_DELETION_FAILED.
+@pytest.mark.parametrize(
+    "code", [c for c in ErrorCode if c < ErrorCode.GROUP_DELETION_FAILED], ids=lambda code: code.name
+)
 def test_names_and_retriability_match_kio(code: ErrorCode) -> None:
     other = kio.ErrorCode(code)
     assert other.name.upper() == code.name

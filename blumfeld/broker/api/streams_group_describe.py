@@ -1,4 +1,7 @@
-"""StreamsGroupDescribe, version 0: describe the state, topology, members and tasks of streams groups (KIP-1071)."""
+"""StreamsGroupDescribe, versions 0–1: describe the state, topology, members and tasks of streams groups (KIP-1071).
+
+Topology descriptions (KIP-1331) are never stored, as in an Apache Kafka broker without a plugin for them.
+"""
 
 from __future__ import annotations
 
@@ -16,6 +19,8 @@ if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
     from blumfeld.coordinator.group.group_coordinator import GroupCoordinator
 
+DESCRIPTION_NOT_STORED = 1
+
 
 def streams_group_describe(
     broker: Broker, context: Context, request: StreamsGroupDescribeRequest
@@ -25,10 +30,13 @@ def streams_group_describe(
         rejected = [describe_error(group_id, ErrorCode.UNSUPPORTED_VERSION) for group_id in request.group_ids]
         return StreamsGroupDescribeResponse(groups=rejected)
     groups = [_describe_one(broker.groups, group_id) for group_id in dict.fromkeys(request.group_ids)]
-    if request.include_authorized_operations:
-        for group in groups:
-            if group.error_code == ErrorCode.NONE:
-                group.authorized_operations = group_authorized_operations(context, group.group_id)
+    for group in groups:
+        if group.error_code != ErrorCode.NONE:
+            continue
+        if request.include_authorized_operations:
+            group.authorized_operations = group_authorized_operations(context, group.group_id)
+        if request.include_topology_description:
+            group.topology_description_status = DESCRIPTION_NOT_STORED
     return StreamsGroupDescribeResponse(groups=groups)
 
 

@@ -1,4 +1,4 @@
-"""StreamsGroupHeartbeat, version 0: join, stay in or leave a streams group (KIP-1071).
+"""StreamsGroupHeartbeat, versions 0–1: join, stay in or leave a streams group (KIP-1071).
 
 As in Apache Kafka, the API is available only if the cluster's `streams.version` is 1. If internal topics are missing,
 the broker creates them before it responds. That response still reports the topics as missing, but they exist by the
@@ -31,6 +31,7 @@ if TYPE_CHECKING:
         StreamsGroupHeartbeatResponse,
     )
 
+FIRST_VERSION_WITH_MISSING_CLIENT_TAGS: Final = 1
 CREATION_WAIT_MS: Final = 2_000
 _ACCEPTED: Final = (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS)
 
@@ -59,7 +60,7 @@ def streams_group_heartbeat(
     return (
         _create_missing_topics(broker, context, heartbeat_result)
         if heartbeat_result.missing
-        else heartbeat_result.response
+        else _for_version(heartbeat_result.response, context.api_version)
     )
 
 
@@ -80,7 +81,14 @@ async def _create_missing_topics(
         if failures and status.status_code == StatusCode.MISSING_INTERNAL_TOPICS:
             more = f", and {len(failures) - NAMES_SHOWN} more" if len(failures) > NAMES_SHOWN else ""
             status.status_detail += f" They cannot be created: {'; '.join(failures[:NAMES_SHOWN])}{more}."
-    return heartbeat_result.response
+    return _for_version(heartbeat_result.response, context.api_version)
+
+
+def _for_version(response: StreamsGroupHeartbeatResponse, version: int) -> StreamsGroupHeartbeatResponse:
+    """Remove the status that version 0 clients cannot parse."""
+    if response.status and version < FIRST_VERSION_WITH_MISSING_CLIENT_TAGS:
+        response.status = [status for status in response.status if status.status_code != StatusCode.MISSING_CLIENT_TAGS]
+    return response
 
 
 def _authorization_errors(context: Context, topics: Sequence[NewTopic]) -> list[str]:

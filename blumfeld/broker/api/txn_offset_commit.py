@@ -1,9 +1,9 @@
-"""TxnOffsetCommit, versions 0–5: store offsets that take effect when a transaction commits (KIP-98).
+"""TxnOffsetCommit, versions 0–6: store offsets that take effect when a transaction commits (KIP-98).
 
 Version 2 adds leader epochs (KIP-320) and version 3 adds group membership for zombie fencing (KIP-447). From version 5,
 the offset commit itself adds the group to the transaction (KIP-890). Before a transaction's first offset commit, the
 transaction coordinator verifies that the transaction includes the group's `__consumer_offsets` partition. Unknown
-partitions fail individually while the others are committed.
+partitions fail individually while the others are committed. Version 6 identifies topics by ID (KIP-1319).
 """
 
 from __future__ import annotations
@@ -23,13 +23,14 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable
 
     from blumfeld.broker.context import Broker, Context, Reply
-    from blumfeld.cluster.metadata.topics import TopicsImage
+    from blumfeld.cluster.metadata.topics import TopicImage, TopicsImage
 
 FIRST_VERSION_THAT_KNOWS_LOADING = 2
 """The first version whose clients handle COORDINATOR_LOAD_IN_PROGRESS (KAFKA-7296)."""
 FIRST_VERSION_THAT_KNOWS_ABORTABLE = 4
 FIRST_VERSION_THAT_ADDS = 5
 """The first version in which the commit adds the group to the transaction, replacing AddOffsetsToTxn."""
+FIRST_VERSION_WITH_TOPIC_IDS = 6
 
 
 def txn_offset_commit(
@@ -37,7 +38,7 @@ def txn_offset_commit(
 ) -> Reply[TxnOffsetCommitResponse]:
     """Commit the offsets of existing partitions, after verifying the transaction if necessary."""
     version = context.api_version
-    known = _existing_topics(broker.image.topics, request)
+    known = _existing_topics(broker.image.topics, request, version)
     if not known.topics:
         return _build_response(request, OffsetCommitResponse(topics=[]), version)
     transaction = _begin(broker, request, version)
@@ -45,7 +46,7 @@ def txn_offset_commit(
         return _build_response(request, _error_response(known, transaction), version)
     if transaction.verification is not None:
         return _confirm_and_commit(broker, request, known, transaction, version)
-    reply = broker.groups.commit_transactional_offsets(known, transaction)
+    reply = broker.groups.commit_transactional_offsets(known, version, transaction)
     return (
         _build_response(request, reply, version)
         if isinstance(reply, OffsetCommitResponse)
@@ -53,15 +54,21 @@ def txn_offset_commit(
     )
 
 
-def _existing_topics(topics: TopicsImage, request: TxnOffsetCommitRequest) -> OffsetCommitRequest:
+def _find(topics: TopicsImage, topic: TxnOffsetCommitRequest.Topic, version: int) -> TopicImage | None:
+    return topics.get_by_id(topic.topic_id) if version >= FIRST_VERSION_WITH_TOPIC_IDS else topics.get(topic.name)
+
+
+def _existing_topics(topics: TopicsImage, request: TxnOffsetCommitRequest, version: int) -> OffsetCommitRequest:
     """Convert the request to an OffsetCommit request that contains only the partitions that exist.
 
-    The result includes topic IDs. The group coordinator needs them to decide whether to accept a commit that has an
-    older member epoch (KIP-1251).
+    The result has both topic names and topic IDs. The name of each topic that exists is also set in `request`.
     """
     known = []
     for topic in request.topics:
-        found = topics.get(topic.name)
+        found = _find(topics, topic, version)
+        if found is None:
+            continue
+        topic.name = found.name
         partitions = [
             OffsetCommitRequest.Topic.Partition(
                 partition_index=p.partition_index,
@@ -70,9 +77,9 @@ def _existing_topics(topics: TopicsImage, request: TxnOffsetCommitRequest) -> Of
                 committed_metadata=p.committed_metadata,
             )
             for p in topic.partitions
-            if found is not None and p.partition_index in found.partitions
+            if p.partition_index in found.partitions
         ]
-        if found is not None and partitions:
+        if partitions:
             known.append(OffsetCommitRequest.Topic(name=topic.name, topic_id=found.id, partitions=partitions))
     return OffsetCommitRequest(
         group_id=request.group_id,
@@ -115,7 +122,7 @@ async def _confirm_and_commit(
     errors = confirmed if isinstance(confirmed, Mapping) else await confirmed
     if errors[topic_partition] is not ErrorCode.NONE:
         return _build_response(request, _error_response(known, errors[topic_partition]), version)
-    reply = broker.groups.commit_transactional_offsets(known, transaction)
+    reply = broker.groups.commit_transactional_offsets(known, version, transaction)
     return _build_response(request, reply if isinstance(reply, OffsetCommitResponse) else await reply, version)
 
 
@@ -134,12 +141,15 @@ def _build_response(
 ) -> TxnOffsetCommitResponse:
     """Build a TxnOffsetCommit response with a result for every requested partition.
 
-    `known` holds the results for the partitions that exist. Any other partition gets UNKNOWN_TOPIC_OR_PARTITION.
+    `known` holds the results for the partitions that exist. Any other partition gets UNKNOWN_TOPIC_OR_PARTITION, or
+    UNKNOWN_TOPIC_ID if its topic ID could not be resolved to a name.
     """
     errors = {(topic.name, p.partition_index): p.error_code for topic in known.topics for p in topic.partitions}
 
     def partition_result(topic: str, index: int) -> TxnOffsetCommitResponse.Topic.Partition:
         error = errors.get((topic, index), ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+        if not topic and version >= FIRST_VERSION_WITH_TOPIC_IDS:
+            error = ErrorCode.UNKNOWN_TOPIC_ID
         if error == ErrorCode.COORDINATOR_LOAD_IN_PROGRESS and version < FIRST_VERSION_THAT_KNOWS_LOADING:
             error = ErrorCode.COORDINATOR_NOT_AVAILABLE
         if error == ErrorCode.TRANSACTION_ABORTABLE and version < FIRST_VERSION_THAT_KNOWS_ABORTABLE:
@@ -149,7 +159,9 @@ def _build_response(
     return TxnOffsetCommitResponse(
         topics=[
             TxnOffsetCommitResponse.Topic(
-                name=topic.name, partitions=[partition_result(topic.name, p.partition_index) for p in topic.partitions]
+                name=topic.name,
+                topic_id=topic.topic_id,
+                partitions=[partition_result(topic.name, p.partition_index) for p in topic.partitions],
             )
             for topic in request.topics
         ]

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld.config.describe import ConfigEntry, Synonym
-from blumfeld.config.group_options import GROUP_OPTIONS
+from blumfeld.config.group_options import GROUP_OPTIONS, INTERNAL_GROUP_CONFIGS
 from blumfeld.config.kafka_config import Source
 from blumfeld.config.options import BROKER_OPTIONS
 from blumfeld.config.values import Type, format_value
@@ -37,6 +37,8 @@ def describe_group(config: Config, configs: Mapping[str, str]) -> Iterator[Confi
         for name, _ in option.synonyms:
             default = format_value(BROKER_OPTIONS[name], BROKER_OPTIONS[name].default) or ""
             synonyms += [Synonym(name, setting.text, setting.source) for setting in config.settings(name)]
+        if option.name in INTERNAL_GROUP_CONFIGS and option.name not in configs and not synonyms:
+            continue
         synonyms.append(Synonym(option.synonyms[0][0] if option.synonyms else option.name, default, Source.DEFAULT))
         row = _Row(option.name, option.type, default, option.text)
         yield _entry(row, configs.get(option.name), synonyms, Source.GROUP)

@@ -94,6 +94,7 @@ _ROWS = (
     ControllerApi(ApiKey.ADD_RAFT_VOTER, 0, 1, HandlerKind.RAFT, forwardable=True),
     ControllerApi(ApiKey.REMOVE_RAFT_VOTER, 0, 0, HandlerKind.RAFT, forwardable=True),
     ControllerApi(ApiKey.UPDATE_RAFT_VOTER, 0, 0, HandlerKind.RAFT),
+    _decider_api(ApiKey.UNREGISTER_CONTROLLER, 0, 0, "controllers:unregister_controller", forwardable=True),
 )
 
 CONTROLLER_APIS: Mapping[ApiKey, ControllerApi] = MappingProxyType({row.key: row for row in _ROWS})

@@ -50,13 +50,13 @@ def validate_group(config: Config, name: str, configs: Mapping[str, str]) -> Api
         reason = None if text is None else _validate_group_value(option, text)
         if reason is not None:
             return _invalid_config(reason)
-        if option.synonyms:
+        if option.synonyms and option.type is Type.INT:
             values[option.name] = config.int(option.synonyms[0][0]) if text is None else int(text)
     for name in configs:
         limits = BOUNDS.get(name)
         if limits is not None and limits.minimum is not None and values[name] < config.int(limits.minimum):
             return _invalid_config(f"{name} must be greater than or equal to {limits.minimum}")
-        if limits is not None and values[name] > config.int(limits.maximum):
+        if limits is not None and limits.maximum is not None and values[name] > config.int(limits.maximum):
             return _invalid_config(f"{name} must be less than or equal to {limits.maximum}")
     for kind in ("consumer", "share", "streams"):
         session, heartbeat = f"{kind}.session.timeout.ms", f"{kind}.heartbeat.interval.ms"

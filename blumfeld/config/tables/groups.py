@@ -100,6 +100,14 @@ OPTIONS = (
         Between(1),
     ),
     Option(
+        "group.consumer.assignor.offload.enable",
+        Type.BOOLEAN,
+        True,
+        "Whether the assignments of consumer groups are computed in a background thread.",
+        dynamic=Dynamic.CLUSTER_WIDE,
+        effect=False,
+    ),
+    Option(
         "group.consumer.assignors",
         Type.LIST,
         ["uniform", "range"],

@@ -10,6 +10,7 @@ REASONS: Final = {
     "client.quota.callback.class": f"{NO_JAVA}; set quotas with `blumfeld quotas`",
     "controlled.shutdown.enable": "a broker always transfers its partition leadership before it shuts down",
     "early.start.listeners": "client listeners serve requests only when the broker is ready",
+    "group.streams.topology.description.plugin.class": f"{NO_JAVA}; topology descriptions are not stored",
     "log.local.retention.": _TIERED,
     "metric.reporters": f"{NO_JAVA}; set blumfeld.metrics.port for Prometheus metrics",
     "remote.log.": _TIERED,

@@ -59,6 +59,14 @@ OPTIONS = (
         effect=False,
     ),
     Option(
+        "group.share.assignor.offload.enable",
+        Type.BOOLEAN,
+        True,
+        "Whether the assignments of share groups are computed in a background thread.",
+        dynamic=Dynamic.CLUSTER_WIDE,
+        effect=False,
+    ),
+    Option(
         "group.share.assignment.interval.ms",
         Type.INT,
         1_000,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from blumfeld.config.values import Between, Dynamic, Option, Type
+from blumfeld.config.values import Between, Dynamic, Members, Option, Type
 
 OPTIONS = (
     Option(
@@ -96,5 +96,72 @@ OPTIONS = (
         15_000,
         "The maximum allowed value of a group's streams.assignment.interval.ms.",
         Between(0),
+    ),
+    Option(
+        "group.streams.assignor.offload.enable",
+        Type.BOOLEAN,
+        True,
+        "Whether the assignments of streams groups are computed in a background thread.",
+        dynamic=Dynamic.CLUSTER_WIDE,
+        effect=False,
+    ),
+    Option(
+        "group.streams.assignors",
+        Type.LIST,
+        ["sticky"],
+        "The task assignors for streams groups. The first is the default.",
+        Members(("sticky",), can_be_empty=False),
+    ),
+    Option(
+        "group.streams.rack.aware.assignment.tags",
+        Type.LIST,
+        [],
+        "The client tags that members of streams groups should have. A member is notified if it lacks one. The sticky "
+        "assignor does not use the tags.",
+        Members(),
+    ),
+    Option(
+        "group.streams.task.offset.interval.ms",
+        Type.INT,
+        60_000,
+        "The interval at which members of streams groups report the changelog offsets of their tasks.",
+        Between(1),
+    ),
+    Option(
+        "group.streams.min.task.offset.interval.ms",
+        Type.INT,
+        15_000,
+        "The minimum allowed value of a group's streams.task.offset.interval.ms.",
+        Between(1),
+    ),
+    Option(
+        "group.streams.acceptable.recovery.lag",
+        Type.LONG,
+        10_000,
+        "The changelog lag up to which a member of a streams group considers a task to be caught up.",
+        Between(0),
+    ),
+    Option(
+        "group.streams.num.warmup.replicas",
+        Type.INT,
+        2,
+        "The maximum number of warm-up tasks. Like Apache Kafka 4.4, Blumfeld assigns none.",
+        Between(0),
+        effect=False,
+    ),
+    Option(
+        "group.streams.max.warmup.replicas",
+        Type.INT,
+        20,
+        "The maximum allowed value of a group's streams.num.warmup.replicas.",
+        Between(0),
+        effect=False,
+    ),
+    Option(
+        "group.streams.topology.description.plugin.class",
+        Type.CLASS,
+        None,
+        "The Java class that stores the topology descriptions of streams groups.",
+        effect=False,
     ),
 )

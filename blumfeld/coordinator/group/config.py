@@ -37,6 +37,8 @@ SETTINGS: Mapping[str, int] = {
     "streams.assignment.interval.ms": 1_000,
     "streams.initial.rebalance.delay.ms": 3_000,
     "streams.num.standby.replicas": 0,
+    "streams.task.offset.interval.ms": 60_000,
+    "streams.acceptable.recovery.lag": 10_000,
 }
 """The group-level configs and their defaults. Without an override, the broker's `group.<name>` applies."""
 
@@ -84,6 +86,7 @@ class GroupConfig(NamedTuple):
     consumer_migration_policy: str = "bidirectional"
     share_max_size: int = 200
     streams_max_size: int = 2**31 - 1
+    streams_rack_aware_tags: Sequence[str] = ()
     groups_reset: GroupsResetFlag = GroupsResetFlag()
     causes: RebalanceHistory = RebalanceHistory()
 
@@ -113,4 +116,5 @@ class GroupConfig(NamedTuple):
             consumer_migration_policy=config.str("group.consumer.migration.policy").lower(),
             share_max_size=config.int("group.share.max.size"),
             streams_max_size=config.int("group.streams.max.size"),
+            streams_rack_aware_tags=config.list("group.streams.rack.aware.assignment.tags"),
         )

@@ -314,7 +314,7 @@ class GroupCoordinator:
         )
 
     def commit_transactional_offsets(
-        self, request: OffsetCommitRequest, transaction: Transaction
+        self, request: OffsetCommitRequest, version: int, transaction: Transaction
     ) -> Reply[OffsetCommitResponse]:
         """Handle a TxnOffsetCommit request.
 
@@ -322,7 +322,7 @@ class GroupCoordinator:
         """
         return self.runtime.request(
             self.partition_for(request.group_id),
-            lambda machine, ticket, now_ms: machine.commit_in_transaction(request, ticket, now_ms),
+            lambda machine, ticket, now_ms: machine.commit_in_transaction(request, version, ticket, now_ms),
             lambda error: commit_response(request, error),
             transaction,
         )

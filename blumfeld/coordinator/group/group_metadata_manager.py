@@ -206,17 +206,14 @@ class GroupMachine:
         return self._offsets.commit(request, version, ticket, now_ms)
 
     def commit_in_transaction(
-        self,
-        request: OffsetCommitRequest,
-        ticket: Ticket,
-        now_ms: int,
+        self, request: OffsetCommitRequest, version: int, ticket: Ticket, now_ms: int
     ) -> Decision:
         """Handle TxnOffsetCommit and return the records to write and the response.
 
         The caller must write the records in the producer's transaction. The offsets take effect when that transaction
         commits.
         """
-        return self._offsets.commit_in_transaction(request, ticket, now_ms)
+        return self._offsets.commit_in_transaction(request, version, ticket, now_ms)
 
     def fetch(self, request: OffsetFetchRequest.Group, ticket: Ticket, *, require_stable: bool) -> Decision:
         """Handle OffsetFetch for one group."""

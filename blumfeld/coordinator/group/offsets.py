@@ -29,6 +29,8 @@ if TYPE_CHECKING:
     from blumfeld.coordinator.group.rebalance import Rebalances
 
 FIRST_VERSION_WITH_GROUP_ID_NOT_FOUND = 9
+FIRST_TXN_VERSION_WITH_STALE_MEMBER_EPOCH = 6
+"""The first TxnOffsetCommit version that returns STALE_MEMBER_EPOCH and GROUP_ID_NOT_FOUND, not ILLEGAL_GENERATION."""
 NO_OFFSET = -1
 _FOREVER = (1 << 63) - 1
 MIN_RECORD_BYTES = 40
@@ -98,37 +100,23 @@ class Offsets:
         return Decision(self._records(request, response, now_ms, expire_timestamp_ms), [Completion(ticket, response)])
 
     def commit_in_transaction(
-        self,
-        request: OffsetCommitRequest,
-        ticket: Ticket,
-        now_ms: int,
+        self, request: OffsetCommitRequest, version: int, ticket: Ticket, now_ms: int
     ) -> Decision:
         """Handle a TxnOffsetCommit request and return the records to write and the response.
 
         A commit from a stale group member is rejected (KIP-447). This check runs only if the request has a generation,
         a member ID or an instance ID.
         """
-        error = self._validate_transactional_commit(request) or self._validate_size(request)
+        error = self._validate_transactional_commit(request, version) or self._validate_size(request)
         response = commit_response(request, error)
         if error is not ErrorCode.NONE:
             return Decision(responses=[Completion(ticket, response)])
-        return Decision(
-            self._records(request, response, now_ms, -1, with_topic_ids=False), [Completion(ticket, response)]
-        )
+        return Decision(self._records(request, response, now_ms, -1), [Completion(ticket, response)])
 
     def _records(
-        self,
-        request: OffsetCommitRequest,
-        response: OffsetCommitResponse,
-        now_ms: int,
-        expire_timestamp_ms: int,
-        *,
-        with_topic_ids: bool = True,
+        self, request: OffsetCommitRequest, response: OffsetCommitResponse, now_ms: int, expire_timestamp_ms: int
     ) -> list[LogRecord]:
-        """Return the records for the valid offsets, and set an error in `response` for the others.
-
-        Transactional commits pass `with_topic_ids=False`, because Apache Kafka stores them without topic IDs.
-        """
+        """Return the records for the valid offsets, and set an error in `response` for the others."""
         to_write: list[LogRecord] = []
         for topic, topic_result in zip(request.topics, response.topics, strict=True):
             for partition, partition_result in zip(topic.partitions, topic_result.partitions, strict=True):
@@ -142,7 +130,7 @@ class Offsets:
                     metadata,
                     now_ms,
                     expire_timestamp_ms,
-                    topic.topic_id if with_topic_ids else ZERO_UUID,
+                    topic.topic_id,
                 )
                 to_write.append(
                     records.offset_commit(request.group_id, topic.name, partition.partition_index, committed)
@@ -159,14 +147,18 @@ class Offsets:
         is_too_large = count * MIN_RECORD_BYTES > self._max_record_bytes()
         return ErrorCode.UNKNOWN_SERVER_ERROR if is_too_large else ErrorCode.NONE
 
-    def _validate_transactional_commit(self, request: OffsetCommitRequest) -> ErrorCode:
+    def _validate_transactional_commit(self, request: OffsetCommitRequest, version: int) -> ErrorCode:
+        is_old_version = version < FIRST_TXN_VERSION_WITH_STALE_MEMBER_EPOCH
         modern = self._modern.get(request.group_id)
         if modern is not None:
-            return modern.validate_offset_commit(request, 0, in_transaction=True)
+            error = modern.validate_offset_commit(request, 0, in_transaction=True)
+            return ErrorCode.ILLEGAL_GENERATION if is_old_version and error is ErrorCode.STALE_MEMBER_EPOCH else error
         group = self._groups.get(request.group_id)
         generation = request.generation_id_or_member_epoch
         if group is None:
-            return ErrorCode.NONE if generation < 0 else ErrorCode.ILLEGAL_GENERATION
+            if generation < 0:
+                return ErrorCode.NONE
+            return ErrorCode.ILLEGAL_GENERATION if is_old_version else ErrorCode.GROUP_ID_NOT_FOUND
         if not identifies_member(request) or (generation < 0 and group.state is GroupState.EMPTY):
             return ErrorCode.NONE
         error = group.validate_member(request.member_id, request.group_instance_id)

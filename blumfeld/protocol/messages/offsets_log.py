@@ -338,6 +338,8 @@ class StreamsGroupMetadataValue(Record, key=17, versions="0", flexible="0+"):
     metadata_hash: Int64
     validated_topology_epoch: Int32 = field(tag=0, default=-1)
     last_assignment_configs: Array[LastAssignmentConfig] | None = field(tag=1, default=[])
+    stored_description_topology_epoch: Int32 = field(tag=2, default=-1)
+    failed_description_topology_epoch: Int32 = field(tag=3, default=-1)
 
     class LastAssignmentConfig(Struct):
         key: String

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from blumfeld.protocol.keys import ApiKey
-from blumfeld.protocol.primitives import Array, Bool, Int16, Int32, Int64, String, UInt16
-from blumfeld.protocol.schema import Request, Response, Struct
+from blumfeld.protocol.messages.streams_group_topology_description_update import TopologyDescription
+from blumfeld.protocol.primitives import Array, Bool, Int8, Int16, Int32, Int64, String, UInt16
+from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class KeyValue(Struct):
@@ -14,13 +15,17 @@ class KeyValue(Struct):
     value: String
 
 
-class StreamsGroupDescribeRequest(Request, key=ApiKey.STREAMS_GROUP_DESCRIBE, versions="0", flexible="0+"):
+class StreamsGroupDescribeRequest(Request, key=ApiKey.STREAMS_GROUP_DESCRIBE, versions="0-1", flexible="0+"):
     group_ids: Array[String]
     include_authorized_operations: Bool
+    include_topology_description: Bool = field(versions="1+", default=False)
 
 
-class StreamsGroupDescribeResponse(Response, key=ApiKey.STREAMS_GROUP_DESCRIBE, versions="0", flexible="0+"):
-    """The described streams groups with their topologies and each member's tasks."""
+class StreamsGroupDescribeResponse(Response, key=ApiKey.STREAMS_GROUP_DESCRIBE, versions="0-1", flexible="0+"):
+    """The described streams groups with their topologies and each member's tasks.
+
+    Version 1 adds the topology description (KIP-1331) and the assignor's name (KIP-1357).
+    """
 
     throttle_time_ms: Int32 = 0
     groups: Array[Group]
@@ -35,6 +40,9 @@ class StreamsGroupDescribeResponse(Response, key=ApiKey.STREAMS_GROUP_DESCRIBE, 
         topology: Topology | None = None
         members: Array[Member]
         authorized_operations: Int32 = -(2**31)  # not requested
+        topology_description: TopologyDescription | None = field(versions="1+", default=None)
+        topology_description_status: Int8 = field(versions="1+", default=0)  # not requested
+        assignor_name: String | None = field(versions="1+", default=None, ignorable=True)
 
         class Topology(Struct):
             epoch: Int32

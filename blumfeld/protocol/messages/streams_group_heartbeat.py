@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int8, Int16, Int32, Int64, String, UInt16
-from blumfeld.protocol.schema import Request, Response, Struct
+from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class TaskIds(Struct):
@@ -28,7 +28,7 @@ class KeyValue(Struct):
     value: String
 
 
-class StreamsGroupHeartbeatRequest(Request, key=ApiKey.STREAMS_GROUP_HEARTBEAT, versions="0", flexible="0+"):
+class StreamsGroupHeartbeatRequest(Request, key=ApiKey.STREAMS_GROUP_HEARTBEAT, versions="0-1", flexible="0+"):
     """A heartbeat from a streams group member. Null fields are unchanged since the last heartbeat.
 
     Member epoch 0 joins the group, -1 leaves it, and -2 leaves it temporarily as a static member. A joining member
@@ -85,8 +85,12 @@ class StreamsGroupHeartbeatRequest(Request, key=ApiKey.STREAMS_GROUP_HEARTBEAT, 
         offset: Int64
 
 
-class StreamsGroupHeartbeatResponse(Response, key=ApiKey.STREAMS_GROUP_HEARTBEAT, versions="0", flexible="0+"):
-    """The member's epoch and assigned tasks. Null task lists mean that the assignment is unchanged."""
+class StreamsGroupHeartbeatResponse(Response, key=ApiKey.STREAMS_GROUP_HEARTBEAT, versions="0-1", flexible="0+"):
+    """The member's epoch and assigned tasks. Null task lists mean that the assignment is unchanged.
+
+    Version 1 widens the acceptable recovery lag, can ask for a topology description (KIP-1331), and can return the
+    status MISSING_CLIENT_TAGS.
+    """
 
     throttle_time_ms: Int32 = 0
     error_code: Int16
@@ -94,12 +98,14 @@ class StreamsGroupHeartbeatResponse(Response, key=ApiKey.STREAMS_GROUP_HEARTBEAT
     member_id: String
     member_epoch: Int32
     heartbeat_interval_ms: Int32
-    acceptable_recovery_lag: Int32 = 0
+    acceptable_recovery_lag_legacy: Int32 = field(versions="0", default=0)
     task_offset_interval_ms: Int32 = 0
+    acceptable_recovery_lag: Int64 = field(versions="1+", default=-1, ignorable=True)
     status: Array[Status] | None
     active_tasks: Array[TaskIds] | None = None
     standby_tasks: Array[TaskIds] | None = None
     warmup_tasks: Array[TaskIds] | None = None
+    topology_description_required: Bool = field(versions="1+", default=False)
     endpoint_information_epoch: Int32 = 0
     partitions_by_user_endpoint: Array[EndpointToPartitions] | None = None
 

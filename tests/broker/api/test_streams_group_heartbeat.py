@@ -6,14 +6,16 @@ from typing import Any
 
 import pytest
 
+from blumfeld.coordinator.group.streams.statuses import StatusCode
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.protocol.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest, TaskIds
+from blumfeld.protocol.messages.streams_group_heartbeat import KeyValue, StreamsGroupHeartbeatRequest, TaskIds
 from tests.broker.api.streams_groups import JOINING, brokers_with_groups
 from tests.cluster.fake_cluster import TOPIC
 from tests.coordinator.brokers import Brokers
 from tests.coordinator.group.streams.members import subtopology, topology
 
 TASKS = [TaskIds(subtopology_id="0", partitions=[0])]
+OFFSET = StreamsGroupHeartbeatRequest.TaskOffset(subtopology_id="0", partition=0, offset=7)
 
 
 async def test_member_joins_heartbeats_and_leaves() -> None:
@@ -36,7 +38,9 @@ async def test_member_joins_heartbeats_and_leaves() -> None:
     ("changed", "error"),
     [
         ({"group_id": " "}, ErrorCode.INVALID_REQUEST),
-        ({"instance_id": "one"}, ErrorCode.INVALID_REQUEST),
+        ({"instance_id": ""}, ErrorCode.INVALID_REQUEST),
+        ({"member_epoch": -2, "topology": None}, ErrorCode.INVALID_REQUEST),
+        ({"task_offsets": [OFFSET, OFFSET]}, ErrorCode.INVALID_REQUEST),
         ({"rack_id": ""}, ErrorCode.INVALID_REQUEST),
         ({"rebalance_timeout_ms": -1}, ErrorCode.INVALID_REQUEST),
         ({"topology": None}, ErrorCode.INVALID_REQUEST),
@@ -82,3 +86,17 @@ async def test_internal_topics_are_created_or_the_failure_is_reported() -> None:
         assert told.status[0].status_detail == "These internal topics do not exist yet: changes."
         there = await brokers.call(1, StreamsGroupHeartbeatRequest(**counting), 0)
         assert (there.status, there.active_tasks) == ([], TASKS)
+
+
+@pytest.mark.parametrize(("version", "statuses"), [(0, []), (1, [StatusCode.MISSING_CLIENT_TAGS])])
+async def test_missing_client_tags_are_reported_from_version_1(version: int, statuses: list[StatusCode]) -> None:
+    async with brokers_with_groups(group_streams_rack_aware_assignment_tags="zone") as brokers:
+        joined = brokers.start(1, StreamsGroupHeartbeatRequest(**JOINING), version)
+        assert (joined.task_offset_interval_ms, joined.acceptable_recovery_lag) == (60_000, 10_000 if version else -1)
+        beat = StreamsGroupHeartbeatRequest(
+            group_id="g", member_id="ada", member_epoch=joined.member_epoch, endpoint_information_epoch=0
+        )
+        for response in (joined, brokers.start(1, beat, version)):
+            assert [status.status_code for status in response.status] == statuses
+        beat.client_tags = [KeyValue(key="zone", value="a")]
+        assert brokers.start(1, beat, version).status == []

@@ -145,6 +145,26 @@ async def test_a_member_of_an_older_generation_is_fenced(brokers: Brokers, verif
     assert errors(await brokers.call(1, commit(0, **by), 5)) == [ErrorCode.ILLEGAL_GENERATION]
 
 
+async def test_version_6_identifies_topics_by_id(brokers: Brokers, verifier: Verifier) -> None:
+    topic_id, unknown_id = brokers.world[1].broker.image.topics.get("orders").id, bytes(range(16))
+    partitions = commit(0, 5).topics[0].partitions
+    topics = [Topic(topic_id=unknown_id, partitions=partitions[:1]), Topic(topic_id=topic_id, partitions=partitions)]
+    response = await brokers.call(1, commit(topics=topics), 6)
+    assert [topic.topic_id for topic in response.topics] == [unknown_id, topic_id]
+    assert errors(response) == [ErrorCode.UNKNOWN_TOPIC_ID, NONE, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION]
+    end(brokers, committed=True)
+    assert await offsets(brokers) == [(10, NONE), (-1, NONE)]
+
+
+@pytest.mark.parametrize(("version", "error"), [(5, ErrorCode.ILLEGAL_GENERATION), (6, ErrorCode.GROUP_ID_NOT_FOUND)])
+async def test_a_member_of_an_unknown_group_is_rejected(
+    brokers: Brokers, verifier: Verifier, version: int, error: ErrorCode
+) -> None:
+    request = commit(0, member_id="m", generation_id_or_member_epoch=3)
+    request.topics[0].topic_id = brokers.world[1].broker.image.topics.get("orders").id
+    assert errors(await brokers.call(1, request, version)) == [error]
+
+
 def test_an_older_member_epoch_is_accepted_for_partitions_that_the_member_kept(kafka):
     """KIP-1251: another member joins between the poll and the commit."""
     topic, other = kafka.topic(), kafka.topic()

@@ -332,7 +332,7 @@ class GroupHarness:
         if producer_id == -1:
             self.apply_decision(self.machine.commit(request, version, ticket, self.now_ms), ticket)
         else:
-            decision = self.machine.commit_in_transaction(request, ticket, self.now_ms)
+            decision = self.machine.commit_in_transaction(request, 5, ticket, self.now_ms)
             self.apply_decision(decision, ticket, producer_id)
         return ticket
 

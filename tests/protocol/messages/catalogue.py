@@ -12,9 +12,6 @@ from blumfeld.protocol.schema import Message
 
 PACKAGE = "blumfeld.protocol.messages"
 
-UNDECLARED_KEYS = frozenset({93})
-"""API keys added in Kafka 4.4 that are not supported."""
-
 OTHER_MODULES = (
     "header",
     "metadata_log",
@@ -45,7 +42,7 @@ class Versioned(NamedTuple):
 @cache
 def api_messages() -> tuple[type[Message], ...]:
     """Return the request and response classes in API key order."""
-    keys = [key for key in ApiKey if key not in REMOVED_KEYS and key not in UNDECLARED_KEYS]
+    keys = [key for key in ApiKey if key not in REMOVED_KEYS]
     return tuple(find(key) for key in keys for find in (request_class, response_class))
 
 

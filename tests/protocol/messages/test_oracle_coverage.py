@@ -19,6 +19,12 @@ MESSAGES_IN_NEITHER = frozenset(
         "ApiVersionsResponse-v5",
         "DeleteGroupsRequest-v3",
         "DeleteGroupsResponse-v3",
+        "StreamsGroupDescribeRequest-v1",
+        "StreamsGroupDescribeResponse-v1",
+        "StreamsGroupHeartbeatRequest-v1",
+        "StreamsGroupHeartbeatResponse-v1",
+        "StreamsGroupTopologyDescriptionUpdateRequest-v0",
+        "StreamsGroupTopologyDescriptionUpdateResponse-v0",
         "TxnOffsetCommitRequest-v6",
         "TxnOffsetCommitResponse-v6",
         "UnregisterControllerRequest-v0",
@@ -63,6 +69,7 @@ APIS_NOT_IN_KAFKA_PYTHON = frozenset(
         "share_group_heartbeat",
         "streams_group_describe",
         "streams_group_heartbeat",
+        "streams_group_topology_description_update",
         "unregister_broker",
         "unregister_controller",
         "update_raft_voter",
@@ -89,7 +96,9 @@ def test_only_the_listed_messages_lack_an_oracle() -> None:
 def test_kafka_python_lacks_only_the_listed_apis() -> None:
     oracle = KafkaPython()
     lacking = {module_of(s) for s in all_versions() if not oracle.has(s) and str(s) not in MESSAGES_IN_NEITHER}
-    whole = {module_of(s) for s in all_versions() if str(s).startswith("UnregisterController")}
+    whole = {
+        module_of(s) for s in all_versions() if str(s).startswith(("UnregisterController", "StreamsGroupTopologyDesc"))
+    }
     assert (lacking | whole) - MODULES_IN_NEITHER == APIS_NOT_IN_KAFKA_PYTHON
 
 

@@ -68,6 +68,7 @@ CLUSTER_OPERATION_BY_API: Final[Mapping[ApiKey, Operation]] = {
     ApiKey.ALTER_PARTITION_REASSIGNMENTS: Operation.ALTER,
     ApiKey.UPDATE_FEATURES: Operation.ALTER,
     ApiKey.UNREGISTER_BROKER: Operation.ALTER,
+    ApiKey.UNREGISTER_CONTROLLER: Operation.ALTER,
     ApiKey.ADD_RAFT_VOTER: Operation.ALTER,
     ApiKey.REMOVE_RAFT_VOTER: Operation.ALTER,
     ApiKey.ALTER_USER_SCRAM_CREDENTIALS: Operation.ALTER,

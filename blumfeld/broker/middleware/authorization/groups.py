@@ -94,7 +94,7 @@ def _as_member(call: AuthorizedRequest) -> Any:
     return call.deny(_DENIED)
 
 
-heartbeat = leave_group = _as_member
+heartbeat = leave_group = streams_group_topology_description_update = _as_member
 
 
 def _subscribing(call: AuthorizedRequest) -> Any:

@@ -84,7 +84,7 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
             return ErrorCode.UNSUPPORTED_VERSION
         if epoch == member.member_epoch or (epoch < member.member_epoch and _owned_all_since(member, request, epoch)):
             return ErrorCode.NONE
-        return ErrorCode.ILLEGAL_GENERATION if is_classic or in_transaction else ErrorCode.STALE_MEMBER_EPOCH
+        return ErrorCode.ILLEGAL_GENERATION if is_classic else ErrorCode.STALE_MEMBER_EPOCH
 
     def validate_offset_fetch(self, member_id: str | None, member_epoch: int) -> ErrorCode:
         if member_id is None and member_epoch < 0:

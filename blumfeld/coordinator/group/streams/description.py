@@ -16,6 +16,9 @@ if TYPE_CHECKING:
     from blumfeld.coordinator.group.streams.member import StreamsMember
     from blumfeld.coordinator.group.streams.tasks import Target, Tasks
     from blumfeld.coordinator.group.streams.topology import Subtopology, Topology
+    from blumfeld.protocol.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest
+
+ASSIGNOR_NAME = "sticky"
 
 _Described = StreamsGroupDescribeResponse.Group
 _Member = _Described.Member
@@ -32,7 +35,8 @@ def describe_group(group: StreamsGroup) -> StreamsGroupDescribeResponse.Group:
         group_epoch=group.epoch,
         assignment_epoch=group.assignment_epoch,
         topology=None if group.topology is None else _topology(group, group.topology),
-        members=[_member(member, group.target_of(member.member_id)) for member in group.members.values()],
+        members=[_member(group, member) for member in group.members.values()],
+        assignor_name=ASSIGNOR_NAME,
     )
 
 
@@ -81,7 +85,11 @@ def _subtopology(subtopology: Subtopology, counts: Mapping[str, int]) -> _Subtop
     )
 
 
-def _member(member: StreamsMember, target: Target) -> _Member:
+def _member(group: StreamsGroup, member: StreamsMember) -> _Member:
+    def offsets(reported: Mapping[str, Iterable[StreamsGroupHeartbeatRequest.TaskOffset]]) -> list[_Member.TaskOffset]:
+        entries = sorted((e.subtopology_id, e.partition, e.offset) for e in reported.get(member.member_id, ()))
+        return [_Member.TaskOffset(subtopology_id=name, partition=p, offset=offset) for name, p, offset in entries]
+
     endpoint = member.endpoint
     return _Member(
         member_id=member.member_id,
@@ -94,10 +102,10 @@ def _member(member: StreamsMember, target: Target) -> _Member:
         process_id=member.process_id,
         user_endpoint=None if endpoint is None else _Member.Endpoint(host=endpoint.host, port=endpoint.port),
         client_tags=[KeyValue(key=key, value=value) for key, value in member.client_tags],
-        task_offsets=[],
-        task_end_offsets=[],
+        task_offsets=offsets(group.task_offsets),
+        task_end_offsets=offsets(group.task_end_offsets),
         assignment=_assignment(member.owned.without_epochs()),
-        target_assignment=_assignment(target),
+        target_assignment=_assignment(group.target_of(member.member_id)),
         is_classic=False,
     )
 
@@ -120,11 +128,13 @@ def _assignment(target: Target) -> _Member.Assignment:
 def endpoints(group: StreamsGroup, topology: Topology, changed: StreamsMember, metadata: Metadata) -> list[_Endpoints]:
     """Return each member's interactive query endpoint with the partitions that the member serves.
 
-    `changed` is the updated state of one member. The result uses it instead of that member's stored state.
+    `changed` is the updated state of one member. The result uses it instead of the stored state of that member, or of
+    the static member that it replaces.
     """
     results = []
     for member in group.members.values():
-        if member.endpoint is not None and member.member_id != changed.member_id:
+        is_replaced = member.instance_id is not None and member.instance_id == changed.instance_id
+        if member.endpoint is not None and member.member_id != changed.member_id and not is_replaced:
             cached = group.endpoints.get(member.member_id)
             if cached is None:
                 cached = group.endpoints[member.member_id] = _endpoint(topology, member, metadata)

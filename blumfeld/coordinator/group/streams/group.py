@@ -1,8 +1,8 @@
 """The state of a streams group: its topology, its members and their tasks.
 
 The persisted state is built by replaying records with key types 17 and 19 to 23. The following are not persisted: the
-result of matching the topology against the cluster's topics, a member's request to shut down the application, and the
-epoch of the interactive query endpoints.
+result of matching the topology against the cluster's topics, a member's request to shut down the application, the
+members' task offsets, and the epoch of the interactive query endpoints.
 
 A group is Empty without members, NotReady until its topics are valid, Assigning while its target assignment is out of
 date, Reconciling until every member has reached its target, and then Stable.
@@ -28,7 +28,10 @@ if TYPE_CHECKING:
     from blumfeld.coordinator.group.streams.topics import ConfiguredTopology
     from blumfeld.coordinator.runtime.decision import LogRecord
     from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest
-    from blumfeld.protocol.messages.streams_group_heartbeat import StreamsGroupHeartbeatResponse
+    from blumfeld.protocol.messages.streams_group_heartbeat import (
+        StreamsGroupHeartbeatRequest,
+        StreamsGroupHeartbeatResponse,
+    )
 
 FIRST_COMMIT_VERSION_WITH_MEMBER_EPOCHS = 9
 FIRST_ASSIGNMENT_EPOCH = 1
@@ -53,6 +56,11 @@ class StreamsGroup(ModernGroup[StreamsMember]):
         """The topology epoch for which all topics were found to be valid, or -1."""
         self.assigned_configs: Mapping[str, str] = {}
         """The assignment configs as of the current group epoch."""
+        self.description_epochs = (-1, -1)
+        """The topology epochs that Apache Kafka's topology description plugin stored and rejected, kept unchanged."""
+        self.task_offsets: dict[str, list[StreamsGroupHeartbeatRequest.TaskOffset]] = {}
+        self.task_end_offsets: dict[str, list[StreamsGroupHeartbeatRequest.TaskOffset]] = {}
+        """The changelog positions and end offsets that each member last reported."""
         self.active: dict[tuple[str, int], str] = {}
         self.standby_owners: dict[tuple[str, int], set[str]] = {}
         """The members that have each task as a standby or warm-up task."""
@@ -94,7 +102,7 @@ class StreamsGroup(ModernGroup[StreamsMember]):
             epoch < member.member_epoch and self._owned_all_since(member, request, epoch)
         ):
             return ErrorCode.NONE
-        return ErrorCode.ILLEGAL_GENERATION if in_transaction else ErrorCode.STALE_MEMBER_EPOCH
+        return ErrorCode.STALE_MEMBER_EPOCH
 
     def _owned_all_since(self, member: StreamsMember, request: OffsetCommitRequest, epoch: int) -> bool:
         """Return whether the member owns the active task for each partition in an offset commit (KIP-1251).
@@ -137,6 +145,7 @@ class StreamsGroup(ModernGroup[StreamsMember]):
             topology,
             self.validated_epoch,
             self.assigned_configs,
+            self.description_epochs,
             self.active,
             self.standby_owners,
         )
@@ -149,6 +158,17 @@ class StreamsGroup(ModernGroup[StreamsMember]):
     def target_of(self, member_id: str) -> Target:
         """Return a member's target assignment."""
         return cast("Target", self.targets.get(member_id, NOTHING))
+
+    def static_member(self, instance_id: str | None) -> StreamsMember | None:
+        """Return the static member with this instance ID, or None."""
+        if instance_id is None:
+            return None
+        return next((member for member in self.members.values() if member.instance_id == instance_id), None)
+
+    def inherited_target(self, member: StreamsMember) -> Target:
+        """Return a member's target assignment, or that of the static member that it is about to replace."""
+        replaced = None if member.member_id in self.members else self.static_member(member.instance_id)
+        return self.target_of((replaced or member).member_id)
 
     def is_active_elsewhere(self, subtopology: str, partition: int, member: StreamsMember) -> bool:
         """Return whether another member has the task as an active task."""
@@ -185,6 +205,8 @@ class StreamsGroup(ModernGroup[StreamsMember]):
     def remove_member(self, member_id: str) -> StreamsMember | None:
         member = super().remove_member(member_id)
         self._release(member)
+        self.task_offsets.pop(member_id, None)
+        self.task_end_offsets.pop(member_id, None)
         if not self.members:
             self.shutdown_requested_by = None
         return member
@@ -213,6 +235,7 @@ class StreamsGroup(ModernGroup[StreamsMember]):
         self.metadata_hash = value.metadata_hash
         self.validated_epoch = value.validated_topology_epoch
         self.assigned_configs = {config.key: config.value for config in value.last_assignment_configs or ()}
+        self.description_epochs = value.stored_description_topology_epoch, value.failed_description_topology_epoch
 
     def _replay_topology(self, _: log.StreamsGroupTopologyKey, value: log.StreamsGroupTopologyValue | None) -> None:
         self.topology = None if value is None else Topology(value)

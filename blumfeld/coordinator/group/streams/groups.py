@@ -24,13 +24,14 @@ from blumfeld.coordinator.group.streams.group import StreamsGroup
 from blumfeld.coordinator.group.streams.member import (
     JOINING_EPOCH,
     LEAVING_EPOCH,
+    STATIC_LEAVING_EPOCH,
     Endpoint,
     MemberState,
     StreamsMember,
 )
 from blumfeld.coordinator.group.streams.reconciliation import reconciled
-from blumfeld.coordinator.group.streams.statuses import Status, StatusCode, status
-from blumfeld.coordinator.group.streams.target_assignment import Assignments
+from blumfeld.coordinator.group.streams.statuses import Status, StatusCode, format_names, status
+from blumfeld.coordinator.group.streams.target_assignment import RACK_TAGS, Assignments
 from blumfeld.coordinator.group.streams.tasks import NOTHING, Target, tasks
 from blumfeld.coordinator.group.streams.topics import ConfiguredTopology, NewTopic, configure
 from blumfeld.coordinator.group.streams.topology import Topology
@@ -90,7 +91,7 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
         if fast_response is not None:
             return Decision(responses=[Completion(ticket, HeartbeatResult(fast_response))], await_commit=True)
         try:
-            if request.member_epoch == LEAVING_EPOCH:
+            if request.member_epoch in (LEAVING_EPOCH, STATIC_LEAVING_EPOCH):
                 return self._leave(request, ticket)
             return self._handle_heartbeat(request, client, ticket, now_ms)
         except RequestRejected as rejection:
@@ -116,6 +117,9 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
             or request.user_endpoint is not None
             or request.client_tags is not None
             or request.rack_id is not None
+            or request.instance_id not in (None, member.instance_id)
+            or request.task_offsets is not None
+            or request.task_end_offsets is not None
             or request.rebalance_timeout_ms != -1
             or request.shutdown_application
             or request.endpoint_information_epoch != group.endpoint_epoch
@@ -131,7 +135,7 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
         ):
             return None
         self._renew_session(group.group_id, member.member_id)
-        return self._response(group, member, [])
+        return self._response(group, member, _missing_tags(member, group.assigned_configs))
 
     def _response(
         self, group: StreamsGroup, member: StreamsMember, statuses: list[Status]
@@ -141,6 +145,8 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
             member_id=member.member_id,
             member_epoch=member.member_epoch,
             heartbeat_interval_ms=self._shard.setting(group.group_id, "streams.heartbeat.interval.ms"),
+            task_offset_interval_ms=self._shard.setting(group.group_id, "streams.task.offset.interval.ms"),
+            acceptable_recovery_lag=self._shard.setting(group.group_id, "streams.acceptable.recovery.lag"),
             status=statuses,
             endpoint_information_epoch=group.endpoint_epoch,
         )
@@ -152,7 +158,7 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
         to_write: list[LogRecord] = []
         group = self._join_group(request.group_id, to_write) if is_joining else self.get_for_member(request.group_id)
         reported = _reported_tasks(request)
-        before = self._member(group, request, reported, may_join=is_joining)
+        before = self._member(group, request, reported, to_write)
         after = _updated(before, request, client)
         if after != before:
             to_write.append(records.member(group.group_id, after))
@@ -164,7 +170,9 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
                 f"{group.topology.epoch}."
             )
             statuses.append(status(StatusCode.STALE_TOPOLOGY, text))
-        configured, epoch = self._new_epoch(group, topology, to_write, has_member_changed=after != before)
+        configured, epoch = self._new_epoch(
+            group, topology, to_write, has_member_changed=_needs_new_epoch(before, after)
+        )
         if configured.is_ready:
             _check_tasks(configured, reported)
         if not group.members:
@@ -177,7 +185,7 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
             _log.info("Member %s requested the shutdown of all members of group %s", after.member_id, group.group_id)
             group.shutdown_requested_by = after.member_id
         has_new_tasks = after.owned != before.owned
-        if (is_joining or has_new_tasks) and after.endpoint is not None:
+        if after.endpoint != before.endpoint or ((is_joining or has_new_tasks) and after.endpoint is not None):
             group.endpoint_epoch += 1
         response = self._response(group, after, statuses)
         if self.group(group.group_id) is None:
@@ -195,8 +203,10 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
                 "the whole application."
             )
             statuses.append(status(StatusCode.SHUTDOWN_APPLICATION, text))
+        statuses += _missing_tags(after, self._assignments.configs(group.group_id))
 
         def start_timers() -> Decision:
+            self._keep_task_offsets(request)
             self._renew_session(group.group_id, after.member_id)
             if after.revoking is not before.revoking:
                 self._await_revocation(group.group_id, after)
@@ -207,6 +217,16 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
             return Decision(to_write, [completion], then=start_timers)
         start_timers()
         return Decision(responses=[completion], await_commit=True)
+
+    def _keep_task_offsets(self, request: StreamsGroupHeartbeatRequest) -> None:
+        """Keep the task offsets of a heartbeat in memory, for StreamsGroupDescribe."""
+        group = self.group(request.group_id)
+        if group is None or request.member_id not in group.members:
+            return
+        if request.task_offsets is not None:
+            group.task_offsets[request.member_id] = request.task_offsets
+        if request.task_end_offsets is not None:
+            group.task_end_offsets[request.member_id] = request.task_end_offsets
 
     def _join_group(self, group_id: str, to_write: list[LogRecord]) -> StreamsGroup:
         """Return the streams group that a member is joining, creating the group if it does not exist.
@@ -224,20 +244,25 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
         return StreamsGroup(group_id)
 
     def _member(
-        self, group: StreamsGroup, request: StreamsGroupHeartbeatRequest, reported: Target | None, *, may_join: bool
+        self,
+        group: StreamsGroup,
+        request: StreamsGroupHeartbeatRequest,
+        reported: Target | None,
+        to_write: list[LogRecord],
     ) -> StreamsMember:
         """Validate a heartbeat's member ID and epoch, and return the member as it was before the heartbeat."""
+        if request.member_epoch != JOINING_EPOCH:
+            sender = _existing_member(group, request)
+            _check_epoch(sender, request.member_epoch, reported)
+            return sender
+        replaced = group.static_member(request.instance_id)
+        if replaced is not None:
+            return _replace_static_member(group, replaced, request.member_id, to_write)
         member = group.members.get(request.member_id)
-        if may_join:
-            if member is None and len(group.members) >= self._shard.config.streams_max_size:
-                text = f"Group {group.group_id} has reached its maximum size (group.streams.max.size)."
-                raise RequestRejected(ErrorCode.GROUP_MAX_SIZE_REACHED, text)
-            return member or StreamsMember(request.member_id)
-        if member is None:
-            text = f"Member {request.member_id} is not a member of group {group.group_id}."
-            raise RequestRejected(ErrorCode.UNKNOWN_MEMBER_ID, text)
-        _check_epoch(member, request.member_epoch, reported)
-        return member
+        if member is None and len(group.members) >= self._shard.config.streams_max_size:
+            text = f"Group {group.group_id} has reached its maximum size (group.streams.max.size)."
+            raise RequestRejected(ErrorCode.GROUP_MAX_SIZE_REACHED, text)
+        return member or StreamsMember(request.member_id)
 
     # --- Epochs and target assignments ---
 
@@ -264,7 +289,11 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
         )
         epoch = group.epoch + bumps_epoch
         if bumps_epoch:
-            to_write.append(records.group_epoch(group.group_id, epoch, metadata_hash, validated_epoch, configs))
+            to_write.append(
+                records.group_epoch(
+                    group.group_id, epoch, metadata_hash, validated_epoch, configs, group.description_epochs
+                )
+            )
             _log.info("Bumped the epoch of group %s to %d", group.group_id, epoch)
             reason = (
                 "a member joined or changed its metadata"
@@ -298,11 +327,14 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
         if group.group_id in self._in_initial_delay:
             reason = "The assignment is delayed to let more members join (streams.initial.rebalance.delay.ms)."
             statuses.append(status(StatusCode.ASSIGNMENT_DELAYED, reason))
-            return group.assignment_epoch, group.target_of(member.member_id)
+            return group.assignment_epoch, group.inherited_target(member)
         if group.assignment_epoch < epoch:
             computed = None
             if self._may_assign(group, now_ms):
                 members = {**group.members, member.member_id: member}
+                replaced = group.static_member(member.instance_id)
+                if replaced is not None and replaced.member_id != member.member_id:
+                    del members[replaced.member_id]
                 computed = self._assigner.compute(group, epoch, members, now_ms)
             if computed is not None:
                 to_write += computed.records
@@ -314,7 +346,7 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
                 "or the assignor is still running."
             )
             statuses.append(status(StatusCode.ASSIGNMENT_DELAYED, reason))
-        return group.assignment_epoch, group.target_of(member.member_id)
+        return group.assignment_epoch, group.inherited_target(member)
 
     def _may_assign(self, group: StreamsGroup, now_ms: int) -> bool:
         interval_ms = self._shard.setting(group.group_id, "streams.assignment.interval.ms")
@@ -332,10 +364,7 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
 
     def _leave(self, request: StreamsGroupHeartbeatRequest, ticket: Ticket) -> Decision:
         group = self.get_or_raise(request.group_id)
-        member = group.members.get(request.member_id)
-        if member is None:
-            text = f"Member {request.member_id} is not a member of group {group.group_id}."
-            raise RequestRejected(ErrorCode.UNKNOWN_MEMBER_ID, text)
+        member = _existing_member(group, request)
         if request.shutdown_application and group.shutdown_requested_by is None:
             group.shutdown_requested_by = member.member_id
         response = StreamsGroupHeartbeatResponse(
@@ -345,7 +374,10 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
             heartbeat_interval_ms=0,
             status=[],
         )
-        return self._fence(group, member, [Completion(ticket, HeartbeatResult(response))], "it left the group")
+        responses = [Completion(ticket, HeartbeatResult(response))]
+        if request.member_epoch == STATIC_LEAVING_EPOCH:
+            return Decision([records.current(group.group_id, member.left_temporarily())], responses)
+        return self._fence(group, member, responses, "it left the group")
 
     def _fence(
         self, group: StreamsGroup, member: StreamsMember, responses: Iterable[Completion], reason: str
@@ -353,13 +385,16 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
         """Remove a member and bump the group epoch."""
         _log.info("Removing member %s from group %s: %s", member.member_id, group.group_id, reason)
         self._shard.config.causes.record(group.group_id, f"member {member.member_id} was removed: {reason}")
-        group_id, member_id = group.group_id, member.member_id
+        group_id = group.group_id
         to_write = [
-            records.current_tombstone(group_id, member_id),
-            records.target_tombstone(group_id, member_id),
-            records.member_tombstone(group_id, member_id),
+            *_tombstones(group_id, member.member_id),
             records.group_epoch(
-                group_id, group.epoch + 1, group.metadata_hash, group.validated_epoch, group.assigned_configs
+                group_id,
+                group.epoch + 1,
+                group.metadata_hash,
+                group.validated_epoch,
+                group.assigned_configs,
+                group.description_epochs,
             ),
         ]
         return Decision(to_write, responses)
@@ -429,6 +464,77 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
 # --- Request parsing and validation ---
 
 
+def _existing_member(group: StreamsGroup, request: StreamsGroupHeartbeatRequest) -> StreamsMember:
+    """Return the sender of a heartbeat. Raise RequestRejected if it is unknown or was replaced."""
+    member = group.members.get(request.member_id)
+    if member is not None and request.instance_id in (None, member.instance_id):
+        return member
+    owner = group.static_member(request.instance_id)
+    if owner is not None:
+        text = f"Member {owner.member_id} has replaced member {request.member_id} as instance {request.instance_id}."
+        raise RequestRejected(ErrorCode.FENCED_INSTANCE_ID, text)
+    text = f"Member {request.member_id} is not a member of group {group.group_id}."
+    raise RequestRejected(ErrorCode.UNKNOWN_MEMBER_ID, text)
+
+
+def _replace_static_member(
+    group: StreamsGroup, replaced: StreamsMember, member_id: str, to_write: list[LogRecord]
+) -> StreamsMember:
+    """Return the member that takes over a static member's tasks, and append its records to `to_write`.
+
+    Raise RequestRejected if the static member has not left.
+    """
+    if replaced.member_epoch != STATIC_LEAVING_EPOCH:
+        raise RequestRejected(
+            ErrorCode.UNRELEASED_INSTANCE_ID,
+            f"Member {replaced.member_id} still uses instance ID {replaced.instance_id}. Stop that member, or wait "
+            "until its session times out.",
+        )
+    member = replaced._replace(member_id=member_id, member_epoch=JOINING_EPOCH, previous_epoch=JOINING_EPOCH)
+    to_write += [
+        *_tombstones(group.group_id, replaced.member_id),
+        records.member(group.group_id, member),
+        records.target(group.group_id, member_id, group.target_of(replaced.member_id)),
+        records.current(group.group_id, member),
+    ]
+    return member
+
+
+def _tombstones(group_id: str, member_id: str) -> list[LogRecord]:
+    return [
+        records.current_tombstone(group_id, member_id),
+        records.target_tombstone(group_id, member_id),
+        records.member_tombstone(group_id, member_id),
+    ]
+
+
+def _needs_new_epoch(before: StreamsMember, after: StreamsMember) -> bool:
+    """Return whether a change of a member's metadata starts a rebalance.
+
+    A restarted static member usually has a new client ID, so only the assignor's inputs count for static members.
+    """
+    if after.instance_id is None:
+        return after != before
+    return (before.topology_epoch, before.rack_id, before.client_tags, before.process_id) != (
+        after.topology_epoch,
+        after.rack_id,
+        after.client_tags,
+        after.process_id,
+    )
+
+
+def _missing_tags(member: StreamsMember, configs: Mapping[str, str]) -> list[Status]:
+    """Return a MISSING_CLIENT_TAGS status if the member lacks a tag that the group's assignment configs name."""
+    if RACK_TAGS not in configs:
+        return []
+    missing = set(configs[RACK_TAGS].split(",")).difference(key for key, _ in member.client_tags)
+    text = (
+        f"The member lacks client tags that streams.{RACK_TAGS} requires: {format_names(missing)}. Set "
+        "client.tag.NAME in the application's configuration."
+    )
+    return [status(StatusCode.MISSING_CLIENT_TAGS, text)] if missing else []
+
+
 def _reported_tasks(request: StreamsGroupHeartbeatRequest) -> Target | None:
     """Return the tasks that the member reports owning, or None if the heartbeat omits them as unchanged."""
     if request.active_tasks is None or request.standby_tasks is None or request.warmup_tasks is None:
@@ -439,14 +545,16 @@ def _reported_tasks(request: StreamsGroupHeartbeatRequest) -> Target | None:
 def _updated(member: StreamsMember, request: StreamsGroupHeartbeatRequest, client: Client) -> StreamsMember:
     """Return the member updated from a heartbeat. Null fields keep their current values."""
     endpoint, tags, timeout_ms = request.user_endpoint, request.client_tags, request.rebalance_timeout_ms
+    kept_endpoint = None if request.member_epoch == JOINING_EPOCH else member.endpoint
     return member._replace(
+        instance_id=member.instance_id if request.instance_id is None else request.instance_id,
         rack_id=member.rack_id if request.rack_id is None else request.rack_id,
         rebalance_timeout_ms=member.rebalance_timeout_ms if timeout_ms == -1 else timeout_ms,
         topology_epoch=member.topology_epoch if request.topology is None else request.topology.epoch,
         client_id=client.client_id,
         client_host=client.host,
         process_id=member.process_id if request.process_id is None else request.process_id,
-        endpoint=member.endpoint if endpoint is None else Endpoint(endpoint.host, endpoint.port),
+        endpoint=kept_endpoint if endpoint is None else Endpoint(endpoint.host, endpoint.port),
         client_tags=member.client_tags if tags is None else tuple(sorted({tag.key: tag.value for tag in tags}.items())),
     )
 

@@ -79,6 +79,16 @@ class StreamsMember(NamedTuple):
             member_epoch=epoch, previous_epoch=self.member_epoch, state=state, owned=owned, revoking=revoking
         )
 
+    def left_temporarily(self) -> StreamsMember:
+        """Return a static member that has left and keeps its tasks for the member that will replace it."""
+        active = {name: dict.fromkeys(epochs, 0) for name, epochs in self.owned.active.items()}
+        return self._replace(
+            member_epoch=STATIC_LEAVING_EPOCH,
+            state=MemberState.STABLE,
+            owned=self.owned._replace(active=active),
+            revoking=NOTHING_OWNED,
+        )
+
     # --- Records ---
 
     def with_metadata(self, value: StreamsGroupMemberMetadataValue) -> StreamsMember:

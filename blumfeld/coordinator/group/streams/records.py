@@ -1,4 +1,4 @@
-"""The streams group records of Apache Kafka 4.3 (key types 17 and 19 to 23)."""
+"""The streams group records of Apache Kafka 4.4 (key types 17 and 19 to 23)."""
 
 from __future__ import annotations
 
@@ -33,7 +33,12 @@ _OwnedTasks = StreamsGroupCurrentMemberAssignmentValue.TaskIds
 
 
 def group_epoch(
-    group_id: str, epoch: int, metadata_hash: int, validated_epoch: int, configs: Mapping[str, str]
+    group_id: str,
+    epoch: int,
+    metadata_hash: int,
+    validated_epoch: int,
+    configs: Mapping[str, str],
+    description_epochs: tuple[int, int] = (-1, -1),
 ) -> LogRecord:
     """Return the group metadata record. `configs` must be sorted by key."""
     value = StreamsGroupMetadataValue(
@@ -43,6 +48,8 @@ def group_epoch(
         last_assignment_configs=[
             StreamsGroupMetadataValue.LastAssignmentConfig(key=key, value=text) for key, text in configs.items()
         ],
+        stored_description_topology_epoch=description_epochs[0],
+        failed_description_topology_epoch=description_epochs[1],
     )
     return record(StreamsGroupMetadataKey(group_id=group_id), value, _VERSION)
 

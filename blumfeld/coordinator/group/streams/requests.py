@@ -19,7 +19,13 @@ def check(request: StreamsGroupHeartbeatRequest) -> None:
     """Validate the fields of a StreamsGroupHeartbeat request. Raise RequestRejected if any is invalid."""
     _check_topic_names(request)
     _check_unsupported(request)
-    for name, text in (("MemberId", request.member_id), ("GroupId", request.group_id), ("RackId", request.rack_id)):
+    _check_task_offsets(request)
+    for name, text in (
+        ("MemberId", request.member_id),
+        ("GroupId", request.group_id),
+        ("InstanceId", request.instance_id),
+        ("RackId", request.rack_id),
+    ):
         if text is not None and not text.strip():
             raise _invalid(f"{name} must not be empty.")
     tasks = (request.active_tasks, request.standby_tasks, request.warmup_tasks)
@@ -33,6 +39,8 @@ def check(request: StreamsGroupHeartbeatRequest) -> None:
         _check_changelogs(request.topology)
     elif request.topology is not None:
         raise _invalid("Topology may only be set when a member joins.")
+    elif request.member_epoch == STATIC_LEAVING_EPOCH and request.instance_id is None:
+        raise _invalid("InstanceId must be set when a static member leaves temporarily.")
     elif request.member_epoch < STATIC_LEAVING_EPOCH:
         raise _invalid(f"MemberEpoch {request.member_epoch} is invalid.")
     if None in tasks and tasks != (None, None, None):
@@ -56,17 +64,14 @@ def _topics(request: StreamsGroupHeartbeatRequest) -> Iterator[str]:
         yield from (info.name for info in subtopology.state_changelog_topics)
 
 
-def _check_unsupported(request: StreamsGroupHeartbeatRequest) -> None:
-    """Raise RequestRejected if a heartbeat uses an unsupported feature, such as static membership.
+def _check_task_offsets(request: StreamsGroupHeartbeatRequest) -> None:
+    for offsets in (request.task_offsets, request.task_end_offsets):
+        if offsets and len({(entry.subtopology_id, entry.partition) for entry in offsets}) < len(offsets):
+            raise _invalid("TaskOffsets and TaskEndOffsets must list each task at most once.")
 
-    Apache Kafka 4.3 rejects the same features.
-    """
-    if request.instance_id is not None or request.member_epoch == STATIC_LEAVING_EPOCH:
-        raise _invalid("Streams groups do not support static members (InstanceId).")
-    if request.task_offsets is not None or request.task_end_offsets is not None:
-        raise _invalid("Streams groups do not support TaskOffsets and TaskEndOffsets.")
-    if request.warmup_tasks:
-        raise _invalid("Streams groups do not support WarmupTasks.")
+
+def _check_unsupported(request: StreamsGroupHeartbeatRequest) -> None:
+    """Raise RequestRejected if a heartbeat has source topic patterns, which Apache Kafka 4.4 also rejects."""
     if request.topology is not None and any(
         subtopology.source_topic_regex for subtopology in request.topology.subtopologies
     ):

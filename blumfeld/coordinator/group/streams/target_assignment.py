@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from blumfeld.config.values import split_list
 from blumfeld.coordinator.group.modern.assignors.spec import GroupSpec, MemberSpec
 from blumfeld.coordinator.group.streams import records
 from blumfeld.coordinator.group.streams.assignor import StreamsMemberSpec, TaskSpec, assign
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
     from blumfeld.coordinator.runtime.decision import LogRecord
 
 STANDBYS = "num.standby.replicas"
+RACK_TAGS = "rack.aware.assignment.tags"
 TASK_COST = 3
 """The work of assigning one streams task, relative to assigning one partition.
 
@@ -37,7 +39,12 @@ class Assignments:
 
     def configs(self, group_id: str) -> dict[str, str]:
         """Return the group's assignment configs. A change to them triggers a new assignment."""
-        return {STANDBYS: str(self._shard.setting(group_id, f"streams.{STANDBYS}"))}
+        configs = {STANDBYS: str(self._shard.setting(group_id, f"streams.{STANDBYS}"))}
+        override = self._shard.metadata.configs(group_id).get(f"streams.{RACK_TAGS}")
+        tags = self._shard.config.streams_rack_aware_tags if override is None else split_list(override)
+        if tags:
+            configs[RACK_TAGS] = ",".join(tags)
+        return configs
 
     def spec(self, group: StreamsGroup, members: Mapping[str, StreamsMember]) -> GroupSpec:
         """Return a placeholder `GroupSpec` that only indicates how expensive this group's assignment is to compute.
@@ -61,7 +68,7 @@ class Assignments:
             return _assign_nothing
         work = TaskSpec(configured.task_counts, configured.stateful, int(self.configs(group.group_id)[STANDBYS]))
         workers = {
-            member_id: StreamsMemberSpec(member.process_id, group.target_of(member_id))
+            member_id: StreamsMemberSpec(member.process_id, group.inherited_target(member))
             for member_id, member in members.items()
         }
 

@@ -1,6 +1,6 @@
 """Sets of streams tasks in a comparable form: sorted by subtopology ID, with sorted partitions.
 
-Active tasks process records, and standby tasks keep a replica of the state. Apache Kafka 4.3 defines warm-up tasks but
+Active tasks process records, and standby tasks keep a replica of the state. Apache Kafka 4.4 defines warm-up tasks but
 never assigns them. Each active task has the epoch in which it was assigned, so that offset commits from earlier epochs
 can be fenced.
 """

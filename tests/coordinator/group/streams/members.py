@@ -91,7 +91,9 @@ class Member:
         group_id: str = "g",
         endpoint: tuple[str, int] | None = None,
         rebalance_timeout_ms: int = 60_000,
+        instance_id: str | None = None,
     ) -> None:
+        self.instance_id = instance_id
         self.world = world
         self.member_id = name
         self.group_id = group_id
@@ -128,13 +130,15 @@ class Member:
         return self._send(**fields)
 
     def leave(self, **fields: Any) -> CapturedResponse:
-        result = self._send(member_epoch=-1, **fields)
+        result = self._send(**{"member_epoch": -1, **fields})
         self.tasks = {role: {} for role in ROLES}
         return result
 
     def _send(self, **fields: Any) -> CapturedResponse:
         fields = {"member_epoch": self.epoch, "endpoint_information_epoch": self.endpoint_epoch, **fields}
-        result = heartbeat(self.world, group_id=self.group_id, member_id=self.member_id, **fields)
+        result = heartbeat(
+            self.world, group_id=self.group_id, member_id=self.member_id, instance_id=self.instance_id, **fields
+        )
         if result.response is not None:
             self.missing = [topic.name for topic in getattr(result, "missing", ())]
             self.apply_response(result.response)

@@ -8,7 +8,8 @@ from blumfeld.concurrency import budgets
 from blumfeld.coordinator.group.config import SETTINGS
 from blumfeld.coordinator.group.streams.statuses import StatusCode
 from blumfeld.protocol.errors import ErrorCode
-from tests.coordinator.group.harness import GroupHarness
+from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest
+from tests.coordinator.group.harness import CapturedResponse, GroupHarness
 from tests.coordinator.group.streams.members import (
     Member,
     create_missing_topics,
@@ -338,3 +339,64 @@ def test_group_of_another_type_cannot_be_joined(world: GroupHarness) -> None:
     world.stable("g", "classic")
     assert ada.join().error is ErrorCode.GROUP_ID_NOT_FOUND
     assert heartbeat(world, group_id="nothing", member_id="ada", member_epoch=3).error is ErrorCode.GROUP_ID_NOT_FOUND
+
+
+@pytest.mark.parametrize("member_id", ["ada", "ada-2"])
+@pytest.mark.parametrize(("process", "new_epochs"), [("p", 0), ("another", 1)])
+def test_restarted_static_member_keeps_its_tasks(
+    world: GroupHarness, member_id: str, process: str, new_epochs: int
+) -> None:
+    ada, bob = Member(world, "ada", process="p", instance_id="one", endpoint=("a", 1)), Member(world, "bob")
+    ada.join()
+    bob.join()
+    settle(ada, bob)
+    epoch, tasks, bobs_tasks = ada.epoch, ada.active, bob.active
+    assert ada.leave(member_epoch=-2).ok().member_epoch == -2
+    bob.heartbeat()
+    assert (bob.epoch, bob.active) == (epoch, bobs_tasks)
+    restarted = Member(world, member_id, process=process, instance_id="one", endpoint=("b", 1))
+    restarted.join().ok()
+    assert (restarted.epoch, restarted.active) == (epoch + new_epochs, tasks)
+    assert list(restarted.partitions) == [("b", 1)]
+    settle(restarted, bob)
+    assert (state(world), restarted.active, bob.active) == ("Stable", tasks, bobs_tasks)
+    assert set(world.machine.streams.group("g").targets) == {member_id, "bob"}
+
+
+def test_an_instance_id_belongs_to_one_member(world: GroupHarness) -> None:
+    ada, twin = Member(world, "ada", instance_id="one"), Member(world, "twin", instance_id="one")
+    ada.join()
+    twin.join()
+    assert twin.error is ErrorCode.UNRELEASED_INSTANCE_ID
+    ada.leave(member_epoch=-2)
+    twin.join().ok()
+    ada.epoch = twin.epoch
+    ada.heartbeat()
+    assert ada.error is ErrorCode.FENCED_INSTANCE_ID
+
+
+def test_static_member_that_does_not_return_loses_its_tasks(world: GroupHarness) -> None:
+    ada, bob = Member(world, "ada", instance_id="one"), Member(world, "bob")
+    ada.join()
+    bob.join()
+    ada.leave(member_epoch=-2)
+    for _ in range(2):
+        world.advance(30_000)
+        bob.heartbeat()
+    assert bob.active == {"0": [0, 1, 2, 3]}
+
+
+@pytest.mark.parametrize(("version", "error"), [(5, ErrorCode.ILLEGAL_GENERATION), (6, ErrorCode.STALE_MEMBER_EPOCH)])
+def test_stale_transactional_commit_has_the_error_of_its_version(
+    world: GroupHarness, version: int, error: ErrorCode
+) -> None:
+    ada = Member(world, "ada")
+    ada.join()
+    partition = OffsetCommitRequest.Topic.Partition(partition_index=0, committed_offset=1)
+    topics = [OffsetCommitRequest.Topic(name="orders", partitions=[partition])]
+    request = OffsetCommitRequest(
+        group_id="g", member_id="ada", generation_id_or_member_epoch=ada.epoch - 1, topics=topics
+    )
+    ticket = CapturedResponse()
+    world.apply_decision(world.machine.commit_in_transaction(request, version, ticket, world.now_ms), ticket, 7)
+    assert ticket.response.topics[0].partitions[0].error_code == error
