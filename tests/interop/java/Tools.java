@@ -6,8 +6,9 @@ import java.io.ByteArrayOutputStream;
 import java.io.InputStreamReader;
 import java.io.PrintStream;
 import java.lang.reflect.InvocationTargetException;
+import java.lang.reflect.Method;
+import java.lang.reflect.Proxy;
 import java.nio.charset.StandardCharsets;
-import org.apache.kafka.common.utils.Exit;
 
 /**
  * Runs Apache Kafka's command-line tools in one JVM. Each input line is a JSON array of a class name and its
@@ -26,14 +27,25 @@ public class Tools {
 
     private static Ended ended;
 
-    private static void end(int code) {
-        if (ended == null) ended = new Ended(code);
-        throw ended;
+    /** Uses reflection, because Kafka 4.4 moved the Exit class and the migration test also runs with Kafka 4.3. */
+    private static void interceptExits() throws ReflectiveOperationException {
+        Class<?> exit;
+        try {
+            exit = Class.forName("org.apache.kafka.common.utils.internals.Exit");
+        } catch (ClassNotFoundException e) {
+            exit = Class.forName("org.apache.kafka.common.utils.Exit");
+        }
+        for (Method setter : exit.getMethods()) {
+            if (!setter.getName().matches("set(Exit|Halt)Procedure")) continue;
+            setter.invoke(null, Proxy.newProxyInstance(exit.getClassLoader(), setter.getParameterTypes(), (self, method, given) -> {
+                if (ended == null) ended = new Ended((Integer) given[0]);
+                throw ended;
+            }));
+        }
     }
 
     public static void main(String[] arguments) throws Exception {
-        Exit.setExitProcedure((code, message) -> end(code));
-        Exit.setHaltProcedure((code, message) -> end(code));
+        interceptExits();
         ObjectMapper json = new ObjectMapper();
         PrintStream answers = System.out;
         BufferedReader lines = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));

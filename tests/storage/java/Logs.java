@@ -24,7 +24,6 @@ import org.apache.kafka.server.common.RequestLocal;
 import org.apache.kafka.server.storage.log.FetchIsolation;
 import org.apache.kafka.server.util.FileLock;
 import org.apache.kafka.server.util.KafkaScheduler;
-import org.apache.kafka.storage.internals.log.AbortedTxn;
 import org.apache.kafka.storage.internals.log.AppendOrigin;
 import org.apache.kafka.storage.internals.log.Cleaner;
 import org.apache.kafka.storage.internals.log.EpochEntry;
@@ -96,7 +95,7 @@ public class Logs {
         if (Boolean.parseBoolean(words[3])) {
             log.close();
         } else {
-            log.closeHandlers();
+            log.closeQuietly();
         }
         return found;
     }
@@ -208,7 +207,7 @@ public class Logs {
             .add(producer.producerEpoch()).add(producer.lastSequence()).add(producer.coordinatorEpoch())
             .add(producer.currentTxnStartOffset()));
         ArrayNode aborted = found.putArray("aborted");
-        for (AbortedTxn transaction : log.collectAbortedTransactions(0, log.logEndOffset())) {
+        for (var transaction : log.collectAbortedTransactions(0, log.logEndOffset())) {
             aborted.addArray().add(transaction.producerId()).add(transaction.firstOffset())
                 .add(transaction.lastOffset()).add(transaction.lastStableOffset());
         }

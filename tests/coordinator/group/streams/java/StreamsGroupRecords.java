@@ -34,8 +34,8 @@ public class StreamsGroupRecords {
         print("member of few words", StreamsCoordinatorRecordHelpers.newStreamsGroupMemberRecord("g", bob));
         print("member tombstone", StreamsCoordinatorRecordHelpers.newStreamsGroupMemberTombstoneRecord("g", "ada"));
         print("group", StreamsCoordinatorRecordHelpers.newStreamsGroupMetadataRecord(
-            "g", 8, -5L, 3, new TreeMap<>(Map.of("num.standby.replicas", "1"))));
-        print("group that is not ready", StreamsCoordinatorRecordHelpers.newStreamsGroupMetadataRecord("g", 8, 0L, -1, Map.of()));
+            "g", 8, -5L, 3, new TreeMap<>(Map.of("num.standby.replicas", "1")), -1, -1));
+        print("group that is not ready", StreamsCoordinatorRecordHelpers.newStreamsGroupMetadataRecord("g", 8, 0L, -1, Map.of(), -1, -1));
         print("group tombstone", StreamsCoordinatorRecordHelpers.newStreamsGroupEpochTombstoneRecord("g"));
         print("target", StreamsCoordinatorRecordHelpers.newStreamsGroupTargetAssignmentRecord(
             "g", "ada", new TasksTuple(Map.of("1", Set.of(2, 0), "0", Set.of(1)), Map.of("1", Set.of(3)), Map.of())));

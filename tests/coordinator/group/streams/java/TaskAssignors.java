@@ -9,11 +9,12 @@ import java.util.Optional;
 import java.util.Set;
 import java.util.TreeMap;
 import java.util.TreeSet;
-import org.apache.kafka.coordinator.group.streams.assignor.AssignmentMemberSpec;
-import org.apache.kafka.coordinator.group.streams.assignor.GroupAssignment;
+import org.apache.kafka.coordinator.group.api.streams.assignor.GroupAssignment;
+import org.apache.kafka.coordinator.group.api.streams.assignor.TopologyDescriber;
+import org.apache.kafka.coordinator.group.streams.assignor.AssignmentConfigsImpl;
 import org.apache.kafka.coordinator.group.streams.assignor.GroupSpecImpl;
+import org.apache.kafka.coordinator.group.streams.assignor.MemberMetadataAndStateImpl;
 import org.apache.kafka.coordinator.group.streams.assignor.StickyTaskAssignor;
-import org.apache.kafka.coordinator.group.streams.assignor.TopologyDescriber;
 
 /**
  * What Apache Kafka's assignor makes of applications, one a line: STANDBYS ID:TASKS:STATEFUL,… THREAD|PROCESS|ID:P.P,…|ID:P.P,… …
@@ -37,14 +38,14 @@ public class TaskAssignors {
                 stateful.add(parts[0]);
             }
         }
-        Map<String, AssignmentMemberSpec> members = new LinkedHashMap<>();
+        Map<String, MemberMetadataAndStateImpl> members = new LinkedHashMap<>();
         for (int i = 2; i < words.length; i++) {
             String[] parts = words[i].split("\\|", -1);
-            members.put(parts[0], new AssignmentMemberSpec(Optional.empty(), Optional.empty(), tasks(parts[2]), tasks(parts[3]),
-                Map.of(), parts[1], Map.of(), Map.of(), Map.of()));
+            members.put(parts[0], new MemberMetadataAndStateImpl(Optional.empty(), Optional.empty(), parts[1], Map.of(),
+                tasks(parts[2]), tasks(parts[3]), Map.of(), Map.of(), Map.of()));
         }
         GroupAssignment made = new StickyTaskAssignor().assign(
-            new GroupSpecImpl(members, Map.of("num.standby.replicas", words[0])), new TopologyDescriber() {
+            new GroupSpecImpl(members, new AssignmentConfigsImpl(Integer.parseInt(words[0]), List.of())), new TopologyDescriber() {
                 public List<String> subtopologies() {
                     return new ArrayList<>(counts.keySet());
                 }
