@@ -1,8 +1,8 @@
 """The initial metadata of a new cluster, stored as `bootstrap.checkpoint` in the metadata directory.
 
 As with `kafka-storage format`, the file holds the feature levels that `--release-version` and `--feature` select, and
-the users that `--add-scram` adds. Only the first active controller of the cluster applies the file. This module reads
-and writes the file and parses those options.
+the users that `--add-scram` adds. Only the first active controller of the cluster applies the file. This module
+writes the file and parses those options.
 
 Invariant: the file contains salted SCRAM credentials, never passwords.
 """
@@ -28,9 +28,8 @@ from blumfeld.cluster.raft.core.log_outline import BOOTSTRAP_SNAPSHOT
 from blumfeld.cluster.raft.core.voters import NO_VOTERS
 from blumfeld.cluster.raft.io import checkpoint
 from blumfeld.env.disk import make_durable_directories
-from blumfeld.env.paths import join
 from blumfeld.node.errors import StartError
-from blumfeld.protocol.messages.metadata_log import AccessControlEntryRecord, decode_metadata_record
+from blumfeld.protocol.messages.metadata_log import AccessControlEntryRecord
 from blumfeld.security.acls import AclBinding
 from blumfeld.security.principal import address_range
 from blumfeld.security.sasl.scram import MAX_ITERATIONS, MIN_ITERATIONS, SCRAM_MECHANISMS, credential, new_credential
@@ -38,7 +37,6 @@ from blumfeld.security.sasl.scram import MAX_ITERATIONS, MIN_ITERATIONS, SCRAM_M
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from blumfeld.env.disk import Disk
     from blumfeld.env.entropy import Entropy
     from blumfeld.env.environment import Env
     from blumfeld.protocol.messages.metadata_log import UserScramCredentialRecord
@@ -49,12 +47,6 @@ _SCRAM_SYNTAX: Final = (
 )
 _USER = re.compile(r"(?P<mechanism>[^=]+)=\[(?P<parts>.*)\]", re.DOTALL)
 _PARTS: Final = {"name", "password", "iterations", "salt", "saltedpassword"}
-
-
-def read_bootstrap_records(disk: Disk, directory: str) -> list[Record]:
-    """Return the records of the bootstrap checkpoint in `directory`. Raises CorruptBatch, ProtocolError and OSError."""
-    batches = checkpoint.Checkpoint(disk, join(directory, checkpoint.BOOTSTRAP_FILE), BOOTSTRAP_SNAPSHOT).batches()
-    return [decode_metadata_record(value) for batch in batches for value in batch]
 
 
 def write_bootstrap_records(

@@ -21,13 +21,14 @@ from typing import TYPE_CHECKING
 from blumfeld.cluster.raft.core.log_outline import BOOTSTRAP_SNAPSHOT
 from blumfeld.cluster.raft.core.voters import NO_VOTERS, Endpoint, ReplicaKey, Voter, VoterSet
 from blumfeld.cluster.raft.io.bootstrap import write_bootstrap_checkpoint
-from blumfeld.cluster.raft.io.checkpoint import BOOTSTRAP_FILE, file_name
+from blumfeld.cluster.raft.io.checkpoint import BOOTSTRAP_FILE, Checkpoint, file_name
 from blumfeld.config.listeners import controllers_listener, parse_listeners, parse_voters, split_address
 from blumfeld.env.disk import make_durable_directories
 from blumfeld.env.paths import join, parent
 from blumfeld.node.advertised_addresses import is_own_quorum
 from blumfeld.node.errors import StartError
 from blumfeld.node.plan import FORMATTED_MARKER_SUFFIX, PLAN_FILE
+from blumfeld.protocol.messages.metadata_log import decode_metadata_record
 from blumfeld.protocol.primitives import uuid_from_text, uuid_to_text
 from blumfeld.storage.directories.checkpoint import META_PROPERTIES, decode_properties, encode_properties
 from blumfeld.storage.directories.data_format import DATA_FORMAT, DATA_FORMAT_KEY
@@ -72,17 +73,32 @@ def bootstrap_records(config: Config, env: Env) -> tuple[Record, ...]:
 
     This node writes them to the metadata log if it is the cluster's first active controller.
     """
-    directory = _metadata_root(config)
     users = config.optional_str("blumfeld.create.users")
     acls = config.optional_str("blumfeld.create.acls")
-    has_file = env.disk.exists(join(directory, BOOTSTRAP_FILE))
-    if not users and not acls and not has_file:
-        return ()
-    from blumfeld.node.bootstrap_metadata import parse_acl, parse_user, read_bootstrap_records
+    stored = read_bootstrap_records(env.disk, _metadata_root(config))
+    if not users and not acls:
+        return tuple(stored)
+    from blumfeld.node.bootstrap_metadata import parse_acl, parse_user
 
     records: list[Record] = [parse_user(line, env.entropy) for line in (users or "").splitlines() if line.strip()]
     records += [parse_acl(line, env.entropy) for line in dict.fromkeys((acls or "").splitlines()) if line.strip()]
-    return (*records, *(read_bootstrap_records(env.disk, directory) if has_file else ()))
+    return (*records, *stored)
+
+
+def read_bootstrap_records(disk: Disk, root: str) -> list[Record]:
+    """Return the initial metadata records that formatting stored in the log directory `root`.
+
+    Apache Kafka 4.4 stores them in the bootstrap snapshot (KIP-1170). Blumfeld and earlier Kafka releases use
+    `bootstrap.checkpoint`. Raises CorruptBatch, ProtocolError and OSError.
+    """
+    directory, first = join(root, METADATA_DIRECTORY), file_name(BOOTSTRAP_SNAPSHOT)
+    # Once a later snapshot exists, the first one is neither needed nor checked for damage.
+    is_new = [name for name in _log_files(disk, directory) if name.endswith(".checkpoint")] == [first]
+    for path in (*([join(directory, first)] if is_new else ()), join(root, BOOTSTRAP_FILE)):
+        batches = Checkpoint(disk, path, BOOTSTRAP_SNAPSHOT).batches() if disk.exists(path) else ()
+        if records := [decode_metadata_record(value) for batch in batches for value in batch]:
+            return records
+    return []
 
 
 def format_directory(plan: Plan, node_id: int, config: Config, env: Env) -> None:

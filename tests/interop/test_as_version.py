@@ -46,6 +46,16 @@ def test_api_versions_match_apache_kafka_3_9(tmp_path):
         assert decoded(raw.receive(), HELLO, 0, 9).error_code == ErrorCode.UNSUPPORTED_VERSION
 
 
+@pytest.mark.parametrize(("release", "metadata", "share", "api_versions"), [("4.3", 30, 1, 4), ("4.4", 33, 2, 5)])
+def test_recent_releases_show_their_own_feature_levels(release, metadata, share, api_versions):
+    with Cluster(as_version=release) as cluster, Raw(cluster.bootstrap_servers) as raw:
+        response = raw.ask(HELLO, api_versions)
+    supported = {feature.name: feature.max_version for feature in response.supported_features}
+    assert (supported["metadata.version"], supported["share.version"]) == (metadata, share)
+    assert {feature.name: feature.max_version_level for feature in response.finalized_features} == supported
+    assert {api.api_key: api.max_version for api in response.api_keys}[ApiKey.API_VERSIONS] == api_versions
+
+
 @pytest.mark.kafka(as_version="3.9")
 def test_newer_features_are_rejected(kafka):
     with Raw(kafka.bootstrap_servers) as raw:

@@ -27,7 +27,8 @@ from confluent_kafka.admin import (
 from blumfeld.cluster.controller.activation import feature_records
 from blumfeld.cluster.metadata.features import default_levels
 from blumfeld.env.environment import Env
-from blumfeld.node.bootstrap_metadata import parse_user, read_bootstrap_records, write_bootstrap_records
+from blumfeld.node.bootstrap_metadata import parse_user, write_bootstrap_records
+from blumfeld.node.formatting import read_bootstrap_records
 from blumfeld.security.sasl.scram import SCRAM_MECHANISMS, credential
 from blumfeld.testing.kafka import unique_name
 from tests.certificates import LOCAL_HOSTS

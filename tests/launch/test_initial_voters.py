@@ -18,7 +18,7 @@ from blumfeld.env.disk import RealDisk
 from blumfeld.env.resolver import Resolver
 from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.node.advertised_addresses import is_own_quorum
-from blumfeld.node.bootstrap_metadata import read_bootstrap_records
+from blumfeld.node.formatting import read_bootstrap_records
 from blumfeld.protocol.messages.metadata_log import UserScramCredentialRecord
 from blumfeld.testing.kafka import Kafka
 from tests.launch.brokers import contents, failed_start_output

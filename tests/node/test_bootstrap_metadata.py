@@ -8,6 +8,10 @@ import pytest
 
 from blumfeld.cluster.controller.activation import feature_records
 from blumfeld.cluster.metadata.features import default_levels
+from blumfeld.cluster.metadata.versions import encode_record
+from blumfeld.cluster.raft.core.log_outline import BOOTSTRAP_SNAPSHOT
+from blumfeld.cluster.raft.core.voters import NO_VOTERS
+from blumfeld.cluster.raft.io import checkpoint
 from blumfeld.config.kafka_config import load
 from blumfeld.env.disk import make_durable_directories
 from blumfeld.env.environment import Env
@@ -15,11 +19,10 @@ from blumfeld.node.bootstrap_metadata import (
     parse_acl,
     parse_levels,
     parse_user,
-    read_bootstrap_records,
     write_bootstrap_records,
 )
 from blumfeld.node.errors import StartError
-from blumfeld.node.formatting import bootstrap_records
+from blumfeld.node.formatting import bootstrap_records, read_bootstrap_records
 from blumfeld.security.acls import Operation, PatternType
 from blumfeld.security.sasl.scram import SCRAM_MECHANISMS
 
@@ -34,6 +37,23 @@ def test_scram_credential_round_trips_through_bootstrap_metadata() -> None:
     make_durable_directories(ENV.disk, "/data")
     write_bootstrap_records(ENV, "/data", [user])
     assert read_bootstrap_records(ENV.disk, "/data") == [*feature_records(default_levels()), user]
+
+
+@pytest.mark.parametrize(("in_snapshot", "level"), [({"metadata.version": 30}, 30), ({}, 25)])
+def test_records_in_the_bootstrap_snapshot_of_kafka_4_4_take_precedence(in_snapshot, level) -> None:
+    env, directory = Env.in_memory(), "/data/__cluster_metadata-0"
+    make_durable_directories(env.disk, directory)
+    write_bootstrap_records(env, "/data", [], {"metadata.version": 25})
+    values = [encode_record(record, 30) for record in feature_records(in_snapshot)]
+    contents = checkpoint.SnapshotContents(NO_VOTERS, 0, 0, values)
+    checkpoint.write(env.disk, directory, BOOTSTRAP_SNAPSHOT, contents, now_ms=1)
+    found = bootstrap_records(load(settings=["log.dirs=/data"]), env)
+    assert list(found) == feature_records({"metadata.version": level})
+
+
+def test_initial_acl_with_an_invalid_cidr_range_is_rejected() -> None:
+    with pytest.raises(StartError, match="not a valid CIDR range"):
+        parse_acl("User:eve\tdeny\tread\ttopic\torders\tliteral\t10.0.0.0/33", ENV.entropy)
 
 
 def test_feature_levels_can_follow_an_older_release() -> None:

@@ -43,6 +43,19 @@ def test_feature_changes_are_previewed_and_applied_with_execute(older: Shell) ->
     assert "not a known Apache Kafka release" in older.fails("features", "--release", "nine")
 
 
+def test_cluster_formatted_for_kafka_4_3_keeps_its_levels_until_it_is_upgraded(tmp_path: Path) -> None:
+    data = str(tmp_path / "data")
+    command = [sys.executable, "-m", "blumfeld", "format", "--data", data, "--release-version", "4.3"]
+    subprocess.run(command, check=True, capture_output=True)
+    with Cluster(data=data) as cluster:
+        assert "blumfeld features --release 4.4" in cluster.logs
+        assert "Share groups are disabled" not in cluster.logs
+        assert Shell(cluster).json("features", "--release", "4.4", "--execute") == [
+            {"feature": "share.version", "level": 1, "new_level": 2},
+            {"feature": "metadata.version", "level": 30, "new_level": 33},
+        ]
+
+
 def test_startup_warns_if_min_insync_replicas_differs_from_the_cluster(tmp_path: Path) -> None:
     """The property applies only at the first start, because eligible leader replicas depend on it."""
     for given, warns in (({}, False), ({"min.insync.replicas": 2}, True)):
