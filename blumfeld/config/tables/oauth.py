@@ -36,7 +36,7 @@ OPTIONS = (
         Type.LIST,
         [],
         "The accepted audiences. A token's `aud` claim must contain one of them. If the list is empty, the claim "
-        "must be absent.",
+        "must be absent, unless sasl.oauthbearer.allow.unverified.audience is true.",
         Members(),
     ),
     Option(
@@ -44,6 +44,19 @@ OPTIONS = (
         Type.STRING,
         None,
         "The value that a token's `iss` claim must have. If it is not set, the issuer is not checked.",
+    ),
+    Option(
+        "sasl.oauthbearer.allow.unverified.audience",
+        Type.BOOLEAN,
+        False,
+        "Whether any audience is accepted if sasl.oauthbearer.expected.audience is not set. An explicit false "
+        "requires that property.",
+    ),
+    Option(
+        "sasl.oauthbearer.allow.unverified.issuer",
+        Type.BOOLEAN,
+        False,
+        "Whether a missing sasl.oauthbearer.expected.issuer is intended. An explicit false requires that property.",
     ),
     Option(
         "sasl.oauthbearer.clock.skew.seconds",

@@ -42,15 +42,19 @@ class ClaimRules(NamedTuple):
     scope_claim: str = "scope"
     name_claim: str = "sub"
     skew_s: int = 30
+    allows_any_audience: bool = False
+    """Whether the audience is ignored if `audiences` is empty. Otherwise the token must then have no audience."""
 
     @classmethod
     def from_config(cls, config: Config) -> ClaimRules:
+        issuer = config.optional_str("sasl.oauthbearer.expected.issuer")
         return cls(
             config.list("sasl.oauthbearer.expected.audience"),
-            config.optional_str("sasl.oauthbearer.expected.issuer"),
+            None if not issuer and config.bool("sasl.oauthbearer.allow.unverified.issuer") else issuer,
             config.str("sasl.oauthbearer.scope.claim.name"),
             config.str("sasl.oauthbearer.sub.claim.name"),
             config.int("sasl.oauthbearer.clock.skew.seconds"),
+            config.bool("sasl.oauthbearer.allow.unverified.audience"),
         )
 
 
@@ -71,7 +75,8 @@ def validate_claims(claims: Mapping[str, Any], rules: ClaimRules, now_ms: int) -
         )
     if expires_at < max(issued_at, not_before):
         raise InvalidTokenError("the token expires before it becomes valid")
-    _check_audience(claims, rules.audiences)
+    if rules.audiences or not rules.allows_any_audience:
+        _check_audience(claims, rules.audiences)
     issuer = claims.get("iss")
     if rules.issuer is not None and issuer != rules.issuer:
         raise InvalidTokenError(

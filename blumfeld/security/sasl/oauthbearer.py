@@ -13,6 +13,7 @@ class is loaded.
 
 from __future__ import annotations
 
+import logging
 import re
 from collections.abc import Awaitable, Callable, Mapping
 from typing import TYPE_CHECKING, Final
@@ -29,6 +30,8 @@ if TYPE_CHECKING:
     from blumfeld.security.oauth.key_sets import KeySet
     from blumfeld.security.oauth.sources import TokenSource
     from blumfeld.security.sasl.exchange import ClientExchange, SaslClientContext, SaslServerContext, ServerExchange
+
+_log = logging.getLogger(__name__)
 
 MODULE: Final = "OAuthBearerLoginModule"
 KEYS_URL: Final = "sasl.oauthbearer.jwks.endpoint.url"
@@ -83,6 +86,7 @@ _KEYS_URL_HELP = "file:///path/to/keys.json or the URL (https://…) of the toke
 
 def _jwks_validator(context: SaslServerContext, options: Mapping[str, str]) -> TokenValidator:
     config, clock = context.config, context.env.clock
+    rules = _claim_rules(context)
     try:
         from blumfeld.security.oauth.key_sets import FileKeySet, HttpKeySet, check_installed, verify_token
 
@@ -108,12 +112,48 @@ def _jwks_validator(context: SaslServerContext, options: Mapping[str, str]) -> T
         keys = HttpKeySet(url, clock, config, issuer_tls_context(options))
     else:
         raise ConfigError(KEYS_URL, url or None, config.origin(KEYS_URL), _KEYS_URL_HELP)
-    rules = ClaimRules.from_config(config)
 
     async def validate(token: str) -> ValidatedToken:
         return validate_claims(await verify_token(token, keys), rules, clock.time_ms())
 
     return validate
+
+
+def _claim_rules(context: SaslServerContext) -> ClaimRules:
+    """Return a listener's rules for the claims of signed tokens, and warn if it expects no audience or no issuer.
+
+    Apache Kafka 4.4 refuses to start in that case, unless `allow.unverified` is true. Here only an explicit false
+    raises ConfigError, so that configurations for earlier releases still start.
+    """
+    config = context.config
+    rules = ClaimRules.from_config(config)
+    for claim, is_expected, accepted in (
+        ("audience", bool(rules.audiences), "only tokens without an audience"),
+        ("issuer", bool(rules.issuer), "tokens from any issuer that has the signing keys"),
+    ):
+        expected, allow = f"sasl.oauthbearer.expected.{claim}", f"sasl.oauthbearer.allow.unverified.{claim}"
+        if is_expected:
+            continue
+        if config.bool(allow):
+            _log.warning(
+                "Listener %s does not verify the %s of tokens, because %s is true", context.listener, claim, allow
+            )
+        elif config.is_given(allow):
+            reason = (
+                f"Listener {context.listener} cannot verify the {claim} of tokens, because {expected} is not set. "
+                f"Set {expected}, or set this property to true"
+            )
+            raise ConfigError(allow, config.text(allow), config.origin(allow), reason=reason)
+        else:
+            _log.warning(
+                "Listener %s accepts %s, because %s is not set. Set it, or set %s=true; Apache Kafka 4.4 refuses to "
+                "start otherwise",
+                context.listener,
+                accepted,
+                expected,
+                allow,
+            )
+    return rules
 
 
 def _unsecured_validator(context: SaslServerContext, options: dict[str, str]) -> TokenValidator:

@@ -123,6 +123,40 @@ async def test_subject_claim_name_and_clock_skew_are_configurable(keys: Path) ->
     assert "expected.audience is not set" in (await listener.authenticate(token(client="bob")))[0]
 
 
+async def test_missing_audience_and_issuer_are_warnings(keys: Path, caplog: pytest.LogCaptureFixture) -> None:
+    Listener({URL: f"file://{keys}", **EXPECTED})
+    assert not caplog.records
+    listener = Listener({URL: f"file://{keys}"})
+    assert "only tokens without an audience, because sasl.oauthbearer.expected.audience is not set" in caplog.text
+    assert "sasl.oauthbearer.expected.issuer is not set" in caplog.text
+    assert (await listener.authenticate(token(aud=None, iss="anyone"))).principal
+    assert "expected.audience is not set" in (await listener.authenticate(token()))[0]
+
+
+@pytest.mark.parametrize(("name", "claim"), [("audience", "aud"), ("issuer", "iss")])
+async def test_allow_unverified_skips_only_a_check_without_an_expected_value(keys: Path, name: str, claim: str) -> None:
+    properties = {URL: f"file://{keys}", f"sasl.oauthbearer.allow.unverified.{name}": "true", **EXPECTED}
+    assert f"token's {name} is 'other'" in (await Listener(properties).authenticate(token(**{claim: "other"})))[0]
+    del properties[f"sasl.oauthbearer.expected.{name}"]
+    listener = Listener(properties)
+    for value in ("other", None):
+        assert (await listener.authenticate(token(**{claim: value}))).principal
+    assert "is 'other'" in (await listener.authenticate(token(aud="other", iss="other")))[0]
+
+
+@pytest.mark.parametrize("prefix", ["", "listener.name.in.", "listener.name.in.oauthbearer."])
+@pytest.mark.parametrize("name", ["audience", "issuer"])
+def test_explicit_false_requires_an_expected_value(keys: Path, name: str, prefix: str) -> None:
+    properties = {URL: f"file://{keys}", f"{prefix}sasl.oauthbearer.allow.unverified.{name}": "false", **EXPECTED}
+    Listener(properties)
+    properties[f"sasl.oauthbearer.expected.{name}"] = ""
+    with pytest.raises(ConfigError, match="cannot verify"):
+        Listener(properties)
+    del properties[f"sasl.oauthbearer.expected.{name}"]
+    with pytest.raises(ConfigError, match=f"cannot verify the {name} .* Set sasl.oauthbearer.expected.{name}"):
+        Listener(properties)
+
+
 async def test_key_set_file_is_reloaded_when_replaced(keys: Path, caplog: pytest.LogCaptureFixture) -> None:
     listener = Listener({URL: f"file:{keys}".replace(".", "%2E"), **EXPECTED})
     keys.write_text("{")
