@@ -12,6 +12,7 @@ REASONS: Final = {
     "early.start.listeners": "client listeners serve requests only when the broker is ready",
     "group.streams.topology.description.plugin.class": f"{NO_JAVA}; topology descriptions are not stored",
     "log.local.retention.": _TIERED,
+    "log.remote.": _TIERED,
     "metric.reporters": f"{NO_JAVA}; set blumfeld.metrics.port for Prometheus metrics",
     "remote.log.": _TIERED,
     "sasl.client.callback.handler.class": f"{NO_JAVA}; this node authenticates to others with its sasl.jaas.config",

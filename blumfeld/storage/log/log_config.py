@@ -13,6 +13,7 @@ from typing import Any
 from blumfeld.protocol.compression import Codec
 
 FOREVER = 2**63 - 1
+NO_RECORD_SIZE_LIMIT = 2**31 - 9
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,6 +31,7 @@ class LogConfig:
     flush_ms: int = FOREVER
     index_interval_bytes: int = 4096
     max_compaction_lag_ms: int = FOREVER
+    max_decompressed_message_bytes: int = NO_RECORD_SIZE_LIMIT
     max_message_bytes: int = 1_048_588
     message_timestamp_after_max_ms: int = 3_600_000
     message_timestamp_before_max_ms: int = FOREVER
@@ -57,6 +59,11 @@ class LogConfig:
     def delete(self) -> bool:
         """Whether old segments are deleted by time and size."""
         return "delete" in self.cleanup_policy
+
+    @property
+    def limits_record_size(self) -> bool:
+        """Whether the records of compressed batches have a size limit, which requires decompressing them."""
+        return self.max_decompressed_message_bytes < NO_RECORD_SIZE_LIMIT
 
     @property
     def roll_ms(self) -> int:

@@ -95,7 +95,7 @@ def has_plain_records(
     """
     if validated is not None:
         return not validated.error and validated.rewritten is None and validated.max_timestamp == header[MAX_TIMESTAMP]
-    if not (config.validate_records or config.compact):
+    if not (config.validate_records or config.compact or config.limits_record_size):
         return True
     count, base = header[RECORD_COUNT], header[BASE_TIMESTAMP]
     if header[ATTRIBUTES] & CODEC_MASK or count > MAX_DECODED_RECORDS:

@@ -19,6 +19,7 @@ from blumfeld.protocol.batch import APPEND_TIME_FLAG, CONTROL_FLAG, HEADER_SIZE,
 from blumfeld.protocol.compression import Codec, compress, decompress_if_standard, decompress_produced
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.framing import CorruptCompression, UnsupportedFraming
+from blumfeld.protocol.primitives import decode_varint
 from blumfeld.storage.errors import WouldBlock
 from blumfeld.storage.log.log_config import FOREVER
 from blumfeld.storage.log.max_timestamps import MAX_DECODED_RECORDS, NO_TIMESTAMP, is_unset
@@ -34,6 +35,7 @@ _BUDGET_STEPS: Final = 16_384 if IS_COMPILED else 2_048
 _BUDGET_BYTES: Final = 1 << 20
 _STEPS_PER_BATCH: Final = _BUDGET_STEPS // 128
 _STEPS_PER_LZ4_BLOCK: Final = _BUDGET_STEPS // 2_048
+_STEPS_PER_SIZE_CHECK: Final = _BUDGET_STEPS // 2_048
 _GZIP_COST: Final = 4
 """The relative cost of decompressing one byte with gzip, where the cost with any other codec is 1."""
 _COMPRESSION_COST: Final = 32
@@ -101,6 +103,8 @@ def must_validate(batch: RecordBatch, config: LogConfig, now_ms: int, *, from_cl
     """Return whether the records of a batch must be read before it is appended."""
     if (from_client and (config.validate_records or config.compact)) or target_codec(config, batch) != batch.codec:
         return True
+    if from_client and batch.codec and config.limits_record_size:
+        return True
     if config.log_append_time:
         return False
     earliest, latest = _allowed_timestamps(config, now_ms)
@@ -140,6 +144,12 @@ def validate_records(
         if reframed is not None and batch.codec == Codec.LZ4:
             message += ". Kafka's clients read only the first lz4 frame, up to its first empty block"
         return ValidatedRecords(ErrorCode.INVALID_RECORD, message=message)
+    if from_client and batch.codec and len(data) > config.max_decompressed_message_bytes:
+        if budget is not None:
+            budget.spend(count * _STEPS_PER_SIZE_CHECK, 0)
+        rejection = _reject_large_record(data, count, config.max_decompressed_message_bytes)
+        if rejection is not None:
+            return rejection
     base = batch.base_timestamp
     needs_key = from_client and config.compact
     earliest, latest = _allowed_timestamps(config, now_ms)
@@ -190,6 +200,18 @@ def _payload_within(batch: RecordBatch, config: LogConfig, budget: Budget) -> by
         raise WouldBlock from None  # The data may only be too large for the budget, or need reframing.
     budget.spend(0, len(data) * cost)
     return data
+
+
+def _reject_large_record(data: bytes, count: int, limit: int) -> ValidatedRecords | None:
+    """Return an error result for the first record that exceeds `limit`, or None. The records must be well-formed."""
+    position = 0
+    for index in range(count):
+        size, position = decode_varint(data, position)
+        if size > limit:
+            message = f"record {index} has {size} bytes, which exceeds max.decompressed.message.bytes={limit}"
+            return ValidatedRecords(ErrorCode.INVALID_RECORD, message=message)
+        position += size
+    return None
 
 
 def _reject_records(

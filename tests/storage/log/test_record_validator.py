@@ -11,7 +11,7 @@ from blumfeld.protocol.primitives import encode_varint
 from blumfeld.protocol.records import Header, Record, build_batch, read_records, replace_payload
 from blumfeld.storage.errors import WouldBlock
 from blumfeld.storage.log.log_config import LogConfig
-from blumfeld.storage.log.record_validator import Budget, validate_records
+from blumfeld.storage.log.record_validator import Budget, must_validate, validate_records
 from tests.storage.builders import NOW, LogHarness, batch
 
 TWO = bytes(batch(count=2)[HEADER_SIZE:])
@@ -109,3 +109,20 @@ def test_every_kind_of_work_counts_against_the_budget(work: str) -> None:
     with pytest.raises(WouldBlock):
         validate_records(RecordBatch(data), config, NOW, from_client=True, budget=Budget())
     assert validate_records(RecordBatch(data), config, NOW, from_client=True).error is ErrorCode.NONE
+
+
+@CODECS
+@pytest.mark.parametrize(("limit", "is_too_large"), [(907, False), (906, True)])
+def test_decompressed_size_limit_applies_to_each_compressed_record(
+    codec: Codec, limit: int, is_too_large: bool
+) -> None:
+    values = [bytes(800), bytes(900), bytes(800)]  # A record has 7 bytes besides its value.
+    produced = RecordBatch(build_batch([Record(i, NOW, None, value) for i, value in enumerate(values)], codec=codec))
+    config = LogConfig(max_decompressed_message_bytes=limit, validate_records=False)
+    assert must_validate(produced, config, NOW, from_client=True) is bool(codec)
+    result = validate_records(produced, config, NOW, from_client=True)
+    if is_too_large and codec:
+        assert result.error is ErrorCode.INVALID_RECORD
+        assert result.message == "record 1 has 907 bytes, which exceeds max.decompressed.message.bytes=906"
+    else:
+        assert result.error is ErrorCode.NONE
