@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 from blumfeld.config.values import Between, Members, OneOf, Option, Type
 
 OFFSET_RESET: Final = "share.auto.offset.reset"
+DEAD_LETTER_TOPIC: Final = "errors.deadletterqueue.topic.name"
 
 
 class Bounds(NamedTuple):
@@ -72,6 +73,13 @@ _ROWS: Final = (
         1,
         "group.consumer.session.timeout.ms",
     ),
+    Option(
+        "errors.deadletterqueue.copy.record.enable",
+        Type.BOOLEAN,
+        False,
+        "Whether a record in the share group's dead letter queue has the key and value of the original record.",
+    ),
+    Option(DEAD_LETTER_TOPIC, Type.STRING, "", "The share group's dead letter queue topic, or empty for none."),
     _number(
         "share.assignment.interval.ms",
         "The minimum time between two assignment updates of the share group.",

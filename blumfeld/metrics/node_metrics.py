@@ -41,6 +41,18 @@ BY_TOPIC: Final = (
 )
 """The per-topic metrics, as (part of the metric name, `Counts` attribute, help text) tuples."""
 
+BY_SHARE_GROUP: Final = (
+    ("recordcount_count", UNTYPED, "records", "Number of records written to the share group's dead letter queue."),
+    ("totalproducerequests_total", COUNTER, "produces", "Number of produce requests to the dead letter queue."),
+    (
+        "failedproducerequests_total",
+        COUNTER,
+        "failures",
+        "Number of times that records were archived without reaching the dead letter queue.",
+    ),
+)
+"""The dead letter queue metrics, as (end of the metric name, type, `Counts` attribute, help text) tuples."""
+
 BY_PARTITION: Final = (
     (
         "kafka_cluster_partition_underminisr",
@@ -84,6 +96,7 @@ class NodeMetrics:
         """
         yield from self._topics()
         yield from self._partitions()
+        yield from self._dead_letter_queues()
         yield from self._requests()
         yield from self._controller()
         yield from self._raft()
@@ -135,6 +148,16 @@ class NodeMetrics:
             yield family(name, GAUGE, text)
             for row in rows:
                 yield f"{name}{row[0]} {row[column]}\n"
+
+    def _dead_letter_queues(self) -> Iterator[str]:
+        member = self._node.member
+        shares = member.shares if isinstance(member, Broker) else None
+        groups = [] if shares is None else list(shares.dead_letter_counts.items())
+        for name_end, kind, attribute, text in BY_SHARE_GROUP:
+            name = f"kafka_server_sharegroupmetrics_deadletterqueue{name_end}"
+            yield family(name, kind, text)
+            for group_id, counts in groups:
+                yield f"{name}{format_labels(group=group_id)} {getattr(counts, attribute)}\n"
 
     # --- Requests ---
 

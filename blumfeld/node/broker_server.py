@@ -111,7 +111,9 @@ class BrokerServer:
         self.data_plane = DataPlane(env, config, member.node_id, logs, purgatory, channel, inter_broker, access)
         self._groups = GroupCoordinator(env, config, self.data_plane.replicas, channel)
         self._transactions: TransactionCoordinator | None = None
-        self._shares = ShareComponents(env, config, self.data_plane.replicas, channel, self._groups, inter_broker)
+        self._shares = ShareComponents(
+            env, config, self.data_plane.replicas, channel, self._groups, inter_broker, lambda: self.broker
+        )
         replica_selector = _replica_selector(config)
         self.broker = Broker(
             env=env,

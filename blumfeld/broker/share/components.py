@@ -3,6 +3,7 @@
 - `coordinator`: the share coordinator, which stores share-partition state on this broker.
 - `states`: the persister, which reads and writes that state through the share coordinator of any broker.
 - `sharing`: the manager of the share-partitions that this broker leads.
+- `dead_letters`: the writer of the share groups' dead letter queues.
 - `groups`: the share groups that this broker coordinates.
 - `ends`: the lookup of partition end offsets for computing lag.
 """
@@ -12,6 +13,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from blumfeld.broker.context import Broker
+    from blumfeld.broker.share.dead_letter_queue import Counts, DeadLetterQueues
     from blumfeld.broker.share.share_partition_manager import SharePartitionManager
     from blumfeld.cluster.membership.controller_channel import ControllerChannel
     from blumfeld.cluster.metadata.delta import MetadataDelta
@@ -32,7 +37,7 @@ SHARES_TOPIC: Final = "__share_group_state"
 class ShareComponents:
     """A container that creates each of the broker's share group components on first use.
 
-    `listener` is the name of the inter-broker listener.
+    `listener` is the name of the inter-broker listener. `broker` returns the broker, which is created later.
     """
 
     def __init__(
@@ -43,6 +48,7 @@ class ShareComponents:
         controller: ControllerChannel,
         groups: GroupCoordinator,
         listener: str,
+        broker: Callable[[], Broker],
     ) -> None:
         self._env = env
         self._config = config
@@ -50,6 +56,8 @@ class ShareComponents:
         self._controller = controller
         self._group_coordinator = groups
         self._listener = listener
+        self._broker = broker
+        self._dead_letters: DeadLetterQueues | None = None
         self._coordinator: ShareCoordinator | None = None
         self._states: SharePersister | None = None
         self._sharing: SharePartitionManager | None = None
@@ -77,8 +85,27 @@ class ShareComponents:
         if self._sharing is None:
             from blumfeld.broker.share.share_partition_manager import SharePartitionManager
 
-            self._sharing = SharePartitionManager(self._env.clock, self._config, self._replicas, self.states)
+            self._sharing = SharePartitionManager(
+                self._env.clock,
+                self._config,
+                self._replicas,
+                self.states,
+                lambda group_id, partition, letters: self.dead_letters.write(group_id, partition, letters),
+            )
         return self._sharing
+
+    @property
+    def dead_letters(self) -> DeadLetterQueues:
+        if self._dead_letters is None:
+            from blumfeld.broker.share.dead_letter_queue import DeadLetterQueues
+
+            self._dead_letters = DeadLetterQueues(self._broker(), self._listener)
+        return self._dead_letters
+
+    @property
+    def dead_letter_counts(self) -> Mapping[str, Counts]:
+        """The dead letter queue metrics by group ID."""
+        return {} if self._dead_letters is None else self._dead_letters.counts
 
     @property
     def groups(self) -> ShareGroupCoordinator:
@@ -106,7 +133,7 @@ class ShareComponents:
         return self._coordinator is not None and self._coordinator.runtime.is_loading
 
     def apply(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """Pass a metadata change to the share coordinator and the persister.
+        """Pass a metadata change to the share coordinator, the persister and the dead letter queues.
 
         The replica manager must have applied the change already. The share coordinator is created once this broker
         hosts a partition of the share state topic.
@@ -117,6 +144,8 @@ class ShareComponents:
             _ = self.coordinator
         if self._states is not None:
             self._states.apply(delta)
+        if self._dead_letters is not None and delta.cluster is not None:
+            self._dead_letters.brokers_changed()
 
     def clock_moved(self) -> None:
         """Run the timers that became due because a test advanced the clock."""
@@ -132,6 +161,6 @@ class ShareComponents:
 
     async def stop(self) -> None:
         """Stop all components and fail their pending requests."""
-        for part in (self._ends, self._sharing, self._groups, self._states, self._coordinator):
+        for part in (self._ends, self._sharing, self._dead_letters, self._groups, self._states, self._coordinator):
             if part is not None:
                 await part.stop()

@@ -7,6 +7,9 @@ collects the state changes, persists them, and reports whether each write succee
         ▲                      ├──reject, gap, or release after the last attempt──▶ ARCHIVED
         └─release, lock expiry─┘
 
+In a group with a dead letter queue, a record that is rejected or has used its last attempt is ARCHIVING until the
+caller has written it to the queue.
+
 Invariants:
 - An acknowledgement takes effect when it is persisted, and no other member can acquire the record until then. If the
   write fails, the member keeps the record until its lock expires.
@@ -15,6 +18,7 @@ Invariants:
   the next leader could otherwise redeliver the record.
 - A lock expiry takes effect immediately. It is persisted only so that the next leader knows about it. If that write
   fails, the expiry stays in effect and goes into the next write.
+- The start offset never passes an ARCHIVING record, so the next leader repeats an unfinished write to the queue.
 - The in-flight records are contiguous from `start` to `end`. Offsets in that range that are missing from the loaded
   state are treated as AVAILABLE, although they may have been delivered before.
 """
@@ -66,6 +70,15 @@ class Acknowledgement(NamedTuple):
     kinds: Sequence[int]
 
 
+class DeadLetters(NamedTuple):
+    """The ARCHIVING records from offset `first` to `last`, which share one delivery count and cause."""
+
+    first: int
+    last: int
+    deliveries: int
+    is_rejected: bool
+
+
 class DeliveryState:
     """The state of the in-flight records of one share-partition.
 
@@ -86,13 +99,13 @@ class DeliveryState:
         """
         self._waiting: list[StateBatch] = []
         """The acknowledgements to include in the next write to the share coordinator."""
-        self._expired: list[StateBatch] = []
-        """The expired acquisition locks to include in the next write to the share coordinator.
+        self._applied: list[StateBatch] = []
+        """The expired locks and archived dead letters to include in the next write to the share coordinator.
 
-        The records have already been released.
+        These changes have already taken effect.
         """
         self._writing: list[StateBatch] | None = None
-        self._expired_writing: list[StateBatch] = []
+        self._applied_writing: list[StateBatch] = []
         self._persisted_start = start
         """The last start offset that was persisted."""
         self._start_writing = start
@@ -122,7 +135,7 @@ class DeliveryState:
 
     @property
     def complete_count(self) -> int:
-        """The number of in-flight records that will not be delivered again."""
+        """The number of in-flight records that are acknowledged or archived."""
         return sum(len(run) for run in self.runs if run.is_complete)
 
     def next_offset(self, limits: ShareGroupLimits) -> int | None:
@@ -174,6 +187,9 @@ class DeliveryState:
                     continue
                 if kind == RENEW:
                     self._lock(run, now_ms + limits.lock_duration_ms)
+                elif kind == REJECT and limits.has_dead_letter_queue:
+                    run.is_rejected = True
+                    self._begin_change(run, RecordState.ARCHIVING, limits)
                 else:
                     self._begin_change(run, _STATE_BY_ACKNOWLEDGE_TYPE[kind], limits)
         if parts:
@@ -205,7 +221,7 @@ class DeliveryState:
                 continue
             expired = True
             state = _after_delivery(run, RecordState.AVAILABLE, limits)
-            self._expired.append(StateBatch(run.first, run.last, state, run.deliveries))
+            self._applied.append(StateBatch(run.first, run.last, state, run.deliveries))
             run.set(state)
         if expired:
             self.runs.merge_adjacent(self.start, self.end)
@@ -219,12 +235,38 @@ class DeliveryState:
     def _note_lock(self, until_ms: int) -> None:
         self.next_lock_ms = until_ms if self.next_lock_ms is None else min(self.next_lock_ms, until_ms)
 
+    # The dead letter queue.
+
+    def dead_letters(self, limits: ShareGroupLimits) -> list[DeadLetters]:
+        """Return the records to write to the dead letter queue, in offset order.
+
+        The cause is not persisted. As in Apache Kafka, a new leader infers it from the delivery count.
+        """
+        return [
+            DeadLetters(run.first, run.last, run.deliveries, run.is_rejected or run.deliveries < limits.max_deliveries)
+            for run in self.runs
+            if run.state is RecordState.ARCHIVING
+        ]
+
+    def archive_dead_letters(self, letters: Iterable[DeadLetters], last_offset: int) -> None:
+        """Archive the `letters` up to `last_offset`, after their write to the dead letter queue has ended."""
+        for first, last, deliveries, _ in letters:
+            if first > last_offset:
+                break
+            archived = StateBatch(first, min(last, last_offset), RecordState.ARCHIVED, deliveries)
+            self._applied.append(archived)
+            for run in self.runs.within(first, archived.last):
+                assert run.state is RecordState.ARCHIVING
+                run.set(RecordState.ARCHIVED)
+        self.runs.merge_adjacent(self.start, self.end)
+        self.advance()
+
     # Persistence.
 
     @property
     def has_changes(self) -> bool:
         """True if any state change is waiting to be written to the share coordinator."""
-        return bool(self._waiting or self._expired or self._must_persist_start)
+        return bool(self._waiting or self._applied or self._must_persist_start)
 
     @property
     def has_acknowledgements(self) -> bool:
@@ -238,9 +280,9 @@ class DeliveryState:
         """
         if self._writing is not None or not self.has_changes:
             return None
-        change = StateUpdate(self.start, self.complete_count, self._expired + self._waiting)
-        self._writing, self._expired_writing = self._waiting, self._expired
-        self._waiting, self._expired, self._must_persist_start = [], [], False
+        change = StateUpdate(self.start, self.complete_count, self._applied + self._waiting)
+        self._writing, self._applied_writing = self._waiting, self._applied
+        self._waiting, self._applied, self._must_persist_start = [], [], False
         self._start_writing = self.start
         return change
 
@@ -254,7 +296,7 @@ class DeliveryState:
         if succeeded:
             self._persisted_start = self._start_writing
         else:
-            self._expired = [batch for batch in self._expired_writing if batch.last >= self.start] + self._expired
+            self._applied = [batch for batch in self._applied_writing if batch.last >= self.start] + self._applied
         for batch in saved:
             if batch.last < self.start:
                 continue
@@ -263,9 +305,10 @@ class DeliveryState:
                 if succeeded:
                     run.set(run.change)
                 elif run.locked_until_ms > now_ms:
-                    run.change = None
+                    run.change, run.is_rejected = None, False
                     self._note_lock(run.locked_until_ms)
                 else:
+                    run.is_rejected = False
                     run.set(_after_delivery(run, RecordState.AVAILABLE, limits))
         self.runs.merge_adjacent(self.start, self.end)
         self.advance()
@@ -273,8 +316,15 @@ class DeliveryState:
     # Changes in the log.
 
     def advance_to_log_start(self, log_start: int) -> None:
-        """Move the start offset up to the log start offset, and drop the in-flight records below it."""
+        """Move the start offset up to the log start offset, and drop the in-flight records below it.
+
+        The start offset stops at the first record that has yet to reach the dead letter queue.
+        """
         if log_start > self.start:
+            for run in self.runs.overlapping(self.start, log_start - 1):
+                if RecordState.ARCHIVING in (run.state, run.change):
+                    log_start = run.first
+                    break
             self.runs.drop_before(log_start)
             self.start = log_start
             self.end = max(self.end, log_start)
@@ -301,10 +351,10 @@ class DeliveryState:
     def archive(self, first: int, last: int) -> None:
         """Mark the records in an offset range as archived, so that they are never delivered.
 
-        This is used for aborted transactions. Records that are complete or have a pending acknowledgement are skipped.
+        This is used for aborted transactions. Records that are complete, ARCHIVING or being acknowledged are skipped.
         """
         for run in self.runs.within(max(first, self.start), last):
-            if run.change is None and run.state not in TERMINAL:
+            if run.change is None and run.state in (RecordState.AVAILABLE, RecordState.ACQUIRED):
                 run.set(RecordState.ARCHIVED)
         self.runs.merge_adjacent(first, last)
 
@@ -328,10 +378,11 @@ class DeliveryState:
 def _after_delivery(run: Run, state: RecordState, limits: ShareGroupLimits) -> RecordState:
     """Return the state of a record after a delivery attempt has ended.
 
-    A record that is released after its last allowed attempt is archived.
+    A record that is released after its last allowed attempt is archived, through the dead letter queue if there is one.
     """
-    is_exhausted = state is RecordState.AVAILABLE and run.deliveries >= limits.max_deliveries
-    return RecordState.ARCHIVED if is_exhausted else state
+    if state is not RecordState.AVAILABLE or run.deliveries < limits.max_deliveries:
+        return state
+    return RecordState.ARCHIVING if limits.has_dead_letter_queue else RecordState.ARCHIVED
 
 
 def _parts(acknowledgement: Acknowledgement) -> Iterable[tuple[int, int, int]]:

@@ -20,6 +20,8 @@ class RecordState(IntEnum):
     AVAILABLE = 0
     ACQUIRED = 1
     ACKNOWLEDGED = 2
+    ARCHIVING = 3
+    """The record is never delivered again, and is archived once it has been written to the dead letter queue."""
     ARCHIVED = 4
 
 
@@ -30,7 +32,7 @@ NO_MEMBER: Final = ""
 class Run:
     """The records from offset `first` to `last`, which all have the same state."""
 
-    __slots__ = ("batch", "change", "deliveries", "first", "last", "locked_until_ms", "member", "state")
+    __slots__ = ("batch", "change", "deliveries", "first", "is_rejected", "last", "locked_until_ms", "member", "state")
 
     def __init__(
         self,
@@ -43,6 +45,7 @@ class Run:
         locked_until_ms: int = 0,
         change: RecordState | None = None,
         batch: tuple[int, int] | None = None,
+        is_rejected: bool = False,
     ) -> None:
         self.first = first
         self.last = last
@@ -57,6 +60,8 @@ class Run:
 
         It is None until the first delivery.
         """
+        self.is_rejected = is_rejected
+        """True if a rejection is the reason why the records are or will be ARCHIVING. This is not persisted."""
 
     def __repr__(self) -> str:
         change = "" if self.change is None else f" → {self.change.name}"
@@ -67,7 +72,7 @@ class Run:
 
     @property
     def is_complete(self) -> bool:
-        """True if the records will not be delivered again, assuming that a pending write succeeds."""
+        """True if the records are acknowledged or archived, assuming that a pending write succeeds."""
         return (self.state if self.change is None else self.change) in TERMINAL
 
     def set(self, state: RecordState) -> None:
@@ -78,6 +83,7 @@ class Run:
         """
         self.state = state
         self.member, self.locked_until_ms, self.change = NO_MEMBER, 0, None
+        self.is_rejected = self.is_rejected and state is RecordState.ARCHIVING
         if state in TERMINAL:
             self.deliveries, self.batch = 0, None
 
@@ -92,6 +98,7 @@ class Run:
             locked_until_ms=self.locked_until_ms,
             change=self.change,
             batch=self.batch,
+            is_rejected=self.is_rejected,
         )
 
     def can_merge(self, other: Run) -> bool:
@@ -103,6 +110,7 @@ class Run:
             and self.locked_until_ms == other.locked_until_ms
             and self.change is other.change
             and self.batch == other.batch
+            and self.is_rejected == other.is_rejected
         )
 
 

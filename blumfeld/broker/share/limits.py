@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from blumfeld.config.group_options import DEAD_LETTER_TOPIC
+
 if TYPE_CHECKING:
     from blumfeld.config.kafka_config import Config
 
@@ -13,6 +15,11 @@ MIN_HALVING_DELIVERIES: Final = 2
 
 Redelivering fewer records isolates a poison record.
 """
+
+
+def is_true(text: str | None) -> bool:
+    """Return whether a boolean group or topic config is set to true."""
+    return text is not None and text.strip().lower() == "true"
 
 
 class ShareGroupLimits(NamedTuple):
@@ -26,10 +33,14 @@ class ShareGroupLimits(NamedTuple):
     committed_only: bool = False
     reset: str = "latest"
     """The initial offset strategy: `latest`, `earliest` or `by_duration:<duration>`."""
+    has_dead_letter_queue: bool = False
 
     @classmethod
-    def of(cls, config: Config, configs: Mapping[str, str]) -> ShareGroupLimits:
-        """Build the settings from the broker's `config` and the group's own `configs`."""
+    def of(cls, config: Config, configs: Mapping[str, str], *, has_queues: bool = False) -> ShareGroupLimits:
+        """Build the settings from the broker's `config` and the group's own `configs`.
+
+        `has_queues` is True if the cluster's share.version supports dead letter queues.
+        """
 
         def number(name: str, default: str) -> int:
             override = configs.get(name)
@@ -39,9 +50,10 @@ class ShareGroupLimits(NamedTuple):
             lock_duration_ms=number("share.record.lock.duration.ms", "group.share.record.lock.duration.ms"),
             max_deliveries=number("share.delivery.count.limit", "group.share.delivery.count.limit"),
             max_in_flight=number("share.partition.max.record.locks", "group.share.partition.max.record.locks"),
-            may_renew=configs.get("share.renew.acknowledge.enable", "true").strip().lower() == "true",
+            may_renew=is_true(configs.get("share.renew.acknowledge.enable", "true")),
             committed_only=configs.get("share.isolation.level", "").strip() == "read_committed",
             reset=configs.get("share.auto.offset.reset", "latest").strip(),
+            has_dead_letter_queue=has_queues and bool(configs.get(DEAD_LETTER_TOPIC, "").strip()),
         )
 
     @property

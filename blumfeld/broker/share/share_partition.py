@@ -10,16 +10,17 @@ Invariants:
 - An acknowledgement gets its response when it is persisted, or an error if the write fails.
 - The initial start offset is persisted before the first delivery, because a later leader could otherwise choose a
   different start offset.
+- A share-partition is not idle while it writes to the dead letter queue, so the write outlasts the group's members.
 - Closing fails all pending requests, and nothing is written afterwards.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from blumfeld.broker.share.delivery_state import Acknowledgement, DeliveryState, StateBatch
+from blumfeld.broker.share.delivery_state import Acknowledgement, DeadLetters, DeliveryState, StateBatch
 from blumfeld.broker.share.limits import ShareGroupLimits
 from blumfeld.cluster.replica.partition_listeners import Signal
 from blumfeld.concurrency.executor import run_in_thread
@@ -38,6 +39,8 @@ if TYPE_CHECKING:
 
 _Change: TypeAlias = WriteShareGroupStateRequest.Topic.Partition
 AcknowledgeResult: TypeAlias = ErrorCode | asyncio.Future[ErrorCode]
+WriteDeadLetters: TypeAlias = "Callable[[str, Partition, Sequence[DeadLetters]], asyncio.Future[int]]"
+"""The signature of `DeadLetterQueues.write`."""
 
 NO_START_OFFSET: Final = -1
 """The start offset of a share-partition that the group has not consumed yet."""
@@ -62,6 +65,7 @@ class SharePartition:
         partition: The local leader replica.
         states: The persister for share-partition state.
         limits: A function that returns the group's current settings.
+        write_dead_letters: A function that starts a write to the group's dead letter queue.
         wake: A callback that wakes the requests waiting in the purgatory for this share-partition's `signal` key.
         on_closed: A callback for when the share-partition closes.
         on_lock: A callback that schedules a lock expiry check at a monotonic time in milliseconds.
@@ -76,6 +80,7 @@ class SharePartition:
         clock: Clock,
         limits: Callable[[], ShareGroupLimits],
         *,
+        write_dead_letters: WriteDeadLetters,
         wake: Callable[[Signal], None],
         on_closed: Callable[[SharePartition], None],
         on_lock: Callable[[SharePartition, int], None],
@@ -96,6 +101,9 @@ class SharePartition:
         self._states = states
         self._clock = clock
         self._limits = limits
+        self._write_dead_letters = write_dead_letters
+        self._archiving: asyncio.Future[int] | None = None
+        """The write to the dead letter queue that is in progress."""
         self._wake = wake
         self._on_closed = on_closed
         self._on_lock = on_lock
@@ -153,6 +161,7 @@ class SharePartition:
         saved = [StateBatch(b.first_offset, b.last_offset, b.delivery_state, b.delivery_count) for b in batches]
         self.deliveries = DeliveryState(start, saved)
         self.deliveries.advance_to_log_start(self.partition.log_start_offset)
+        self._archive()
         self._wake(self.signal)
         self._notify_if_idle()
 
@@ -191,6 +200,7 @@ class SharePartition:
         self._scheduled_expiry_ms = None
         if self.deliveries is not None:
             if self.deliveries.expire(self._limits(), self.now_ms):
+                self._archive()
                 self._write()
                 self._wake(self.signal)
             self.schedule_lock_expiry()
@@ -203,7 +213,7 @@ class SharePartition:
             self._on_lock(self, due)
 
     def _notify_if_idle(self) -> None:
-        if self.deliveries is not None and not (self._is_writing or self.is_reading):
+        if self.deliveries is not None and self._archiving is None and not (self._is_writing or self.is_reading):
             self._on_idle(self)
 
     def update_leader_epoch(self) -> None:
@@ -223,11 +233,34 @@ class SharePartition:
         if self.error:
             return
         self.error, self.deliveries = error, None
+        if self._archiving is not None:
+            self._archiving.cancel()
         for ticket in (*self._waiting, *self._queued):
             ticket.respond(error)
         self._waiting, self._queued = [], []
         self._on_closed(self)
         self._wake(self.signal)
+
+    # The dead letter queue.
+
+    def _archive(self) -> None:
+        """Write the ARCHIVING records to the dead letter queue, after any write that is already in progress."""
+        if self.deliveries is None or self._archiving is not None:
+            return
+        letters = self.deliveries.dead_letters(self._limits())
+        if not letters:
+            return
+
+        def written(last_offset: int) -> None:
+            assert self.deliveries is not None
+            self._archiving = None
+            self.deliveries.archive_dead_letters(letters, last_offset)
+            self._archive()
+            self._write()
+            self._wake(self.signal)
+
+        self._archiving = self._write_dead_letters(self.key.group_id, self.partition, letters)
+        self._when(self._archiving, written)
 
     # Persistence.
 
@@ -262,6 +295,7 @@ class SharePartition:
             return
         waiting, self._waiting = self._waiting, []
         self.deliveries.complete_write(self._limits(), self.now_ms, succeeded=not error)
+        self._archive()
         self.schedule_lock_expiry()
         for ticket in waiting:
             ticket.respond(_member_error(error))

@@ -17,7 +17,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, TypeVar
 
 from blumfeld.broker.share.limits import ShareGroupLimits
-from blumfeld.broker.share.share_partition import SharePartition
+from blumfeld.broker.share.share_partition import SharePartition, WriteDeadLetters
 from blumfeld.broker.share.share_session_cache import Connection, MemberKey, ShareSessionCache
 from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType
 from blumfeld.concurrency.time_slicing import TimeSlicer
@@ -43,15 +43,24 @@ class SharePartitionManager:
         config: The broker's configuration.
         replicas: The broker's replica manager.
         states: The persister for share-partition state.
+        write_dead_letters: A function that starts a write to a group's dead letter queue.
     """
 
-    def __init__(self, clock: Clock, config: Config, replicas: ReplicaManager, states: SharePersister) -> None:
+    def __init__(
+        self,
+        clock: Clock,
+        config: Config,
+        replicas: ReplicaManager,
+        states: SharePersister,
+        write_dead_letters: WriteDeadLetters,
+    ) -> None:
         self.sessions = ShareSessionCache(config.int("group.share.max.share.sessions"))
         self._clock = clock
         self._config = config
         self._default_limits = ShareGroupLimits.of(config, {})
         self._replicas = replicas
         self._states = states
+        self._write_dead_letters = write_dead_letters
         self._share_partitions: dict[ShareKey, SharePartition] = {}
         self._by_group: dict[str, dict[SharePartition, None]] = {}
         self._by_partition: dict[tuple[str, int], dict[SharePartition, None]] = {}
@@ -73,8 +82,11 @@ class SharePartitionManager:
 
     def limits(self, group_id: str) -> ShareGroupLimits:
         """Return a group's current settings."""
-        configs = self._replicas.image.configs.of(ConfigResource(ConfigResourceType.GROUP, group_id))
-        return ShareGroupLimits.of(self._config, configs) if configs else self._default_limits
+        image = self._replicas.image
+        configs = image.configs.of(ConfigResource(ConfigResourceType.GROUP, group_id))
+        if not configs:
+            return self._default_limits
+        return ShareGroupLimits.of(self._config, configs, has_queues=image.features.has_dead_letter_queues)
 
     # Share-partitions.
 
@@ -99,6 +111,7 @@ class SharePartitionManager:
             self._states,
             self._clock,
             lambda: self.limits(group_id),
+            write_dead_letters=self._write_dead_letters,
             wake=self._replicas.wake,
             on_closed=self._closed,
             on_lock=self._expect_lock,

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from blumfeld.cluster.controller.config_messages import validate_value
 from blumfeld.cluster.controller.decision import NO_ERROR, ApiError
 from blumfeld.config.durations import milliseconds
-from blumfeld.config.group_options import BOUNDS, GROUP_OPTIONS, OFFSET_RESET
+from blumfeld.config.group_options import BOUNDS, DEAD_LETTER_TOPIC, GROUP_OPTIONS, OFFSET_RESET
 from blumfeld.config.values import Option, Type, split_list
 from blumfeld.protocol.errors import ErrorCode
 
@@ -66,6 +66,8 @@ def validate_group(config: Config, name: str, configs: Mapping[str, str]) -> Api
 
 
 def _validate_group_value(option: Option, text: str) -> str | None:
+    if option.name == DEAD_LETTER_TOPIC and text.strip().startswith("__"):
+        return f"{option.name} must not start with '__', which is reserved for internal topics"
     if option.name != OFFSET_RESET:
         return validate_value(option, text)
     strategy, _, duration = text.strip().partition(":")

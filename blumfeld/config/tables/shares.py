@@ -168,6 +168,20 @@ OPTIONS = (
         Between(1),
     ),
     Option(
+        "errors.deadletterqueue.auto.create.topics.enable",
+        Type.BOOLEAN,
+        False,
+        "Whether the broker creates a share group's dead letter queue topic if it does not exist.",
+        dynamic=_CLUSTER,
+    ),
+    Option(
+        "errors.deadletterqueue.topic.name.prefix",
+        Type.STRING,
+        "dlq.",
+        "The required prefix of the names of dead letter queue topics. An empty prefix allows any name.",
+        dynamic=_CLUSTER,
+    ),
+    Option(
         "share.coordinator.state.topic.num.partitions",
         Type.INT,
         50,

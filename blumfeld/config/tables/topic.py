@@ -58,6 +58,12 @@ OPTIONS = (
         synonyms=(("log.cleaner.delete.retention.ms", 1),),
     ),
     Option(
+        "errors.deadletterqueue.group.enable",
+        Type.BOOLEAN,
+        False,
+        "Whether share groups may use the topic as their dead letter queue.",
+    ),
+    Option(
         "file.delete.delay.ms",
         Type.LONG,
         60_000,

@@ -21,7 +21,7 @@ class StateBatch(NamedTuple):
     first: int
     last: int
     state: int
-    """The delivery state: 0 is available, 2 is acknowledged and 4 is archived."""
+    """The delivery state: 0 is available, 2 is acknowledged, 3 is archiving and 4 is archived."""
     deliveries: int
 
     @property

@@ -48,7 +48,9 @@ class FakeShareCoordinator:
 async def test_partition_loaded_after_its_last_session_ended_is_unloaded() -> None:
     world, states = FakeCluster(1), FakeShareCoordinator()
     topic_id = world.create_topic([1])
-    sharing = SharePartitionManager(world.clock, load(profile="test"), world[1].replicas, cast(Any, states))
+    sharing = SharePartitionManager(
+        world.clock, load(profile="test"), world[1].replicas, cast(Any, states), cast(Any, None)
+    )
     sharing.sessions.open(ADA, ("PLAINTEXT", 1))
     assert isinstance(sharing.open("g", topic_id, 0), SharePartition)
     sharing.end_session(ADA)
@@ -61,7 +63,9 @@ async def test_open_after_stop_returns_not_leader() -> None:
     """A partition opened after the stop would never be closed."""
     world, states = FakeCluster(1), FakeShareCoordinator()
     topic_id = world.create_topic([1])
-    sharing = SharePartitionManager(world.clock, load(profile="test"), world[1].replicas, cast(Any, states))
+    sharing = SharePartitionManager(
+        world.clock, load(profile="test"), world[1].replicas, cast(Any, states), cast(Any, None)
+    )
     sharing.open("g", topic_id, 0)
     await sharing.stop()
     assert sharing.open("g", topic_id, 0) is ErrorCode.NOT_LEADER_OR_FOLLOWER
@@ -71,7 +75,9 @@ async def test_open_after_stop_returns_not_leader() -> None:
 async def test_state_is_dropped_if_another_broker_led_in_between() -> None:
     world, states = FakeCluster(2), FakeShareCoordinator()
     topic_id = world.create_topic([1, 2])
-    sharing = SharePartitionManager(world.clock, load(profile="test"), world[1].replicas, cast(Any, states))
+    sharing = SharePartitionManager(
+        world.clock, load(profile="test"), world[1].replicas, cast(Any, states), cast(Any, None)
+    )
     sharing.sessions.open(ADA, ("PLAINTEXT", 1))
     shared = sharing.open("g", topic_id, 0)
     await states.respond()
@@ -91,7 +97,7 @@ async def test_waiting_member_acquires_records_released_by_another() -> None:
     world, states = FakeCluster(1), FakeShareCoordinator()
     topic_id = world.create_topic([1])
     config, purgatory = load(profile="test"), world[1].with_purgatory()
-    sharing = SharePartitionManager(world.clock, config, world[1].replicas, cast(Any, states))
+    sharing = SharePartitionManager(world.clock, config, world[1].replicas, cast(Any, states), cast(Any, None))
     broker = cast(Any, SimpleNamespace(share_partitions=sharing, config=config, image=world.image, purgatory=purgatory))
     waiting = []
     for number, name in enumerate(("ada", "bob")):

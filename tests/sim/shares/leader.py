@@ -31,6 +31,7 @@ class Leader:
         self.deliveries: DeliveryState | None = None
         self.is_closed = False
         self._state_epoch = 0
+        self._is_archiving = False
         self._asking: list[Callable[[ErrorCode], None]] = []
         self._waiting: list[Callable[[ErrorCode], None]] = []
         self._read()
@@ -72,6 +73,7 @@ class Leader:
     def _begin(self, start: int, saved: Sequence[StateBatch]) -> None:
         self.deliveries = DeliveryState(start, saved)
         self.deliveries.advance_to_log_start(self.world.topic.start)
+        self._archive()
 
     # Member requests
 
@@ -129,8 +131,27 @@ class Leader:
             return
         if self.deliveries.expire(self.world.limits, self.world.now):
             self.world.count("lock expired")
+            self._archive()
             self._write()
         self._schedule_lock_expiry()
+
+    # The dead letter queue
+
+    def _archive(self) -> None:
+        if self.deliveries is None or self._is_archiving:
+            return
+        letters = self.deliveries.dead_letters(self.world.limits)
+
+        def written(last_offset: int) -> None:
+            if self.deliveries is not None:
+                self._is_archiving = False
+                self.deliveries.archive_dead_letters(letters, last_offset)
+                self._archive()
+                self._write()
+
+        if letters:
+            self._is_archiving = True
+            self.world.queue.write(self, letters, written)
 
     # State writes
 
@@ -145,6 +166,7 @@ class Leader:
             return
         waiting, self._waiting = self._waiting, []
         self.deliveries.complete_write(self.world.limits, self.world.now, succeeded=not error)
+        self._archive()
         self._schedule_lock_expiry()
         for reply in waiting:
             reply(error)

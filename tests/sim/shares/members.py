@@ -68,14 +68,18 @@ class Member:
             types_by_offset.update(zip(offsets, kinds * len(offsets) if is_one_kind else kinds, strict=True))
             if RENEW in kinds:
                 to_renew.append(part)
-        ended = [offset for offset, kind in types_by_offset.items() if kind in (ACCEPT, REJECT)]
-        world.checks.record_acknowledgements(ended)
+        accepted = [offset for offset, kind in types_by_offset.items() if kind == ACCEPT]
+        rejected = [offset for offset, kind in types_by_offset.items() if kind == REJECT]
+        world.checks.record_acknowledgements(accepted, rejected)
+        # The leader ignores an acknowledgement below its start offset, but confirms it.
+        start = 0 if leader.deliveries is None else leader.deliveries.start
 
         def on_response(error: ErrorCode) -> None:
             world.note(self.id, "said", acknowledgements, "→", error.name)
             if error is ErrorCode.NONE:
                 world.count("confirmed")
-                world.checks.confirm(ended)
+                world.checks.confirm(accepted + rejected)
+                world.checks.must_queue.update(offset for offset in rejected if offset >= start)
             if error is ErrorCode.NONE and to_renew:
                 world.count("renewed")
                 left = [Acquired(o, o, 1) for o, kind in types_by_offset.items() if kind == RENEW]

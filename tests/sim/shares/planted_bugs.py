@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from blumfeld.broker.share import delivery_state
 from blumfeld.broker.share.delivery_state import DeliveryState, StateUpdate
+from blumfeld.broker.share.in_flight_records import RecordState
 from blumfeld.coordinator.share import machine as share_machine
 from blumfeld.coordinator.share.batches import StateBatch
 from blumfeld.coordinator.share.machine import ShareMachine
@@ -102,14 +103,46 @@ def archive_too_early(patch: Patcher) -> None:
     patch.setattr(delivery_state, "_after_delivery", after)
 
 
+def archive_on_load(patch: Patcher) -> None:
+    """Treat the ARCHIVING records of the previous leader as archived, without writing them to the queue."""
+
+    def load(self: DeliveryState, start: int, saved: Any = ()) -> None:
+        archiving, archived = RecordState.ARCHIVING, RecordState.ARCHIVED
+        original(self, start, [b._replace(state=archived) if b.state == archiving else b for b in saved])
+
+    original = DeliveryState.__init__
+    patch.setattr(DeliveryState, "__init__", load)
+
+
+def skip_queue_at_delivery_limit(patch: Patcher) -> None:
+    """Archive a record after its last delivery without writing it to the queue."""
+
+    def after(run: Any, state: Any, limits: Any) -> Any:
+        return original(run, state, limits._replace(has_dead_letter_queue=False))
+
+    original = delivery_state._after_delivery
+    patch.setattr(delivery_state, "_after_delivery", after)
+
+
+def archive_unwritten_letters(patch: Patcher) -> None:
+    """Archive all dead letters after a write that covered only some of them."""
+    original = DeliveryState.archive_dead_letters
+    patch.setattr(
+        DeliveryState, "archive_dead_letters", lambda self, letters, _: original(self, letters, letters[-1].last)
+    )
+
+
 PLANTS: dict[Callable[[Patcher], None], int] = {
     confirm_before_write: 0,
     advance_start_too_early: 0,
-    let_stale_writes_win: 1,
-    move_start_backwards: 1,
-    reset_on_second_initialize: 0,
-    read_state_without_fencing: 0,
+    let_stale_writes_win: 0,
+    move_start_backwards: 0,
+    reset_on_second_initialize: 1,
+    read_state_without_fencing: 2,
     forget_locks: 0,
     archive_too_early: 0,
+    archive_on_load: 3,
+    skip_queue_at_delivery_limit: 0,
+    archive_unwritten_letters: 0,
 }
 """Each planted bug and a seed that detects it. A change in event order may change these seeds."""

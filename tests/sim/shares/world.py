@@ -19,6 +19,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.initialize_share_group_state import InitializeShareGroupStateRequest
 from tests.sim.shares.checks import Checks, require
 from tests.sim.shares.coordinator import Decide, Reply, ShareCoordinator
+from tests.sim.shares.dead_letters import Queue
 from tests.sim.shares.leader import Leader
 from tests.sim.shares.members import Member
 from tests.sim.shares.topic import Topic
@@ -40,6 +41,8 @@ FAULT_PROBABILITIES = {
     "append failed": 0.04,
     "member died": 0.05,
     "member slow": 0.08,
+    "queue unavailable": 0.3,
+    "queue invalid": 0.2,
 }
 FAULTS = (
     *FAULT_PROBABILITIES,
@@ -49,7 +52,7 @@ FAULTS = (
     "log start advanced",
     "state reinitialized",
 )
-EVENTS = ("confirmed", "renewed", "lock expired", "state write failed", "log pruned")
+EVENTS = ("confirmed", "renewed", "lock expired", "state write failed", "log pruned", "queue write interrupted")
 
 
 class World:
@@ -71,7 +74,9 @@ class World:
             max_deliveries=random.choice((2, 3, 5, 10)),
             max_in_flight=random.choice((5, 20, 2_000)),
             committed_only=random.random() < 0.5,
+            has_dead_letter_queue=random.random() < 0.7,
         )
+        self.queue = Queue(self, can_break=random.random() < 0.3)
         self._story: deque[tuple[Any, ...]] = deque(maxlen=TRACE_LENGTH)
         self._events: list[tuple[int, int, Callable[[], None]]] = []
         self._serial = 0
@@ -103,6 +108,8 @@ class World:
         assert deliveries is not None
         require(deliveries.start == self.topic.end, f"stuck at {deliveries.start} of {self.topic.end}")
         self.checks.at_the_end(self.topic.records(), self.limits.max_deliveries)
+        if self.limits.has_dead_letter_queue:
+            self.checks.queue_is_complete(self.topic.records())
         kept = self.coordinator.machine.states[self.key]
         require(kept.start_offset <= deliveries.start, "the persisted start offset is ahead of the leader's")
         return self
