@@ -22,6 +22,7 @@ OPENED_PACKAGES = ("io", "lang", "nio", "nio.file", "time", "util", "util.concur
 JVM_OPTIONS = (
     *("-Xms1g", "-Xmx4g", "-Xss4m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:ReservedCodeCacheSize=240m"),
     *(f"--add-opens=java.base/java.{name}=ALL-UNNAMED" for name in OPENED_PACKAGES),
+    *("-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote"),
     "-Djava.net.preferIPv4Stack=true",
     f"-Dlog4j2.configurationFile={jars.HERE / 'log4j2.properties'}",
 )

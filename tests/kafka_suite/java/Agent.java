@@ -23,6 +23,7 @@ public final class Agent implements ClassFileTransformer {
         Map.entry("kafka/server/QuorumTestHarness$", "verifyNoUnexpectedThreads"),
         Map.entry("kafka/utils/TestUtils$", "assertNoNonDaemonThreads|clearYammerMetrics"),
         Map.entry("org/apache/kafka/server/util/ServerTestUtils", "clearYammerMetrics"),
+        Map.entry("org/apache/kafka/test/TestSslUtils", "generateKeyPair"),
         Map.entry("kafka/server/ShareFetchAcknowledgeRequestTest", "sendFirstShareFetchRequest"),
         Map.entry("org/apache/kafka/test/TestUtils", "assertNoLeakedThreadsWithNameAndDaemonStatus"),
         Map.entry("org/apache/kafka/common/test/junit/ClusterTestExtensions", "beforeEach|afterEach"),

@@ -15,6 +15,7 @@ public final class Hooks {
     public static final Object PASS = new Object();
     /** True if the tests run on Kafka's own in-process servers, for comparison. */
     static final boolean BASELINE = Boolean.getBoolean("harness.baseline");
+    private static final Map<Integer, java.security.KeyPair> KEY_PAIRS = new java.util.concurrent.ConcurrentHashMap<>();
     private static final Map<Object, Map<Integer, Ports>> PREBOUND = Collections.synchronizedMap(new WeakHashMap<>());
 
     public static Object call(String type, String method, Object self, Object[] arguments) throws Exception {
@@ -28,6 +29,8 @@ public final class Hooks {
             case "Formatter": // other lanes may be capturing standard output
                 if (field(self, "printStream") == System.out) ((org.apache.kafka.metadata.storage.Formatter) self).setPrintStream(new java.io.PrintStream(java.io.OutputStream.nullOutputStream()));
                 return PASS;
+            case "TestSslUtils": // generating RSA keys took most of the JVM's time; the keys of one test still differ
+                return arguments[0].equals("RSA") ? KEY_PAIRS.computeIfAbsent(Lane.current().keyPairs.getAndIncrement() % 24, any -> newKeyPair()) : PASS;
             case "QuorumTestHarness$", "TestUtils$", "TestUtils", "ServerTestUtils", "ClusterTestExtensions":
                 return null; // checks for leaked threads, which would see the tests of other lanes
             default:
@@ -80,6 +83,16 @@ public final class Hooks {
             org.junit.jupiter.api.Assertions.assertEquals(0, response.data().errorCode());
         }
         return null;
+    }
+
+    private static java.security.KeyPair newKeyPair() {
+        try {
+            var generator = java.security.KeyPairGenerator.getInstance("RSA");
+            generator.initialize(2048);
+            return generator.generateKeyPair();
+        } catch (java.security.GeneralSecurityException error) {
+            throw new IllegalStateException(error);
+        }
     }
 
     private static Object field(Object self, String name) throws ReflectiveOperationException {

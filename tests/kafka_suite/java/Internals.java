@@ -9,7 +9,6 @@ import java.util.*;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import kafka.cluster.Partition;
-import kafka.log.LogManager;
 import kafka.server.*;
 import org.apache.kafka.common.*;
 import org.apache.kafka.common.acl.*;
@@ -74,7 +73,7 @@ final class Internals {
         }
     }
 
-    private Object create(String name) {
+    private Object create(String name) throws NoSuchMethodException {
         KafkaConfig config = node.config;
         return switch (name) {
             case "socketServer" -> fake(kafka.network.SocketServer.class, (method, arguments) -> switch (method) {
@@ -115,9 +114,9 @@ final class Internals {
             case "authorizerPlugin" -> config.getString("authorizer.class.name").isEmpty() ? Option.empty()
                 : Option.apply(Plugin.wrapInstance(fake(Authorizer.class, this::authorizer), null, "authorizer"));
             case "replicaManager" -> fake(ReplicaManager.class, this::replicaManager);
-            case "logManager" -> fake(LogManager.class, (method, arguments) -> switch (method) {
+            case "logManager" -> fake(BrokerServer.class.getMethod(name).getReturnType(), (method, arguments) -> switch (method) {
                 case "getLog$default$2" -> false;
-                case "getLog" -> (Boolean) arguments[1] ? NONE : log((TopicPartition) arguments[0]);
+                case "getLog" -> arguments.length > 1 && (Boolean) arguments[1] ? NONE : log((TopicPartition) arguments[0]);
                 case "liveLogDirs" -> asScala(config.logDirs().stream().map(dir -> new File(dir).getAbsoluteFile()).toList());
                 default -> NONE;
             });
@@ -144,6 +143,9 @@ final class Internals {
             if (method.equals("toString")) return type.getSimpleName() + " of node " + node.config.nodeId();
             Object result = answers.to(method, call.getRawArguments());
             if (result == NONE) throw new NeedsJvmBroker(type.getSimpleName() + "." + method);
+            Class<?> wanted = call.getMethod().getReturnType(); // Kafka moves these classes from Scala to Java, release by release
+            if (wanted == Optional.class && result instanceof Option<?> option) return scala.jdk.javaapi.OptionConverters.toJava(option);
+            if (wanted == Collection.class && result instanceof scala.collection.Seq<?> items) return scala.jdk.javaapi.CollectionConverters.asJava(items);
             return result;
         });
         return Mockito.mock(type, java.lang.reflect.Modifier.isFinal(type.getModifiers()) ? settings : settings.mockMaker(MockMakers.SUBCLASS));

@@ -9,6 +9,7 @@ final class Lane {
     private static final Lane NONE = new Lane(Set.of());
 
     final List<Node> nodes = new CopyOnWriteArrayList<>();
+    final java.util.concurrent.atomic.AtomicInteger keyPairs = new java.util.concurrent.atomic.AtomicInteger();
     final Set<String> locks;
     volatile boolean hasCluster, timedOut, abandoned;
     volatile long lastEventMs = System.currentTimeMillis();
