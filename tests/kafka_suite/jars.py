@@ -18,8 +18,7 @@ STARTS_CLUSTER = re.compile(
     rb"|server/QuorumTestHarness"
 )
 LOCKS = {
-    "jaas": re.compile(rb"SASL_(PLAINTEXT|SSL)|SaslSetup|Jaas"),
-    "stdout": re.compile(rb"grabConsole|captureStandard|setOut\b"),
+    "jaas": re.compile(rb"SASL_(PLAINTEXT|SSL)|SaslSetup|JaasUtils|writeJaas|JaasConfig"),
     "connect": re.compile(rb"EmbeddedConnect"),
 }
 """State of the whole JVM that only one test can use at a time, and the signs that a class uses it."""

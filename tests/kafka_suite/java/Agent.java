@@ -15,6 +15,7 @@ public final class Agent implements ClassFileTransformer {
     /** Every SASL test asks this class for a default config. Its other methods need libraries that are not fetched. */
     private static final String KERBEROS = "kafka/security/minikdc/MiniKdc";
     private static final String NOT_LOGGING = "(?!.*\\$|log(ger.*|Ident|Context)|msgWith.*|trace|debug|info|warn|error|fatal|is.*Enabled)\\w+";
+    private static final String EXITS = "exit|(re)?setExitProcedure";
     /** Methods to intercept, as a regular expression per class. */
     private static final Map<String, String> HOOKED = Map.ofEntries(
         Map.entry("kafka/server/BrokerServer", NOT_LOGGING),
@@ -24,6 +25,8 @@ public final class Agent implements ClassFileTransformer {
         Map.entry("kafka/utils/TestUtils$", "assertNoNonDaemonThreads|clearYammerMetrics"),
         Map.entry("org/apache/kafka/server/util/ServerTestUtils", "clearYammerMetrics"),
         Map.entry("org/apache/kafka/test/TestSslUtils", "generateKeyPair"),
+        Map.entry("org/apache/kafka/common/utils/Exit", EXITS),
+        Map.entry("org/apache/kafka/common/utils/internals/Exit", EXITS),
         Map.entry("kafka/server/ShareFetchAcknowledgeRequestTest", "sendFirstShareFetchRequest"),
         Map.entry("org/apache/kafka/test/TestUtils", "assertNoLeakedThreadsWithNameAndDaemonStatus"),
         Map.entry("org/apache/kafka/common/test/junit/ClusterTestExtensions", "beforeEach|afterEach"),
@@ -33,7 +36,6 @@ public final class Agent implements ClassFileTransformer {
         Map.entry("org/apache/kafka/common/message/ApiMessageType", "highestSupportedVersion"),
         Map.entry("org/apache/kafka/server/common/MetadataVersion", "latestTesting"),
         Map.entry("org/apache/kafka/server/UncleanLeaderElectionTest", "getLeaderElectionCount"),
-        Map.entry("org/apache/kafka/metadata/storage/Formatter", "run"),
         Map.entry("kafka/api/EndToEndAuthorizationTest", "confirmReauthenticationMetrics"),
         Map.entry(KERBEROS, ""),
         Map.entry("org/apache/kafka/server/metrics/KafkaYammerMetrics", "defaultRegistry"));
@@ -41,7 +43,8 @@ public final class Agent implements ClassFileTransformer {
     private static final Set<String> GLOBAL = Set.of("kafka/server/QuorumTestHarness", "org/apache/kafka/common/utils/Exit",
         "org/apache/kafka/common/utils/internals/Exit");
     private static final Set<String> GLOBAL_CALLS = Set.of("java/lang/System.exit", "java/lang/Runtime.halt",
-        "java/lang/System.clearProperty", "javax/security/auth/login/Configuration.setConfiguration");
+        "java/lang/System.setOut", "java/lang/System.setErr", "java/lang/System.clearProperty",
+        "javax/security/auth/login/Configuration.setConfiguration");
     private static final Type HOOKS = Type.getObjectType("harness/Hooks"), OBJECT = Type.getType(Object.class);
 
     public static void premain(String arguments, Instrumentation instrumentation) {
@@ -50,12 +53,14 @@ public final class Agent implements ClassFileTransformer {
 
     @Override
     public byte[] transform(ClassLoader loader, String name, Class<?> again, ProtectionDomain domain, byte[] bytes) {
-        if (name == null || !HOOKED.containsKey(name) && !GLOBAL.contains(name)) return null;
+        if (name == null) return null;
+        boolean global = GLOBAL.contains(name) || name.matches("(org/apache/)?kafka/.*Test.*") && capturesOutput(bytes);
+        if (!global && !HOOKED.containsKey(name)) return null;
         ClassNode type = new ClassNode();
         new ClassReader(bytes).accept(type, 0);
         if (name.equals(KERBEROS)) type.methods.removeIf(method -> !method.name.equals("createConfig"));
         for (MethodNode method : type.methods) {
-            if (GLOBAL.contains(name)) redirect(method);
+            if (global) redirect(method);
             int ignored = Opcodes.ACC_ABSTRACT | Opcodes.ACC_BRIDGE | (name.endsWith("Test") ? 0 : Opcodes.ACC_PRIVATE);
             boolean plain = (method.access & ignored) == 0;
             if (plain && method.name.matches(HOOKED.getOrDefault(name, ""))) intercept(name, method);
@@ -63,6 +68,11 @@ public final class Agent implements ClassFileTransformer {
         ClassWriter out = new ClassWriter(ClassWriter.COMPUTE_MAXS);
         type.accept(out);
         return out.toByteArray();
+    }
+
+    private static boolean capturesOutput(byte[] bytes) {
+        String code = new String(bytes, java.nio.charset.StandardCharsets.ISO_8859_1);
+        return code.contains("\0\6setOut") || code.contains("\0\6setErr");
     }
 
     private static void redirect(MethodNode method) {

@@ -26,9 +26,8 @@ public final class Hooks {
                 return (Boolean) arguments[0] ? ((org.apache.kafka.common.message.ApiMessageType) self).highestSupportedVersion(false) : PASS;
             case "ClusterConfig":
                 return ((MetadataVersion) field(self, "metadataVersion")).isProduction() ? PASS : MetadataVersion.LATEST_PRODUCTION;
-            case "Formatter": // other lanes may be capturing standard output
-                if (field(self, "printStream") == System.out) ((org.apache.kafka.metadata.storage.Formatter) self).setPrintStream(new java.io.PrintStream(java.io.OutputStream.nullOutputStream()));
-                return PASS;
+            case "Exit":
+                return exitProcedure(Lane.current(), method, arguments);
             case "TestSslUtils": // generating RSA keys took most of the JVM's time; the keys of one test still differ
                 return arguments[0].equals("RSA") ? KEY_PAIRS.computeIfAbsent(Lane.current().keyPairs.getAndIncrement() % 24, any -> newKeyPair()) : PASS;
             case "QuorumTestHarness$", "TestUtils$", "TestUtils", "ServerTestUtils", "ClusterTestExtensions":
@@ -85,6 +84,22 @@ public final class Hooks {
         return null;
     }
 
+    /** Keeps Kafka's exit procedure per lane. Its interface is in a different package in each release. */
+    private static Object exitProcedure(Lane lane, String method, Object[] arguments) throws Exception {
+        Object procedure = lane.exit;
+        if (!method.equals("exit")) lane.exit = arguments.length == 0 ? null : arguments[0];
+        else if (procedure == null || arguments.length == 1) return PASS;
+        else {
+            try {
+                procedure.getClass().getInterfaces()[0].getMethod("execute", int.class, String.class).invoke(procedure, arguments);
+            } catch (java.lang.reflect.InvocationTargetException error) {
+                if (error.getCause() instanceof Error cause) throw cause;
+                throw (Exception) error.getCause();
+            }
+        }
+        return null;
+    }
+
     private static java.security.KeyPair newKeyPair() {
         try {
             var generator = java.security.KeyPairGenerator.getInstance("RSA");
@@ -99,6 +114,14 @@ public final class Hooks {
         Field field = self.getClass().getDeclaredField(name);
         field.setAccessible(true);
         return field.get(self);
+    }
+
+    public static void setOut(java.io.PrintStream stream) {
+        Lane.current().out = stream == System.out ? null : stream;
+    }
+
+    public static void setErr(java.io.PrintStream stream) {
+        Lane.current().err = stream == System.err ? null : stream;
     }
 
     public static void exit(int code) {

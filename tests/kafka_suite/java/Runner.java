@@ -37,8 +37,8 @@ public final class Runner {
     public static void main(String[] arguments) throws Exception {
         plan = JSON.readTree(new File(arguments[0]));
         PrintStream noise = new PrintStream(new FileOutputStream(OUT.resolve("output.log").toFile(), true), true);
-        System.setOut(noise);
-        System.setErr(noise);
+        System.setOut(Lane.stream(lane -> lane.out, noise));
+        System.setErr(Lane.stream(lane -> lane.err, noise));
         Iterator<JsonNode> classes = plan.get("classes").iterator();
         Launcher launcher = launcher();
         for (boolean more = true; more || !LANES.isEmpty(); Thread.sleep(100)) {
