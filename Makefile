@@ -9,7 +9,7 @@ FRAMES ?= 100000
 # Set CONSTRAINTS= to install the newest versions instead of the pinned ones.
 CONSTRAINTS ?= constraints.txt
 
-.PHONY: help constraints docs run test test-system test-interop test-full test-install test-containers smoke check check-platforms accidents bench bench-cluster chaos churn fuzz sim sim-cluster sim-groups sim-raft sim-shares sim-storage sim-transactions clean venv
+.PHONY: help constraints docs run test test-system test-interop test-full test-install test-containers test-kafka smoke check check-platforms accidents bench bench-cluster chaos churn fuzz sim sim-cluster sim-groups sim-raft sim-shares sim-storage sim-transactions clean venv
 
 venv: $(VENV)/.installed  ## install all extras and the development tools
 
@@ -66,6 +66,9 @@ check-platforms: venv  ## run mypy for macOS and Windows
 
 test-containers: venv  ## start the image with the Testcontainers modules; needs Docker or podman (ARGS="--engine podman java go")
 	$(BIN)/python -m tests.testcontainers_modules $(ARGS)
+
+test-kafka: venv  ## run Apache Kafka's own integration tests; needs Linux, Java and Maven (ARGS=--sample, ARGS=--help)
+	$(BIN)/python -m tests.kafka_suite $(ARGS)
 
 check: venv  ## run ruff, mypy, the import contracts and tests/style
 	$(BIN)/ruff check .

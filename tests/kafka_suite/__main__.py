@@ -1,8 +1,8 @@
 """Runs Apache Kafka's own integration tests with Blumfeld processes as their brokers and controllers.
 
 The compiled tests come from Maven Central, and a Java agent replaces the servers that they start. This needs Java 17,
-Maven and Linux network namespaces, because some tests use fixed ports. The results directory holds report.txt, a log for
-each failure, and the errors that nodes logged. Create the file `stop` there to end a run after the running tests.
+Maven and Linux network namespaces, because some tests use fixed ports. The results directory holds report.txt, a log
+of each failure, and the errors that nodes logged. Create the file `stop` there to end a run after the running tests.
 """
 
 import argparse
@@ -26,6 +26,12 @@ JVM_OPTIONS = (
     "-Djava.net.preferIPv4Stack=true",
     f"-Dlog4j2.configurationFile={jars.HERE / 'log4j2.properties'}",
 )
+SAMPLE = (
+    r"SaslScramSslEndToEndAuthorizationTest|ExampleConnectIntegrationTest|\.WordCountTest",
+    r"\.(TopicCommand|PlaintextConsumer(Commit|Fetch)?|PlaintextProducerSend|PlaintextAdminIntegration)Test",
+    r"\.(Produce|Metadata|ListOffsets|JoinGroup|OffsetCommit|ConsumerGroupHeartbeat|ShareFetchAcknowledge)RequestTest$",
+    r"\.TransactionsTest",
+)
 
 
 def parse_arguments():
@@ -33,7 +39,7 @@ def parse_arguments():
     add = parser.add_argument
     add("classes", nargs="*", metavar="CLASS", help="regular expressions that select classes, in the order to run them")
     add("--tests", default="", metavar="REGEX", help="run only the tests whose package.Class.method matches")
-    add("--sample", action="store_true", help="run the classes in sample.txt")
+    add("--sample", action="store_true", help="run a selection of classes that takes about ten minutes")
     add("--resume", action="store_true", help="keep the results, and run the tests that have not finished")
     add("--rerun", action="store_true", help="keep the results, and repeat the other failures; the report counts them")
     add("--report", action="store_true", help="only report the results so far")
@@ -75,7 +81,7 @@ def main():
         sys.exit("Apache Kafka's tests need `java` 17 or newer, `mvn`, and permission for `unshare --user --net`.")
     expectations = Expectations((jars.HERE / "expectations.toml").read_text())
     available = jars.cluster_classes(jars.RELEASE)
-    patterns = (jars.HERE / "sample.txt").read_text().split() if options.sample else options.classes or [""]
+    patterns = SAMPLE if options.sample else options.classes or [""]
     classes = list(dict.fromkeys(name for pattern in patterns for name in available if re.search(pattern, name)))
     journal_file = options.out / "journal.jsonl"
     if not (options.resume or options.rerun or options.report):

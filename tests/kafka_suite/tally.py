@@ -14,9 +14,10 @@ import json
 import re
 import tomllib
 from collections import defaultdict
+from contextlib import suppress
 from dataclasses import dataclass, field
 
-FAILURES = ("failed", "timeout")
+FAILURES = ("failed", "timeout", "lost")
 VERDICTS = ("passed", "expected failures", "other failures", "skipped", "excluded", "without a broker", "unfinished")
 
 
@@ -55,8 +56,17 @@ class Journal:
         self.failed_earlier = set()
         """The tests that failed in an attempt before the last."""
         for line in lines:
-            if line.endswith("}"):  # A killed run may have written half a line.
+            with suppress(json.JSONDecodeError):  # A killed run may have written half a line.
                 self._apply(json.loads(line))
+
+    def outcomes(self, name, method):
+        """Return the status and note of each variant. A failure of the whole method overrides those that passed."""
+        results = self.results.get((name, method))
+        if not results:
+            return {"": ("lost", "no result was reported") if (name, method) in self.finished else ("unfinished", "")}
+        if len(results) > 1 and (whole := results.get("", ("", "")))[0] in FAILURES:
+            return {variant: own if own[0] in FAILURES else whole for variant, own in results.items() if variant}
+        return results
 
     def _apply(self, event):
         name = event["class"]
@@ -136,8 +146,7 @@ def _judge_class(found, journal, name, methods, expectations):
     else:
         found.finished_classes.append(name)
     for method in methods:
-        no_result = ("failed", "reported no result") if (name, method) in journal.finished else ("unfinished", "")
-        for variant, (status, note) in (journal.results.get((name, method)) or {"": no_result}).items():
+        for variant, (status, note) in journal.outcomes(name, method).items():
             test = f"{name}.{method}{variant}"
             expected = expectations.reason("fails", test)
             if status == "failed" and expected:
