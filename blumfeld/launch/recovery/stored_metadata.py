@@ -14,6 +14,7 @@ from blumfeld.cluster.controller.activation import feature_records
 from blumfeld.cluster.controller.settings import SUPPORTED_FEATURES
 from blumfeld.cluster.metadata.delta import MetadataDelta, UnknownMetadataRecordError
 from blumfeld.cluster.metadata.features import METADATA_VERSION, UnsupportedFeature, check_supported, default_levels
+from blumfeld.cluster.metadata.releases import FIRST_LEVEL_BY_RELEASE
 from blumfeld.cluster.metadata.versions import encode_record
 from blumfeld.cluster.raft import quorum_state
 from blumfeld.cluster.raft.core.options import RaftOptions
@@ -101,7 +102,8 @@ def replay(stored: StoredMetadata) -> MetadataImage:
         ) from error
     image = delta.apply(stored.found.end.offset - 1, stored.found.end.epoch)
     if METADATA_VERSION not in image.features.levels:
-        image = MetadataDelta(image).replay_all(feature_records(default_levels())).apply(image.offset, image.epoch)
+        levels = default_levels(FIRST_LEVEL_BY_RELEASE["4.3"])  # a higher guess could not be downgraded afterwards
+        image = MetadataDelta(image).replay_all(feature_records(levels)).apply(image.offset, image.epoch)
     return image
 
 

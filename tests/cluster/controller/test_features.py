@@ -88,6 +88,13 @@ def test_downgrade_to_a_newer_version_is_rejected() -> None:
     assert str(update(controller, ("metadata.version", 25, SAFE))[1]).endswith("Can't downgrade to a newer version.")
 
 
+def test_removed_controller_blocks_an_upgrade_only_once_it_can_be_unregistered() -> None:
+    controller = Controller(voter_ids=(9,), levels={"metadata.version": 30}).with_brokers(1)
+    register_controller(controller, 8, (7, 30))
+    assert update(controller, ("metadata.version", 33, UPGRADE), ("share.version", 2, UPGRADE))[0] is ErrorCode.NONE
+    assert "Controller 8 does not support" in str(update(controller, ("group.version", 1, UPGRADE))[1])
+
+
 def test_every_voter_must_have_registered() -> None:
     controller = Controller(voter_ids=(8, 9)).with_brokers(1)
     error, message = update(controller, ("metadata.version", 24, SAFE))

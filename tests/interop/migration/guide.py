@@ -2,7 +2,8 @@
 
 Only ports and directories are changed. Apache Kafka's scripts, `blumfeld up` and `kill` are shell functions that call
 back into this process. That lets the tools share one JVM, ties the nodes' lifetime to the test, and makes a stop
-command wait until the node has exited. The guide's `sleep` calls are shortened.
+command wait until the node has exited. The guide's `sleep` calls are shortened. To follow the guide with Kafka 4.3, set
+$KAFKA_LIBS to its JARs.
 """
 
 from __future__ import annotations
@@ -60,6 +61,7 @@ class Guide:
         self._nodes = nodes
         self._product = "Blumfeld"
         self._properties = properties
+        self._release = re.findall(r"kafka-clients-(\d+\.\d+)", " ".join(require_java()))[0]
         self._ports: dict[str, str] = {}
         self._servers: dict[int, KafkaServer] = {}
         self._processes: list[BrokerProcess] = []
@@ -88,7 +90,7 @@ class Guide:
     def begin(self) -> None:
         """Create the initial Blumfeld cluster, using the guide's instructions for joining nodes."""
         steps = [step for step in self._blocks("## 1.", "Blumfeld", OLD - NEW) if f"--add {OLD}@" not in step]
-        steps[0] = steps[0].replace("--no-initial-controllers", "--standalone")
+        steps[0] = steps[0].replace("--no-initial-controllers", f"--standalone --release-version {self._release}")
         self._run([f"export KAFKA_BOOTSTRAP_SERVERS={self.address(OLD)} CLUSTER_ID={FIRST_CLUSTER_ID}\n", *steps])
 
     def migrate(self, product: str) -> None:
@@ -104,6 +106,7 @@ class Guide:
         """Write a section's files and yield its commands for each node. Node IDs are shifted by `id_offset`."""
         section = PAGE.read_text().partition(f"\n{heading}")[2].partition("\n## ")[0].replace("\\\n", "")
         others = [mark for marks in (JOINS, STOPS) for name, mark in marks.items() if name != product]
+        others += ["unregister-controller"] if self._release == "4.3" else []
         blocks = re.findall(r"^```(\w+)\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)
         mine = [(kind, block) for kind, block in blocks if not any(mark in block for mark in others)]
         for is_for_nodes, group in groupby(mine, lambda found: _is_for_a_node(found[1])):

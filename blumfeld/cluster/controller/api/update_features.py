@@ -2,7 +2,8 @@
 
 Invariants:
 - A level is finalized only if this controller and all registered brokers and controllers support it. Every voter must
-  also be registered, and metadata.version must be high enough for that level.
+  also be registered, and metadata.version must be high enough for that level. Below 4.4-IV2, a controller counts only
+  if it is a voter.
 - metadata.version can be downgraded only to a level with the same record formats.
 - If one update is invalid, the whole request is rejected.
 """
@@ -141,8 +142,10 @@ def _supported_features_by_node(state: ControllerState) -> Iterator[tuple[str, M
     yield f"Local controller {own_id}", state.settings.features
     for broker in state.image.cluster.brokers.values():
         yield f"Broker {broker.id}", broker.features
+    # A removed controller cannot be unregistered before 4.4-IV2, so it would block the upgrade to that level for ever.
+    only_voters = not state.image.features.has_controller_unregistration
     for controller in state.image.cluster.controllers.values():
-        if controller.id != own_id:
+        if controller.id != own_id and (not only_voters or controller.id in state.settings.voter_ids):
             yield f"Controller {controller.id}", controller.features
 
 
