@@ -210,13 +210,9 @@ class ShareGroups(ModernGroups[ShareGroup]):
         return group.assignment_epoch, group.targets.get(member.member_id, NO_PARTITIONS)
 
     def _may_assign(self, group: ShareGroup, now_ms: int) -> bool:
-        """Return whether a new target assignment may be computed now.
-
-        This is the case if the assignment interval has passed or the current assignment is empty.
-        """
+        """Return whether the assignment interval has passed since the last target assignment."""
         interval_ms = self._shard.setting(group.group_id, "share.assignment.interval.ms")
-        is_due = not 0 <= now_ms - group.assignment_timestamp_ms < interval_ms  # A future timestamp also counts as due.
-        return is_due or not any(group.targets.values())
+        return not 0 <= now_ms - group.assignment_timestamp_ms < interval_ms  # A future timestamp also counts as due.
 
     def _reconcile(
         self,

@@ -57,11 +57,27 @@ def initialize_states(world: GroupHarness) -> None:
     world.apply_decision(world.machine.share.mark_initialized("g", dict(group.states.initializing)))
 
 
+def test_assignment_interval_combines_a_new_topic_and_its_initialization() -> None:
+    world = GroupHarness(settings={**NO_DELAY_SETTINGS, "share.assignment.interval.ms": 1_000})
+    ada = Member(world, "ada", "later")
+    ada.heartbeat().ok()
+    world.topics.put("later", 2)
+    world.machine.share.topics_changed(["later"])
+    ada.heartbeat().ok()
+    initialize_states(world)
+    ada.heartbeat().ok()
+    assert (ada.epoch, ada.assignment) == (2, {})
+    world.advance(1_000)
+    ada.heartbeat().ok()
+    assert (ada.epoch, ada.assignment) == (3, {"later": [0, 1]})
+
+
 def test_clock_moving_backwards_does_not_delay_the_assignment() -> None:
     world = GroupHarness(settings={**NO_DELAY_SETTINGS, "share.assignment.interval.ms": 1_000})
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.heartbeat().ok()
     initialize_states(world)
+    world.advance(1_000)
     ada.heartbeat().ok()
     assert ada.assignment == {"orders": [0, 1, 2, 3]}
     world.now_ms -= 3_600_000
