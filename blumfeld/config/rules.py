@@ -113,7 +113,12 @@ def _cleaner_memory(config: Config) -> Iterator[ConfigError]:
     size, threads = config.int("log.cleaner.dedupe.buffer.size"), config.int("log.cleaner.threads")
     if threads == 0:
         yield _config_error(config, "log.cleaner.threads", "at least 1")
-    elif size // threads <= _CLEANER_MEMORY:
+    elif size // threads > _CLEANER_MEMORY:
+        return
+    elif threads > 1 and config.layers[config.precedence("log.cleaner.threads")].is_dynamic:
+        limit = f"low enough to give each thread more than {_CLEANER_MEMORY} bytes of log.cleaner.dedupe.buffer.size"
+        yield _config_error(config, "log.cleaner.threads", f"{limit} ({size})")
+    else:
         yield _config_error(
             config,
             "log.cleaner.dedupe.buffer.size",

@@ -187,4 +187,4 @@ class PeriodicTasks:
 
     def _writes_no_ops(self, image: MetadataImage) -> bool:
         is_single_node = len(self._settings.voter_ids) <= 1 and len(image.cluster.brokers) <= 1
-        return bool(self._settings.no_op_interval_s) and not is_single_node
+        return bool(self._settings.no_op_interval_s) and (self._settings.single_node_no_ops or not is_single_node)

@@ -46,6 +46,8 @@ class ControllerSettings(NamedTuple):
     """The interval between periodic unclean elections (Kafka's unclean.leader.election.interval.ms)."""
     no_op_interval_s: float = 0.5
     """The value of metadata.max.idle.interval.ms in seconds; 0 disables NoOp records."""
+    single_node_no_ops: bool = False
+    """Whether even a single node writes NoOp records, because metadata.max.idle.interval.ms is configured."""
     max_changes_per_step: int = 200
     """The number of partitions to change before yielding to the event loop, about 5 ms of work."""
     tokens: DelegationTokens | None = None
@@ -82,6 +84,7 @@ class ControllerSettings(NamedTuple):
             session_timeout_s=config.int("broker.session.timeout.ms") / 1000,
             balance_interval_s=config.int("leader.imbalance.check.interval.seconds") if balance else 0.0,
             no_op_interval_s=config.int("metadata.max.idle.interval.ms") / 1000,
+            single_node_no_ops=config.is_given("metadata.max.idle.interval.ms"),
             tokens=_delegation_tokens(config),
             has_authorizer=bool(config.str("authorizer.class.name")),
             mutation_samples=config.int("controller.quota.window.num"),

@@ -108,6 +108,13 @@ OPTIONS = (
         effect=False,
     ),
     Option(
+        "group.consumer.regex.refresh.interval.ms",
+        Type.INT,
+        600_000,
+        "The interval at which subscription patterns are resolved again, so that changed ACLs take effect.",
+        Between(10_000),
+    ),
+    Option(
         "group.consumer.assignors",
         Type.LIST,
         ["uniform", "range"],

@@ -150,7 +150,8 @@ OPTIONS = (
         "metadata.max.idle.interval.ms",
         Type.INT,
         500,
-        "The interval at which an idle active controller writes no-op records; 0 disables them.",
+        "The interval at which an idle active controller writes no-op records; 0 disables them. A single node "
+        "writes them only if this is set.",
         Between(0),
     ),
     Option(

@@ -84,6 +84,7 @@ class GroupConfig(NamedTuple):
     consumer_max_size: int = 2**31 - 1
     consumer_assignors: Sequence[str] = ("uniform", "range")
     consumer_migration_policy: str = "bidirectional"
+    regex_refresh_interval_ms: int = 600_000
     share_max_size: int = 200
     streams_max_size: int = 2**31 - 1
     streams_rack_aware_tags: Sequence[str] = ()
@@ -114,6 +115,7 @@ class GroupConfig(NamedTuple):
             consumer_max_size=config.int("group.consumer.max.size"),
             consumer_assignors=config.list("group.consumer.assignors"),
             consumer_migration_policy=config.str("group.consumer.migration.policy").lower(),
+            regex_refresh_interval_ms=config.int("group.consumer.regex.refresh.interval.ms"),
             share_max_size=config.int("group.share.max.size"),
             streams_max_size=config.int("group.streams.max.size"),
             streams_rack_aware_tags=config.list("group.streams.rack.aware.assignment.tags"),

@@ -155,6 +155,14 @@ async def test_unknown_dynamic_config_is_listed_without_its_value(admin: Admin, 
     assert [(s.name, s.value, s.source) for s in config.synonyms] == [("plugin.token", None, source)]
 
 
+async def test_cleaner_threads_must_fit_the_static_dedupe_buffer() -> None:
+    admin = Admin(properties={"log.cleaner.dedupe.buffer.size": str(3 << 20)}).with_brokers(1)
+    assert await change(admin, BROKER, "1", ("log.cleaner.threads", SET, "2")) == (ErrorCode.NONE, None)
+    error, message = await change(admin, BROKER, "1", ("log.cleaner.threads", SET, "3"))
+    assert error is ErrorCode.INVALID_REQUEST
+    assert "log.cleaner.dedupe.buffer.size" in message
+
+
 async def test_cluster_wide_listener_config_is_listed(admin: Admin) -> None:
     name = "listener.name.plaintext.max.connections"
     await change(admin, BROKER, "", (name, SET, "70"), ("max.connections", SET, "90"))

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from blumfeld.broker.context import OrderedResponse
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.frame import EncodedResponse
-from blumfeld.protocol.keys import response_class
+from blumfeld.protocol.keys import ApiKey, response_class
 from blumfeld.protocol.schema import Response
 from blumfeld.security.acls import CLUSTER_NAME, Operation, ResourceType
 
@@ -22,6 +22,14 @@ if TYPE_CHECKING:
 
 P = TypeVar("P")
 A = TypeVar("A")
+
+_FIRST_VERSION_WITH_TOPIC_IDS: Mapping[int, int] = {
+    ApiKey.PRODUCE: 13,
+    ApiKey.OFFSET_COMMIT: 10,
+    ApiKey.OFFSET_FETCH: 10,
+    ApiKey.TXN_OFFSET_COMMIT: 6,
+}
+"""In earlier versions, an empty topic name is authorized like any other name."""
 
 
 class AuthorizedRequest:
@@ -64,6 +72,8 @@ class AuthorizedRequest:
         """Return the name of a topic that is given by name or ID, or None if the ID is unknown."""
         if topic.name:
             return str(topic.name)
+        if self.context.api_version < _FIRST_VERSION_WITH_TOPIC_IDS.get(type(self.request).KEY, 0):
+            return ""
         found = self.broker.image.topics.get_by_id(topic.topic_id)
         return None if found is None else str(found.name)
 

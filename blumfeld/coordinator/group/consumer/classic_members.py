@@ -59,21 +59,21 @@ class ClassicMembers:
         """Add or update a classic member and reconcile its assignment, without waiting for other members."""
         request = join.request
         if self._shard.config.consumer_migration_policy == "disabled":
-            return join.reject(ErrorCode.INCONSISTENT_GROUP_PROTOCOL, request.member_id)
+            return join.reject(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
         member_id = request.member_id or uuid_to_text(self._shard.entropy.uuid())
         if len(group.members) >= self._shard.config.consumer_max_size and member_id not in group.members:
             return join.reject(ErrorCode.GROUP_MAX_SIZE_REACHED)
         if request.protocol_type != PROTOCOL_TYPE or not _is_supported(group, join):
-            return join.reject(ErrorCode.INCONSISTENT_GROUP_PROTOCOL, request.member_id)
+            return join.reject(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
         needs_id = join.version >= FIRST_VERSION_WITH_MEMBER_IDS and request.group_instance_id is None
         if needs_id and not request.member_id:
             return join.reject(ErrorCode.MEMBER_ID_REQUIRED, member_id)
         try:
             return self._join(join, group, member_id, now_ms)
         except RequestRejected as rejection:
-            return join.reject(rejection.error, request.member_id)
+            return join.reject(rejection.error)
         except ProtocolError:
-            return join.reject(ErrorCode.INCONSISTENT_GROUP_PROTOCOL, request.member_id)
+            return join.reject(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
 
     def _join(self, join: Join, group: ConsumerGroup, member_id: str, now_ms: int) -> Decision:
         request = join.request

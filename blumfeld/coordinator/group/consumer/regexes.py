@@ -23,12 +23,6 @@ if TYPE_CHECKING:
     from blumfeld.coordinator.group.modern.kind import GroupShardState
     from blumfeld.coordinator.runtime.decision import LogRecord
 
-REFRESH_INTERVAL_MS = 600_000
-"""How often regular expressions are resolved again if no topic has changed.
-
-Apache Kafka has an undocumented config for this interval.
-"""
-
 
 class RegexChange(NamedTuple):
     """The effect of a member update on the group's regular expressions."""
@@ -118,7 +112,7 @@ class Regexes:
             last is None
             or len(group.regexes) != len(group.regex_subscribers)
             or last.version < self._topics_version
-            or now_ms > last.timestamp_ms + REFRESH_INTERVAL_MS
+            or now_ms > last.timestamp_ms + self._shard.config.regex_refresh_interval_ms
         )
 
     def resume(self, group: ConsumerGroup | None, group_id: str, now_ms: int) -> Decision:

@@ -179,6 +179,13 @@ def test_multi_node_cluster_writes_no_op_records() -> None:
     assert controller.offset - offset in {4, 5}
 
 
+def test_single_node_writes_no_op_records_if_their_interval_is_configured() -> None:
+    controller = Controller({"metadata.max.idle.interval.ms": "500"}, session_timeout_s=1e6).with_brokers(1)
+    offset = controller.offset
+    controller.advance_time(2.2)
+    assert controller.offset - offset in {4, 5}
+
+
 def test_top_level_error_is_also_reported_per_partition_for_version_0() -> None:
     wanted = [ElectLeadersRequest.TopicPartitions(topic="orders", partitions=[0, 1])]
     for version in (0, 1, 2):

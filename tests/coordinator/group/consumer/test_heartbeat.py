@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 
 from blumfeld.concurrency import budgets
+from blumfeld.config.kafka_config import load
+from blumfeld.coordinator.group.config import GroupConfig
 from blumfeld.protocol.errors import ErrorCode
 from tests.coordinator.group.consumer.members import Member, heartbeat, settle
 from tests.coordinator.group.harness import FakeTopics, GroupHarness
@@ -243,6 +245,21 @@ def test_regex_subscription_skips_unauthorized_topics(world: GroupHarness) -> No
         world.advance(5_000)
         ada.heartbeat(report_owned=False)
     assert {"orders", "users", "more"} <= ada.assignment.keys()
+
+
+def test_regex_is_resolved_again_after_the_refresh_interval() -> None:
+    config = GroupConfig.of(load(settings=["group.consumer.regex.refresh.interval.ms=30000"]))
+    world = GroupHarness(settings=NO_DELAY_SETTINGS, regex_refresh_interval_ms=config.regex_refresh_interval_ms)
+    hidden = {"orders"}
+    ada = Member(world, "ada", regex="ord.*", sees_topic=lambda topic: topic not in hidden)
+    ada.join().ok()
+    world.advance(0)
+    hidden.clear()
+    for expected in ({}, {"orders": [0, 1, 2, 3]}):
+        for _ in range(5):
+            world.advance(5_000)
+            ada.heartbeat(report_owned=False)
+        assert ada.assignment == expected
 
 
 def test_simple_group_with_offsets_becomes_a_consumer_group(world: GroupHarness) -> None:

@@ -71,6 +71,13 @@ def test_a_classic_group_becomes_a_consumer_group_and_classic_again(world: Group
     assert world.offsets() == {("orders", 0): 7}
 
 
+def test_consumer_group_rejects_another_protocol_type_without_a_member_id(world: GroupHarness) -> None:
+    old = ClassicConsumer(world, "ada")
+    run_clients(world, old, Member(world, "eve"))
+    response = world.join("g", old.member_id, protocol_type="connect").response
+    assert (response.error_code, response.member_id) == (ErrorCode.INCONSISTENT_GROUP_PROTOCOL, "")
+
+
 def test_rolling_upgrade_and_downgrade(world: GroupHarness) -> None:
     clients: list[ClassicConsumer | Member] = [ClassicConsumer(world, name) for name in ("ada", "bob", "cyd")]
     run_clients(world, *clients)
