@@ -11,7 +11,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING
 
-from blumfeld.config.directories import is_spelling, spellings
 from blumfeld.config.options import find_option, is_standard_plugin
 from blumfeld.config.placeholders import find_placeholders, is_intended
 from blumfeld.config.values import HIDDEN, ConfigError
@@ -151,10 +150,8 @@ def _cordoned_directories(config: Config) -> Iterator[ConfigError]:
     if "*" in cordoned:
         if len(cordoned) > 1:
             yield _config_error(config, name, "either * or a list of directories from log.dirs")
-    elif cordoned and "broker" in config.list("process.roles"):
-        known = {spelling for path in config.log_dirs for spelling in spellings(path)}
-        if not all(is_spelling(path, known) for path in cordoned):
-            yield _config_error(config, name, f"a subset of the directories in log.dirs: {', '.join(config.log_dirs)}")
+    elif "broker" in config.list("process.roles") and not set(cordoned) <= set(config.log_dirs):
+        yield _config_error(config, name, f"a subset of the directories in log.dirs: {', '.join(config.log_dirs)}")
 
 
 def _group_protocols(config: Config) -> Iterator[ConfigError]:

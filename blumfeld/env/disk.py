@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import errno
 import os
+import posixpath
 import time
 from collections.abc import Sequence
 from typing import Any, ClassVar, Protocol, TypeAlias
@@ -193,6 +194,14 @@ def write_file_atomically(disk: Disk, path: str, data: Buffer, sync: bool) -> No
     disk.rename(temporary, path)
     if sync:
         disk.sync_directory(paths.parent(path))
+
+
+def absolute_path(path: str) -> str:
+    """Resolve a relative path against the working directory, and remove redundant separators."""
+    try:
+        return posixpath.normpath(path) if path.startswith("/") else os.path.abspath(path)
+    except FileNotFoundError:  # the working directory was deleted
+        return os.path.normpath(path)
 
 
 def make_durable_directories(disk: Disk, path: str) -> None:

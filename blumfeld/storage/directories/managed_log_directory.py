@@ -22,8 +22,7 @@ from contextlib import suppress
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from blumfeld.config import directories
-from blumfeld.env.disk import DiskBusy, make_durable_directories
+from blumfeld.env.disk import DiskBusy, absolute_path, make_durable_directories
 from blumfeld.protocol.primitives import uuid_from_text, uuid_to_text
 from blumfeld.storage.directories import checkpoint
 from blumfeld.storage.directories.checkpoint import TopicPartition
@@ -59,15 +58,11 @@ class ManagedLogDirectory(LogDirectory):
     @cached_property
     def absolute_path(self) -> str:
         """The path that the Admin API reports."""
-        return directories.absolute_path(self.path)
+        return absolute_path(self.path)
 
     def has_path(self, path: str) -> bool:
         """Return whether `path` is this directory's absolute path or its entry in log.dirs."""
-        return directories.is_spelling(path, self._spellings)
-
-    @cached_property
-    def _spellings(self) -> frozenset[str]:
-        return directories.spellings(self.path)
+        return absolute_path(path) == self.absolute_path
 
     def open(self, cluster_id: str, node_id: int, entropy: Entropy) -> None:
         """Lock the directory, verify its identity and read its checkpoints. May raise `StorageError` or OSError."""

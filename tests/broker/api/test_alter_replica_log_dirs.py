@@ -258,13 +258,12 @@ def test_relative_directories_are_reported_as_absolute_and_match_both_forms() ->
 
     async def scenario(harness: LogDirCluster) -> None:
         await harness.write(3)
-        for requested, reported in ((second, second), ("first", first), (f"{second}/", second)):
+        for requested, reported in ((second, second), ("first", first), (f"{os.getcwd()}/./second/", second)):
             assert await harness.move(requested) is ErrorCode.NONE
             await harness.until_in(reported)
-        for cordoned in (first, "first/"):
-            await harness.configure("cordoned.log.dirs", cordoned)
-            response = await harness.send(1, DescribeLogDirsRequest(topics=None))
-            assert {result.log_dir: result.is_cordoned for result in response.results} == {first: True, second: False}
+        await harness.configure("cordoned.log.dirs", "first/")
+        response = await harness.send(1, DescribeLogDirsRequest(topics=None))
+        assert {result.log_dir: result.is_cordoned for result in response.results} == {first: True, second: False}
 
     LogDirCluster(1, properties={"log.dirs": "first/,second"}).run(scenario)
 
