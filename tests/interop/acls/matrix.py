@@ -259,6 +259,8 @@ def _rows() -> Iterator[Row]:
         {**starting, **tasks},
         "read group k, describe topic t",
     )
+    description = {"group_id": "k", "member_id": "m"}
+    yield Row("topology description", A.STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE, 0, description, "read group k")
     yield Row("list groups", A.LIST_GROUPS, 4, {}, "describe group kept")
     yield Row("list groups, all", A.LIST_GROUPS, 4, {}, "describe cluster")
     operations = {"include_authorized_operations": True}
@@ -349,6 +351,13 @@ def _rows() -> Iterator[Row]:
         {**offsets, "topics": commit},
         "write transactional_id x, read group g",
     )
+    yield Row(
+        "txn offset commit by id",
+        A.TXN_OFFSET_COMMIT,
+        6,
+        {**offsets, "topics": by_id([{**T0, "committed_offset": 1}])},
+        "write transactional_id x, read group g, read topic t",
+    )
     marker = {**producer, "transaction_result": True, "topics": indexes(), "coordinator_epoch": 0}
     yield Row("write txn markers", A.WRITE_TXN_MARKERS, 1, {"markers": [marker]}, "write topic t, describe cluster")
     yield Row(
@@ -395,6 +404,7 @@ def _rows() -> Iterator[Row]:
             ("describe quorum", A.DESCRIBE_QUORUM, 0, quorum, "describe"),
             ("update features", A.UPDATE_FEATURES, 1, {"validate_only": True}, "alter"),
             ("unregister broker", A.UNREGISTER_BROKER, 0, {"broker_id": 77}, "alter"),
+            ("unregister controller", A.UNREGISTER_CONTROLLER, 0, {"controller_id": 77}, "alter"),
             ("add a voter", A.ADD_RAFT_VOTER, 0, {"voter_id": 77, "listeners": []}, "alter"),
             ("remove a voter", A.REMOVE_RAFT_VOTER, 0, {"voter_id": 77}, "alter"),
             ("describe acls", A.DESCRIBE_ACLS, 3, {**acl, **no_acl}, "describe"),

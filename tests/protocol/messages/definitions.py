@@ -188,25 +188,3 @@ def _defined_default(definition: Definition, kind: str, is_array: bool, can_be_n
     if given in (None, "") or primitive == "Uuid":
         return ZEROES.get(primitive, 0)
     return given if primitive == "String" else int(str(given), 0)
-
-
-NEWER_THAN_THE_JARS = frozenset(
-    {
-        "ApiVersionsRequest-v5",
-        "ApiVersionsResponse-v5",
-        "DeleteGroupsRequest-v3",
-        "DeleteGroupsResponse-v3",
-        "StreamsGroupDescribeRequest-v1",
-        "StreamsGroupDescribeResponse-v1",
-        "StreamsGroupHeartbeatRequest-v1",
-        "StreamsGroupHeartbeatResponse-v1",
-        "StreamsGroupTopologyDescriptionUpdateRequest-v0",
-        "StreamsGroupTopologyDescriptionUpdateResponse-v0",
-        "TxnOffsetCommitRequest-v6",
-        "TxnOffsetCommitResponse-v6",
-        "UnregisterControllerRecord-v0",
-        "UnregisterControllerRequest-v0",
-        "UnregisterControllerResponse-v0",
-    }
-)
-"""Message versions added in Kafka 4.4. The test jars are 4.3.1, so recordings from 4.4.0 cover these."""

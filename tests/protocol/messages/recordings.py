@@ -1,4 +1,4 @@
-"""Bytes recorded from Apache Kafka's classes, for machines without Java and releases newer than the jars.
+"""Bytes recorded from Apache Kafka's classes, for machines without Java.
 
 `tests/interop/record_messages.py` generates the files. Each line holds one sample and the fields that Kafka decoded.
 """

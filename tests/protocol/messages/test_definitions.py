@@ -8,7 +8,6 @@ from blumfeld.protocol.schema import Message
 from tests.interop.java import require_java
 from tests.protocol.messages.catalogue import Versioned, all_messages, all_versions
 from tests.protocol.messages.definitions import (
-    NEWER_THAN_THE_JARS,
     Definition,
     differences,
     jar_definitions,
@@ -40,14 +39,11 @@ def test_declaration_matches_the_definition_in_the_kafka_jars(
 
 
 @pytest.mark.java
-def test_declared_versions_match_the_jars_except_for_newer_messages(
-    definitions_in_jars: dict[str, Definition],
-) -> None:
+def test_declared_versions_match_the_jars(definitions_in_jars: dict[str, Definition]) -> None:
     defined = {
         Versioned(message, version)
         for message in all_messages()
         if message.__name__ in definitions_in_jars
         for version in versions_of(definitions_in_jars[message.__name__]).all
     }
-    assert defined - set(all_versions()) == set()
-    assert {str(subject) for subject in set(all_versions()) - defined} <= NEWER_THAN_THE_JARS
+    assert defined == set(all_versions())

@@ -16,7 +16,6 @@ from blumfeld.protocol.schema import Message, Struct
 from tests.interop.java import require_java
 from tests.protocol.messages.catalogue import Versioned, all_versions
 from tests.protocol.messages.conftest import sized
-from tests.protocol.messages.definitions import NEWER_THAN_THE_JARS
 from tests.protocol.messages.oracles import Kafka, KafkaPython, Kio, Oracle, disagreements
 from tests.protocol.messages.strategies import messages
 
@@ -60,9 +59,7 @@ def test_message_matches_apache_kafka(kafka: Kafka, subject: Versioned) -> None:
         message = data.draw(messages(subject))
         encoded = message.encode(subject.version)
         result = kafka.ask(subject, encoded)
-        if result is None:
-            assert str(subject) in NEWER_THAN_THE_JARS
-            return
+        assert result is not None
         assert result.data == encoded
         assert disagreements(message, subject.version, result.fields) == []
 
