@@ -1,4 +1,4 @@
-"""Tests that records, offsets and groups survive moving a data directory to or from Apache Kafka.
+"""Tests that records, groups and dead letter queues survive moving a data directory to or from Apache Kafka.
 
 Apache Kafka replaces a single Blumfeld broker and uses its metadata log, voter set and snapshots. Blumfeld replaces an
 Apache Kafka node with all features enabled and uses the same server.properties.
@@ -34,6 +34,7 @@ from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import Kafka
 from tests.cluster_e2e.helpers import wait_for_markers
 from tests.interop.broker_swap import blumfeld_broker, unexpected_errors
+from tests.interop.clients import shares
 from tests.interop.clients.confluent import Confluent
 from tests.interop.clients.interface import ProducerRecord
 from tests.interop.java import require_java
@@ -51,7 +52,7 @@ OURS = {
     "metadata.log.max.record.bytes.between.snapshots": "2000",
 }
 COMPACT = {"cleanup.policy": "compact", "segment.bytes": "1048576", "min.cleanable.dirty.ratio": "0"}
-THEIRS = {"log.index.interval.bytes": "512"}
+THEIRS = {"log.index.interval.bytes": "512", "share.coordinator.state.topic.num.partitions": "1"}
 QUICK_CLEANER = {"log.cleaner.backoff.ms": "50", "log.cleaner.threads": "1"}
 GROUP = "movers"
 RecordTuple = tuple[Any, ...]
@@ -297,6 +298,9 @@ def test_apache_kafka_data_directory_moves_to_blumfeld_and_back(tmp_path: Path, 
         client.produce("plain", [ProducerRecord(bytes([n]) * 40_000, partition=0) for n in range(100)])
         client.create_topic("transactions", 1)
         transact_as_a_client(kafka, "transactions")
+        kafka.topic("jobs", partitions=1)
+        shares.add_dead_letter_queue(kafka, "workers", "dlq.jobs")
+        headers = reject_a_job(kafka, "in Kafka")
         commit(theirs.bootstrap_servers, {0: 7, 1: 9})
         if end == "stopped":  # Apache Kafka checkpoints log start offsets once a minute, so a kill would undo this
             trim(theirs.bootstrap_servers, "plain", 2, 20)
@@ -312,6 +316,7 @@ def test_apache_kafka_data_directory_moves_to_blumfeld_and_back(tmp_path: Path, 
         with Kafka(ours.wait_ready(60).bootstrap_servers) as kafka:
             assert read_cluster_contents(kafka) == expected
             kafka.produce("plain", b"by us", partition=0)
+            assert reject_a_job(kafka, "in Blumfeld").keys() == headers.keys()
             commit(theirs.bootstrap_servers, {0: 8})
             expected = read_cluster_contents(kafka)
     finally:
@@ -327,6 +332,20 @@ def test_apache_kafka_data_directory_moves_to_blumfeld_and_back(tmp_path: Path, 
     )
     with again, Kafka(again.bootstrap_servers) as kafka:
         assert read_cluster_contents(kafka) == expected
+        reject_a_job(kafka, "in Kafka again")
+        dead_letters = dict.fromkeys(record.value for record in kafka.consume("dlq.jobs"))  # at least once
+        assert list(dead_letters) == [b"in Kafka", b"in Blumfeld", b"in Kafka again"]
+
+
+def reject_a_job(kafka: Kafka, value: str) -> dict[str, bytes | None]:
+    """Produce a record, reject it as the share group's only pending record, and return its dead letter's headers."""
+    kafka.produce("jobs", value)
+    with closing(shares.Confluent()) as clients:
+        member = clients.member(kafka.bootstrap_servers, "workers", "jobs", share_acknowledgement_mode="explicit")
+        assert [record.value for record in shares.take(member, 1)] == [value]
+        member.acknowledge("REJECT", value)
+        assert member.commit() == {}
+        return shares.wait_for_dead_letter(kafka, "dlq.jobs", value)
 
 
 def transact_as_a_client(kafka: Kafka, topic: str) -> None:

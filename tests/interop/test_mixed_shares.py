@@ -11,7 +11,7 @@ from contextlib import ExitStack
 import pytest
 
 from blumfeld.testing import Kafka
-from tests.interop.clients.shares import Java, set_group_config, take
+from tests.interop.clients.shares import Java, add_dead_letter_queue, take, wait_for_dead_letter
 from tests.interop.kafka_controller import HOST
 from tests.interop.mixed_cluster import CONTROLLER, OURS, READY_S, THEIRS, Ports, kafka_broker, nodes, ours
 from tests.interop.reassignment import reassign_topic
@@ -19,7 +19,7 @@ from tests.waiting import wait_until
 
 pytestmark = pytest.mark.java
 
-TOPIC, GROUP = "shared", "sharers"
+TOPIC, GROUP, QUEUE = "shared", "sharers", "dlq.shared"
 STATES = {
     "share.coordinator.state.topic.replication.factor": "2",
     "share.coordinator.state.topic.min.isr": "1",
@@ -33,7 +33,10 @@ PLACES = [
     (THEIRS, OURS, THEIRS),
     (OURS, OURS, THEIRS),
 ]
-"""Combinations of partition leader, share coordinator and group coordinator."""
+"""Combinations of partition leader, share coordinator and group coordinator.
+
+The dead letter queue is on the share coordinator's broker.
+"""
 
 
 @pytest.fixture
@@ -54,15 +57,18 @@ def test_share_group_survives_moving_leader_and_coordinators(servers: str) -> No
     java, address = Java(), servers.split(",")[0]
     with Kafka(servers, timeout_s=READY_S) as kafka:
         kafka.topic(TOPIC, partitions=1)
-        set_group_config(servers, GROUP, share_auto_offset_reset="earliest")
+        add_dead_letter_queue(kafka, GROUP, QUEUE)
         kafka.produce(TOPIC, b"first")
         member = java.member(servers, GROUP, TOPIC, share_acknowledgement_mode="explicit")
         taken = take(member, 1)
         for number, places in enumerate(PLACES):
             values = [record.value for record in taken]
-            member.acknowledge("ACCEPT", *values)
+            member.acknowledge("REJECT", values[0])
+            member.acknowledge("ACCEPT", *values[1:])
             assert member.commit() == {}, values
-            for topic, broker in zip((TOPIC, "__share_group_state", "__consumer_offsets"), places, strict=True):
+            wait_for_dead_letter(kafka, QUEUE, values[0])
+            topics = (TOPIC, "__share_group_state", "__consumer_offsets", QUEUE)
+            for topic, broker in zip(topics, (*places, places[1]), strict=True):
                 reassign_topic(address, topic, [broker, THEIRS if broker == OURS else OURS])
             new = [f"{number}-{n}" for n in range(5)]
             kafka.produce(TOPIC, *[value.encode() for value in new])

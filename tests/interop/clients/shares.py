@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from typing import Any, Protocol
 
 from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
+from blumfeld.testing import Kafka
 from tests.cluster_e2e.helpers import wait_for_configs
 from tests.interop.java_shares import DeliveredRecord, JavaShares
 from tests.raw import Raw
@@ -108,6 +109,28 @@ def set_group_config(servers: str, group: str, **configs: object) -> None:
         [result] = broker.ask(IncrementalAlterConfigsRequest(resources=[resource], validate_only=False), 1).responses
     assert not result.error_code, result.error_message
     wait_for_configs(address, GROUP, group, {config.name: config.value for config in resource.configs})
+
+
+def add_dead_letter_queue(kafka: Kafka, group: str, queue: str) -> None:
+    """Create the topic `queue`, and make a share group copy the records that it rejects to it."""
+    kafka.topic(queue, partitions=1, config={"errors.deadletterqueue.group.enable": "true"})
+    set_group_config(
+        kafka.bootstrap_servers,
+        group,
+        share_auto_offset_reset="earliest",
+        errors_deadletterqueue_topic_name=queue,
+        errors_deadletterqueue_copy_record_enable="true",
+    )
+
+
+def wait_for_dead_letter(kafka: Kafka, queue: str, value: str) -> dict[str, bytes | None]:
+    """Wait until a dead letter queue has a record with `value`, and return that record's headers."""
+    found = wait_until(
+        lambda: [record for record in kafka.consume(queue) if record.value == value.encode()],
+        f"{value!r} is in {queue}",
+        timeout_s=60,
+    )
+    return dict(found[0].headers)
 
 
 def take(member: Member, count: int, timeout_s: float = 60) -> list[DeliveredRecord]:

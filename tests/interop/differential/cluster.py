@@ -25,12 +25,15 @@ from tests.interop.differential.topics import create_topics
 
 
 def versions(script: Script) -> None:
-    response = script.send_unrecorded(ApiVersionsRequest(client_software_name="a", client_software_version="1"), 3)
+    response = script.send_unrecorded(ApiVersionsRequest(client_software_name="a", client_software_version="1"), 4)
     script.steps["api versions/served"] = {
         title(row.api_key): f"{row.min_version}-{row.max_version}" for row in response.api_keys
     }
     script.steps["api versions/features"] = {
         feature.name: f"{feature.min_version}-{feature.max_version}" for feature in response.supported_features
+    }
+    script.steps["api versions/finalized"] = {
+        feature.name: feature.max_version_level for feature in response.finalized_features
     }
     for name, version in (("", "1"), ("a", ""), ("a b", "1"), ("-a", "1"), ("a", "1 2")):
         request = ApiVersionsRequest(client_software_name=name, client_software_version=version)
