@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from blumfeld.testing.pytest_support import chaos, chaos_options, marks, run_notice, short_names
+from blumfeld.testing.pytest_support import audit, chaos, chaos_options, marks, run_notice, short_names
 from blumfeld.testing.pytest_support.isolation import Isolation
 from blumfeld.testing.pytest_support.unfired_faults import UnfiredFaults
 
@@ -45,6 +45,7 @@ OPTIONS: dict[str, dict[str, Any]] = {
         ),
     },
     **chaos_options.OPTIONS,
+    **audit.OPTIONS,
 }
 """The command-line options, by the suffix that follows `--kafka` or `--blumfeld`."""
 INTERNAL_PACKAGES = frozenset({"blumfeld", "asyncio", "concurrent"})
@@ -108,7 +109,7 @@ def pytest_configure(config: pytest.Config) -> None:
         raise pytest.UsageError("--kafka-keep cannot pause tests that run in pytest-xdist workers: add -n 0")
     if not hasattr(config.option, "kafka"):
         config.option.kafka = config.option.blumfeld
-    for hooks in (chaos, run_notice):
+    for hooks in (audit, chaos, run_notice):
         hooks.configure(config, is_external=config.option.blumfeld != BUILTIN)
     short_names.register(config, sys.modules[__name__])
     if getattr(config.option, "verbose", 0) >= 2:

@@ -22,8 +22,12 @@ class Layer(IntEnum):
 
     METRICS = auto()
     """The metrics layer. It comes first, so that metrics include injected faults and rejected requests."""
+    OBSERVER = auto()
+    """The layer that records client behaviour for chaos mode and the audit, including the effects of faults."""
     FAULTS = auto()
     """The layer that injects faults and records requests for the control port."""
+    WRITTEN_OFFSETS = auto()
+    """The observer's second layer, which sees the writes whose responses a fault replaces."""
     QUOTAS = auto()
     """The quota layer. It runs before authorization, so that denied requests also count against a quota."""
     AUTHORIZATION = auto()

@@ -20,9 +20,10 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from blumfeld.cli import run_chaos
+from blumfeld.cli import run_audit, run_chaos
 from blumfeld.cli.commands import up
 from blumfeld.env.platform import system
+from blumfeld.launch.evidence import AUDIT_VARIABLE
 from blumfeld.launch.healthcheck import READY_FILE
 from blumfeld.launch.processes.proxy_bypass import loopback_bypass
 from blumfeld.launch.processes.registry_environment import OWN_URL, with_registry
@@ -46,6 +47,7 @@ _OTHER_CLUSTER_VARIABLES: Final = (
     *("BLUMFELD_COMMAND_CONFIG", "BLUMFELD_TOKEN", "BLUMFELD_CONTROL", "BLUMFELD_CLUSTER_CONTROL"),
     *run_chaos.VARIABLES,
     OWN_URL,
+    AUDIT_VARIABLE,
 )
 _CONTROL_PORT_VARIABLE: Final = "KAFKA_BLUMFELD_CONTROL_PORT"
 _DEFAULTS: Final = {
@@ -65,7 +67,8 @@ class _RunCommand(click.Command):
         for_up = given[: len(given) - len(words)]
         if for_up[-1:] == ["--"]:
             del for_up[-1]
-        for_up = run_chaos.without_options(for_up)
+        for_up = run_chaos.without_options(run_audit.without_options(for_up))
+        audit = run_audit.RunAudit.from_options(ctx.params)
         chaos = run_chaos.from_parameters(ctx.params, for_up)
         has_free_port = ctx.params.get("port") == 0
         if ctx.params.get("config_file") is None:
@@ -75,11 +78,17 @@ class _RunCommand(click.Command):
                 for_up += ["--free-registry-port"]
             if ctx.params.get("profile") is None and ctx.params.get("data") is None:
                 for_up += ["--default-profile", "test"]
-        ctx.params = {"words": words, "for_up": for_up, "has_free_port": has_free_port, "chaos": chaos}
+        ctx.params = {"words": words, "for_up": for_up, "has_free_port": has_free_port, "chaos": chaos, "audit": audit}
         return rest
 
 
-def _run(words: Sequence[str], for_up: Sequence[str], has_free_port: bool, chaos: run_chaos.RunChaos | None) -> None:
+def _run(
+    words: Sequence[str],
+    for_up: Sequence[str],
+    has_free_port: bool,
+    chaos: run_chaos.RunChaos | None,
+    audit: run_audit.RunAudit | None,
+) -> None:
     """Start a broker, run CMD with $KAFKA_BOOTSTRAP_SERVERS set to its address, and then stop the broker.
 
     Accepts the options of `blumfeld up`. The exit code is that of CMD. If the cluster is secured,
@@ -108,7 +117,7 @@ def _run(words: Sequence[str], for_up: Sequence[str], has_free_port: bool, chaos
         if shutil.which(words[0], path=tools["PATH"]) is None:
             click.echo(f"Error: the command {words[0]!r} was not found or is not executable", err=True)
             sys.exit(NOT_FOUND)
-        up_process = _UpProcess(for_up, temp_dir, has_free_port=has_free_port, needs_control_port=chaos is not None)
+        up_process = _UpProcess(for_up, temp_dir, has_free_port=has_free_port, needs_control_port=bool(chaos or audit))
         cleanup.callback(up_process.stop)
         up_process.start()
         try:
@@ -125,6 +134,9 @@ def _run(words: Sequence[str], for_up: Sequence[str], has_free_port: bool, chaos
             environment["BLUMFELD_CLUSTER_CONTROL"] = control_url
         if chaos is not None:
             environment |= chaos.start(control_url, temp_dir)
+        if audit is not None:
+            audit.start(control_url)
+            environment[AUDIT_VARIABLE] = control_url
         code = forwarder.run(words, environment)
         if not up_process.process.is_running and not up_process.is_stopped_on_request:
             exit_code = up_process.process.exit_code
@@ -134,10 +146,11 @@ def _run(words: Sequence[str], for_up: Sequence[str], has_free_port: bool, chaos
             _show_warnings(up_process.process.log_file)
         if chaos is not None:
             chaos.finish(control_url, has_failed=code != 0)
+        audit_code = 0 if audit is None else audit.finish()
     if chaos is not None and 0 < code < SIGNALLED:
         _SignalForwarder()  # a signal now ends this process, and with it the rerun
         chaos.shrink_if_requested(code)
-    sys.exit(code)
+    sys.exit(code or audit_code)
 
 
 class _UpProcess:
@@ -315,6 +328,7 @@ command = _RunCommand(
     params=[
         *(_with_run_default(option) for option in up.command.params if option.name not in _INTERNAL_OPTIONS),
         *run_chaos.OPTIONS,
+        *run_audit.options(),
         click.Argument(["words"], nargs=-1, required=True, type=click.UNPROCESSED, metavar="-- CMD…"),
     ],
 )

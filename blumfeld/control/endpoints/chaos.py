@@ -28,6 +28,7 @@ from blumfeld.control.injection.chaos_targets import APIS, ChaosTargets, next_le
 from blumfeld.control.injection.error_injection import errors_in, fail_request, inject_error
 from blumfeld.control.injection.fault import Fault
 from blumfeld.control.injection.fault_injector import FaultInjector
+from blumfeld.control.injection.observer import Observer
 from blumfeld.control.node import BadRequest
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.keys import ApiKey
@@ -178,6 +179,7 @@ def start(
     except ValueError as error:
         raise BadRequest(str(error)) from error
     node.component(FaultInjector).set_chaos(Chaos(node, plan))
+    node.component(Observer).start("chaos")
 
 
 def show(node: Node) -> dict[str, Any] | None:
@@ -186,8 +188,12 @@ def show(node: Node) -> dict[str, Any] | None:
     return None if chaos is None else chaos.to_json()
 
 
-def stop(node: Node) -> dict[str, Any] | None:
+async def stop(node: Node) -> dict[str, Any] | None:
     """Stop chaos mode, and return its seed and the faults that it injected, or null if it was off."""
     report = show(node)
     node.component(FaultInjector).set_chaos(None)
+    if report is not None:
+        evidence = node.component(Observer).read("chaos")
+        node.component(Observer).stop("chaos")
+        report["evidence"] = await evidence
     return report

@@ -86,10 +86,12 @@ class ChaosRun:
                 self._finished.append((node_id, _ask(control, "chaos/stop")))
 
     def stop(self) -> dict[str, Any]:
-        """Stop chaos mode on all brokers and return the report."""
+        """Stop chaos mode on all brokers and return the report, with the possible causes of a failure."""
+        from blumfeld.launch.evidence.explanations import analyse
+
         for key in list(self._active):
             self.remove(key)
-        return self.report()
+        return self.report() | analyse([part["evidence"] for _, part in self._finished if part])
 
     def report(self) -> dict[str, Any]:
         """Return the chaos report: the seed, the number of injected faults, and the faults in order.
@@ -142,11 +144,14 @@ def _ask(control: Control, endpoint: str) -> Any:
     return None
 
 
-def format_report(report: Mapping[str, Any], seed: int) -> str:
+def format_report(report: Mapping[str, Any], seed: int, failure: str = "") -> str:
     """Format a report from `ChaosRun` as text that lists the injected faults.
 
-    `seed` is the seed that the user can pass to repeat the run.
+    `seed` is the seed that the user can pass to repeat the run. The text starts with the likely causes, which are
+    ranked with the help of `failure`, the message of the test's exception.
     """
+    from blumfeld.launch.evidence.explanations import explain
+
     listed = report["faults"][-MAX_LISTED_FAULTS:]
     heading = f"Chaos seed {seed} injected {report['count']} fault(s)"
     lines = [heading + (f"; the last {len(listed)}:" if len(listed) < report["count"] else ":" if listed else ".")]
@@ -161,4 +166,4 @@ def format_report(report: Mapping[str, Any], seed: int) -> str:
         for node_id in report["missing"]
     ]
     lines += [f"  Did not fire: {selector}" for selector in report.get("unfired", ())]
-    return "\n".join(lines)
+    return "\n".join([*explain(report, failure), *lines])

@@ -26,6 +26,7 @@ from blumfeld.launch.cluster_control.client import Control, ControlError
 from blumfeld.launch.processes.broker import StartFailed
 
 if TYPE_CHECKING:
+    from blumfeld.launch.evidence.audit import AuditRun
     from blumfeld.launch.processes.broker import BrokerProcess
     from blumfeld.node.ready_file import Ready
 
@@ -65,7 +66,13 @@ class ClusterEndpoints:
         self._start_lock = threading.Lock()
         self._is_closed = False
         self._chaos: ChaosRun | None = None
+        self._audit: AuditRun | None = None
         self._own: dict[str, Callable[..., Any]] = {
+            "audit/collect": self.collect_audit,
+            "audit/include": self.include_in_audit,
+            "audit/start": self.start_audit,
+            "audit/stop": self.stop_audit,
+            "audit/test": self.begin_audited_test,
             "brokers": self.list_brokers,
             "brokers/kill": self.kill,
             "brokers/restart": self.restart,
@@ -143,6 +150,9 @@ class ClusterEndpoints:
         if self._chaos is not None:
             for broker in running:
                 self._chaos.remove(broker)
+        if self._audit is not None:
+            for broker in running:
+                self._audit.remove(broker)
         # The last broker of a sequential shutdown would wait for a controller that is gone.
         with ThreadPoolExecutor(len(self._brokers)) as threads:
             list(threads.map(end, running))
@@ -160,6 +170,8 @@ class ClusterEndpoints:
         if 2 * len(running) > len(self._brokers):  # without a quorum, no broker becomes ready
             for found in running:
                 found.wait_ready()
+                if self._audit is not None:
+                    self._audit.add(found, found.id, _control(found))
                 if self._chaos is not None:
                     self._chaos.add(found, found.id, _control(found))
         return self.list_brokers()
@@ -210,6 +222,46 @@ class ClusterEndpoints:
         """Stop chaos mode, and return its seed and the faults that it injected, or null if it was off."""
         chaos, self._chaos = self._chaos, None
         return None if chaos is None else chaos.stop()
+
+    # --- Audit ---
+
+    def start_audit(self) -> None:
+        """Start the audit of client behaviour, and discard a running one."""
+        from blumfeld.launch.evidence.audit import AuditRun
+
+        if self._audit is not None:
+            self._audit.stop()
+        self._audit = AuditRun()
+        for broker in self._ready(None):
+            self._audit.add(broker, broker.id, _control(broker))
+
+    def begin_audited_test(self, *, name: str | None = None) -> None:
+        """Attribute client behaviour from now on to the test `name`."""
+        self._running_audit().begin_test(name)
+
+    def collect_audit(self) -> None:
+        """Move the evidence from the brokers' bounded logs into the audit."""
+        self._running_audit().collect()
+
+    def include_in_audit(self, *, findings: list[Any]) -> None:
+        """Include findings from other clusters in the audit's result."""
+        from blumfeld.launch.evidence.audit import check_findings
+
+        try:
+            check_findings(findings)
+        except ValueError as error:
+            raise BadRequest(str(error)) from error
+        self._running_audit().include(findings)
+
+    def stop_audit(self) -> list[dict[str, Any]]:
+        """Stop the audit and return its findings."""
+        audit, self._audit = self._running_audit(), None
+        return audit.stop()
+
+    def _running_audit(self) -> AuditRun:
+        if self._audit is None:
+            raise BadRequest("no audit is running: start one with POST /audit/start")
+        return self._audit
 
     # --- Forwarding ---
 

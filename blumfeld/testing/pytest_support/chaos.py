@@ -199,12 +199,16 @@ class _ChaosPlugin:
                 "faults": faults if report.failed else [],
             }
         if report.failed:
-            report.sections.append(("Kafka chaos", self._failure_section(injected, test)))
+            failure = getattr(getattr(report.longrepr, "reprcrash", None), "message", "")
+            report.sections.append(("Kafka chaos", self._failure_section(injected, test, failure)))
 
-    def _failure_section(self, injected: Mapping[str, Any], test: str) -> str:
+    def _failure_section(self, injected: Mapping[str, Any], test: str, failure: str) -> str:
         if self._is_shared and not injected["count"]:
             return _SHARED_WARNING
-        lines = [chaos.format_report(injected, self._plan.seed), f"To repeat: {self._command(self._plan, test)}"]
+        lines = [
+            chaos.format_report(injected, self._plan.seed, failure),
+            f"To repeat: {self._command(self._plan, test)}",
+        ]
         return "\n".join([*lines, _SHARED_WARNING] if self._is_shared else lines)
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:

@@ -1,0 +1,517 @@
+"""Request middleware that records what clients do, as evidence for chaos reports and the audit.
+
+The observer appends events to a bounded log and draws no conclusions; `launch/evidence/` analyses them. It is installed
+only while chaos mode or an audit runs. It runs before injected faults, so an event's `error` is what the client saw. A
+second layer behind the faults notes the offsets of the writes that really happened.
+
+Every event has `kind`, `at_ms`, `sequence`, `connection`, `client_id`, `software`, `version`, `error` and `own`,
+which is true for Blumfeld's own clients.
+
+| Kind | Meaning | Other keys |
+|---|---|---|
+| `write` | A produced batch | `topic`, `partition`, `offset` (-1 if unknown), `count`, `acks`, `digests`, `keys`, ... |
+| `position` | A connection's first fetch of a partition, or its first after an error | `topic`, `partition`, `offset` |
+| `read` | A fetch that returned records or an error | `topic`, `partition`, `offset`, `end`, `read_committed` |
+| `latest` | ListOffsets for the end of a partition | `topic`, `partition`, `offset` |
+| `commit`, `committed` | An offset commit, and an OffsetFetch | `group`, `topic`, `partition`, `offset` |
+| `member`, `leave` | A member joined or was seen on a connection, or left | `group`, `member`, `static` |
+| `begin`, `end` | A transaction was extended, or ended | `transactional_id`, `committed` |
+| `created` | A topic was created automatically | `topic` |
+| `setting` | A client asked for a timeout or interval | `group`, `name`, `value` |
+| `closed` | A connection was found closed when the log was read | |
+
+Invariants:
+- A request's partitions are listed before it is handled, because later layers remove the partitions that they reject.
+- Records are decompressed and decoded only in a worker thread.
+- Whatever a limit discards is counted in `dropped`, except for the records after a batch's first `SAMPLED_RECORDS`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections import deque
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from itertools import count, islice
+from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
+from zlib import crc32
+
+from blumfeld.broker.context import OrderedResponse
+from blumfeld.broker.middleware.chain import Layer, Middleware
+from blumfeld.concurrency.executor import ThreadPool
+from blumfeld.control.injection.error_injection import name_of
+from blumfeld.control.injection.fault import is_internal_client
+from blumfeld.control.injection.request_log import MAX_NAME_LENGTH
+from blumfeld.control.node import BadRequest
+from blumfeld.protocol.batch import CorruptBatch, RecordBatch, iterate_batches
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.frame import EncodedResponse
+from blumfeld.protocol.keys import ApiKey
+from blumfeld.protocol.records import read_records
+
+if TYPE_CHECKING:
+    from blumfeld.broker.context import Broker, Context
+    from blumfeld.broker.dispatch import Handler
+    from blumfeld.control.node import Node
+
+T = TypeVar("T")
+Event = dict[str, Any]
+OnResponse = Callable[[Any], None]
+"""A function that receives a request's response, or None if the client got no response."""
+
+MAX_EVENTS: Final = 20_000
+MAX_CONNECTIONS: Final = 2_000
+MAX_ITEMS: Final = 1_000
+"""The maximum number of partitions, topics or members that are examined in one message or kept for one connection."""
+SAMPLED_RECORDS: Final = 20
+MAX_KEY_BYTES: Final = 40
+MAX_SAMPLING_BYTES: Final = 32 << 20
+"""The limit on the batches that wait for the worker thread, and on the decompressed size of one batch."""
+MAX_SCANNED_BYTES: Final = 32 << 10
+"""The size up to which fetched batches are scanned for their end offset. Larger reads report the high watermark."""
+NO_RESPONSE: Final = "NO_RESPONSE"
+_LATEST_TIMESTAMP: Final = -1
+_GROUP_RESOURCE: Final = 32
+_OWN_CLIENT_ID: Final = re.compile(r"blumfeld(-(testing|console|registry|cli|tools|seed|doctor|completion))?")
+
+
+@dataclass(slots=True)
+class _Connection:
+    identity: Event
+    positions: dict[tuple[str, int], int] = field(default_factory=dict)
+    """The latest fetch offset of each partition, which an incremental fetch does not repeat."""
+    member: tuple[str, str] | None = None
+
+
+@dataclass(slots=True)
+class _Exchange:
+    """One request and the keys that all its events share."""
+
+    context: Context
+    connection: _Connection
+    common: Event
+
+
+class _WrittenOffsets(Middleware):
+    """The layer behind injected faults, which sees a Produce response before a fault replaces or discards it."""
+
+    def __init__(self) -> None:
+        self.listeners: dict[int, OnResponse] = {}
+        """The receiver of each running request's response, by the `id` of the request's context."""
+
+    def wrap_handler(self, key: ApiKey, handler: Handler) -> Handler:
+        def handle(broker: Broker, context: Context, request: Any) -> Any:
+            return _call(handler, broker, context, request, self.listeners.get(id(context)))
+
+        return handle if key is ApiKey.PRODUCE else handler
+
+
+def _call(handler: Handler, broker: Broker, context: Context, request: Any, on_response: OnResponse | None) -> Any:
+    """Run a handler and return its result. Call `on_response` once, however the request ends."""
+    if on_response is None:
+        return handler(broker, context, request)
+    try:
+        result = handler(broker, context, request)
+    except Exception:
+        on_response(None)
+        raise
+    if not isinstance(result, Awaitable):
+        on_response(result)
+        return result
+    future = asyncio.ensure_future(result.response if isinstance(result, OrderedResponse) else result)
+    future.add_done_callback(
+        lambda _: on_response(None if future.cancelled() or future.exception() else future.result())
+    )
+    return OrderedResponse(future) if isinstance(result, OrderedResponse) else future
+
+
+class Observer(Middleware):
+    """The log of one broker's client behaviour."""
+
+    def __init__(self, node: Node) -> None:
+        if node.set_middleware is None:
+            raise BadRequest(f"node {node.member.node_id} is a controller-only node and has no clients")
+        self._node, self._set_middleware = node, node.set_middleware
+        self._broker = cast("Broker", node.member)
+        self._thread = ThreadPool(node.member.env.threads, "observer")
+        self._id = f"{node.member.node_id}-{node.member.env.entropy.uuid().hex()}"
+        self._events: deque[Event] = deque(maxlen=MAX_EVENTS)
+        self._count = self._skipped = self._sampling_bytes = 0
+        self._sequence = count()
+        self._connections: dict[tuple[str, int], _Connection] = {}
+        self._written = _WrittenOffsets()
+        self._starts: dict[str, tuple[int, int]] = {}
+
+    def start(self, user: str) -> None:
+        """Start observing on behalf of `user`, whose reads begin at this point unless they pass a cursor."""
+        self._starts[user] = self._count, self._skipped
+        self._set_middleware(Layer.OBSERVER, self)
+        self._set_middleware(Layer.WRITTEN_OFFSETS, self._written)
+
+    def stop(self, user: str) -> None:
+        """Stop observing on behalf of `user`. The last user's stop removes the middleware and frees the log."""
+        self._starts.pop(user, None)
+        if not self._starts:
+            self._set_middleware(Layer.OBSERVER, None)
+            self._set_middleware(Layer.WRITTEN_OFFSETS, None)
+            self._events.clear()
+            self._connections.clear()
+
+    def is_used_by(self, user: str) -> bool:
+        """Return whether the observer was started on behalf of `user`."""
+        return user in self._starts
+
+    def read(self, user: str, cursor: Sequence[int] | None = None) -> Awaitable[dict[str, Any]]:
+        """Return the events since `user` started, or since the `cursor` of an earlier result."""
+        self._record_closed_connections()
+        first, skipped = cursor or self._starts[user]
+        wanted = max(self._count - first, 0)
+        events = list(islice(reversed(self._events), wanted))[::-1]
+        result = {
+            "log": self._id,
+            "cluster_id": self._broker.cluster_id,
+            "cursor": [self._count, self._skipped],
+            "dropped": wanted - len(events) + self._skipped - skipped,
+            "topics": list(islice(self._broker.image.topics.ids, MAX_ITEMS)),
+            "events": events,
+        }
+        return self._thread.do(lambda: result)  # runs after the sampling of these events' batches
+
+    def wrap_handler(self, key: ApiKey, handler: Handler) -> Handler:
+        observe = _OBSERVED.get(key)
+        if observe is None:
+            return handler
+
+        def handle(broker: Broker, context: Context, request: Any) -> Any:
+            exchange = self._begin(context)
+            on_response = None if exchange is None else observe(self, exchange, request)
+            return _call(handler, broker, context, request, on_response)
+
+        return handle
+
+    # --- The log ---
+
+    def _begin(self, context: Context) -> _Exchange | None:
+        """Return the exchange of a client's request, or None for a request from another node."""
+        key = context.listener, context.connection_id
+        connection = self._connections.pop(key, None)
+        if connection is None:
+            is_own = _OWN_CLIENT_ID.fullmatch(context.client_id) is not None
+            if not is_own and is_internal_client(context.client_id):
+                return None
+            if len(self._connections) >= MAX_CONNECTIONS:
+                self._record_closed_connections()
+            if len(self._connections) >= MAX_CONNECTIONS:
+                for oldest in list(islice(self._connections, MAX_CONNECTIONS // 10)):
+                    del self._connections[oldest]
+                    self._skipped += 1
+            information = context.peer.client_information
+            connection = _Connection(
+                {
+                    "connection": f"{self._id}/{key[0]}/{key[1]}",
+                    "client_id": context.client_id[:MAX_NAME_LENGTH],
+                    "software": information.software,
+                    "version": information.version,
+                    "own": is_own,
+                }
+            )
+        self._connections[key] = connection
+        return _Exchange(context, connection, self._common(connection))
+
+    def _common(self, connection: _Connection) -> Event:
+        return {**connection.identity, "at_ms": self._broker.env.clock.time_ms(), "sequence": next(self._sequence)}
+
+    def _add(self, common: Event, kind: str, error: str = "", **details: Any) -> Event:
+        event = {**common, "kind": kind, "error": error, **details}
+        if self._starts:
+            self._events.append(event)
+            self._count += 1
+        return event
+
+    def _record_closed_connections(self) -> None:
+        peers = (peer for listener in self._node.listeners for peer in listener.peers)
+        for key in sorted(self._connections.keys() - {(peer.listener, peer.connection_id) for peer in peers}):
+            self._add(self._common(self._connections.pop(key)), "closed")
+
+    def _limited(self, items: Iterable[T]) -> list[T]:
+        found = list(islice(items, MAX_ITEMS + 1))
+        self._skipped += len(found) > MAX_ITEMS
+        return found[:MAX_ITEMS]
+
+    def _partitions(self, topics: Iterable[Any] | None, attribute: str = "partitions") -> list[tuple[str, Any]]:
+        """Return the topic name and the struct of each partition in a message."""
+
+        def entries() -> Iterator[tuple[str, Any]]:
+            for topic in self._limited(topics or ()):
+                name = getattr(topic, "name", None) or getattr(topic, "topic", None)
+                name = (name or name_of(self._broker, getattr(topic, "topic_id", b"")) or "")[:MAX_NAME_LENGTH]
+                yield from ((name, partition) for partition in getattr(topic, attribute))
+
+        return self._limited(entries())
+
+    def _fields(self, response: Any, name: str) -> Any:
+        """Return an array of a response. It is empty if there is no response, or if a large one is already encoded."""
+        self._skipped += isinstance(response, EncodedResponse)
+        return getattr(response, name, ())
+
+    # --- Producers ---
+
+    def _produce(self, exchange: _Exchange, request: Any) -> OnResponse:
+        sent = self._partitions(request.topic_data, "partition_data")
+        offsets: dict[tuple[str, int], int] = {}
+
+        def results(response: Any) -> dict[tuple[str, int], Any]:
+            found = self._partitions(self._fields(response, "responses"), "partition_responses")
+            return {(topic, result.index): result for topic, result in found}
+
+        def on_response(response: Any) -> None:
+            del self._written.listeners[id(exchange.context)]
+            answered = results(response)
+            for topic, data in sent:
+                found = self._broker.image.topics.get(topic)
+                try:
+                    batch = RecordBatch(data.records or b"")
+                except CorruptBatch:
+                    continue
+                event = self._add(
+                    exchange.common,
+                    "write",
+                    _error(answered.get((topic, data.index))) if request.acks else "",
+                    topic=topic,
+                    partition=data.index,
+                    topic_id=found.id.hex() if found else "",
+                    partition_count=len(found.partitions) if found else 0,
+                    offset=offsets.get((topic, data.index), -1),
+                    count=batch.record_count,
+                    acks=request.acks,
+                    idempotent=batch.has_producer_id,
+                    transactional_id=(request.transactional_id or "")[:MAX_NAME_LENGTH],
+                    digests=[],
+                    keys=[],
+                )
+                if not event["own"]:
+                    self._sample_later(event, batch)
+
+        self._written.listeners[id(exchange.context)] = lambda response: offsets.update(
+            {partition: result.base_offset for partition, result in results(response).items()}
+        )
+        return on_response
+
+    def _sample_later(self, event: Event, batch: RecordBatch) -> None:
+        size = batch.length + 1024  # the queue's own memory, which limits the number of small batches
+        if self._sampling_bytes + size > MAX_SAMPLING_BYTES:
+            self._skipped += 1
+            return
+
+        def finish(future: asyncio.Future[bool]) -> None:
+            self._sampling_bytes -= size
+            self._skipped += future.cancelled() or not future.result()
+
+        self._sampling_bytes += size
+        self._thread.do(_sample, event, batch).add_done_callback(finish)
+
+    def _transaction(self, exchange: _Exchange, request: Any) -> OnResponse | None:
+        """Observe a request that extends or ends a transaction. InitProducerId aborts the previous transaction."""
+        name = request.transactional_id
+        if not name:
+            return None
+        details = {"transactional_id": name[:MAX_NAME_LENGTH], "api": request.KEY.name}
+
+        def on_response(response: Any) -> None:
+            if request.KEY is ApiKey.ADD_OFFSETS_TO_TXN:
+                self._add(exchange.common, "begin", _error(response), **details)
+            else:
+                committed = getattr(request, "committed", False)
+                self._add(exchange.common, "end", _error(response), committed=committed, **details)
+
+        return on_response
+
+    # --- Consumers ---
+
+    def _fetch(self, exchange: _Exchange, request: Any) -> OnResponse | None:
+        if max(request.replica_id, request.replica_state.replica_id) >= 0:
+            return None
+        positions = exchange.connection.positions
+        for topic, wanted in self._partitions(request.topics):
+            if (topic, wanted.partition) not in positions:
+                if len(positions) >= MAX_ITEMS:
+                    del positions[next(iter(positions))]
+                    self._skipped += 1
+                self._add(
+                    exchange.common, "position", topic=topic, partition=wanted.partition, offset=wanted.fetch_offset
+                )
+            positions[topic, wanted.partition] = wanted.fetch_offset
+
+        def on_response(response: Any) -> None:
+            common = self._common(exchange.connection)  # a fetch may have waited for the records that it returns
+            for topic, result in self._partitions(self._fields(response, "responses")):
+                key = topic, result.partition_index
+                if key in positions and (result.error_code or len(result.records or b"")):
+                    found = self._broker.image.topics.get(topic)
+                    self._add(
+                        common,
+                        "read",
+                        _error(result),
+                        topic=topic,
+                        topic_id=found.id.hex() if found else "",
+                        partition=result.partition_index,
+                        offset=positions.pop(key) if result.error_code else positions[key],
+                        end=_end_offset(result),
+                        read_committed=bool(request.isolation_level),
+                    )
+
+        return on_response
+
+    def _list_offsets(self, exchange: _Exchange, request: Any) -> OnResponse:
+        asked = self._partitions(request.topics)
+        latest = {(topic, item.partition_index) for topic, item in asked if item.timestamp == _LATEST_TIMESTAMP}
+
+        def on_response(response: Any) -> None:
+            for topic, result in self._partitions(self._fields(response, "topics")):
+                if (topic, result.partition_index) in latest and not result.error_code:
+                    self._add(
+                        exchange.common, "latest", topic=topic, partition=result.partition_index, offset=result.offset
+                    )
+
+        return on_response
+
+    def _commit(self, exchange: _Exchange, request: Any) -> OnResponse:
+        sent = self._partitions(request.topics)
+
+        def on_response(response: Any) -> None:
+            answered = self._partitions(self._fields(response, "topics"))
+            results = {(topic, result.partition_index): result for topic, result in answered}
+            for topic, item in sent:
+                self._add(
+                    exchange.common,
+                    "commit",
+                    _error(results.get((topic, item.partition_index))),
+                    group=request.group_id[:MAX_NAME_LENGTH],
+                    member=request.member_id[:MAX_NAME_LENGTH],
+                    transactional_id=getattr(request, "transactional_id", "")[:MAX_NAME_LENGTH],
+                    topic=topic,
+                    partition=item.partition_index,
+                    offset=item.committed_offset,
+                )
+
+        return on_response
+
+    def _offset_fetch(self, exchange: _Exchange, request: Any) -> OnResponse:
+        def on_response(response: Any) -> None:
+            # Consumers ask for one group. Only admin clients ask for several.
+            groups = self._fields(response, "groups")
+            group = groups[0].group_id if groups else request.group_id
+            for topic, result in self._partitions(groups[0].topics if groups else getattr(response, "topics", ())):
+                self._add(
+                    exchange.common,
+                    "committed",
+                    _error(result),
+                    group=group[:MAX_NAME_LENGTH],
+                    topic=topic,
+                    partition=result.partition_index,
+                    offset=result.committed_offset,
+                )
+
+        return on_response
+
+    def _membership(self, exchange: _Exchange, request: Any) -> OnResponse | None:
+        """Observe a join, a heartbeat or a leave of either group protocol."""
+        group, connection = request.group_id[:MAX_NAME_LENGTH], exchange.connection
+        if request.KEY is ApiKey.LEAVE_GROUP or getattr(request, "member_epoch", 0) < 0:
+            for leaving in self._limited(getattr(request, "members", None) or [request]):
+                self._add(exchange.common, "leave", group=group, member=leaving.member_id[:MAX_NAME_LENGTH])
+            return None
+
+        def on_response(response: Any) -> None:
+            error = _error(response)
+            if request.KEY is ApiKey.JOIN_GROUP and error in ("", "MEMBER_ID_REQUIRED", NO_RESPONSE):
+                self._add(
+                    exchange.common, "setting", group=group, name="session.timeout.ms", value=request.session_timeout_ms
+                )
+            member = (getattr(response, "member_id", None) or request.member_id)[:MAX_NAME_LENGTH]
+            is_join = request.KEY is ApiKey.JOIN_GROUP or getattr(request, "member_epoch", None) == 0
+            if error or is_join or connection.member != (group, member):
+                connection.member = None if error else (group, member)
+                static = bool(getattr(request, "group_instance_id", None) or getattr(request, "instance_id", None))
+                self._add(exchange.common, "member", error, group=group, member=member, static=static, is_join=is_join)
+
+        return on_response
+
+    # --- Topics and settings ---
+
+    def _metadata(self, exchange: _Exchange, request: Any) -> OnResponse | None:
+        if not request.allow_auto_topic_creation or not request.topics:
+            return None
+        names = (topic.name for topic in self._limited(request.topics))
+        missing = [name for name in names if name and self._broker.image.topics.get(name) is None]
+
+        def on_response(response: Any) -> None:
+            for name in missing:
+                if self._broker.image.topics.get(name) is not None:
+                    self._add(exchange.common, "created", topic=name)
+
+        return on_response if missing else None
+
+    def _alter_configs(self, exchange: _Exchange, request: Any) -> OnResponse:
+        def on_response(response: Any) -> None:
+            results = self._limited(self._fields(response, "responses"))
+            accepted = {result.resource_name for result in results if not result.error_code}
+            groups = (item for item in self._limited(request.resources) if item.resource_type == _GROUP_RESOURCE)
+            for group, config in self._limited((item.resource_name, c) for item in groups for c in item.configs):
+                if group in accepted and re.fullmatch(r"[0-9]{1,10}", config.value or ""):
+                    name, value = config.name[:MAX_NAME_LENGTH], int(config.value)
+                    self._add(exchange.common, "setting", group=group[:MAX_NAME_LENGTH], name=name, value=value)
+
+        return on_response
+
+
+_OBSERVED: Final[Mapping[ApiKey, Callable[[Observer, _Exchange, Any], OnResponse | None]]] = {
+    ApiKey.PRODUCE: Observer._produce,
+    ApiKey.FETCH: Observer._fetch,
+    ApiKey.LIST_OFFSETS: Observer._list_offsets,
+    ApiKey.METADATA: Observer._metadata,
+    ApiKey.OFFSET_FETCH: Observer._offset_fetch,
+    **dict.fromkeys((ApiKey.OFFSET_COMMIT, ApiKey.TXN_OFFSET_COMMIT), Observer._commit),
+    **dict.fromkeys((ApiKey.INIT_PRODUCER_ID, ApiKey.ADD_OFFSETS_TO_TXN, ApiKey.END_TXN), Observer._transaction),
+    **dict.fromkeys((ApiKey.ALTER_CONFIGS, ApiKey.INCREMENTAL_ALTER_CONFIGS), Observer._alter_configs),
+    **dict.fromkeys(
+        (ApiKey.JOIN_GROUP, ApiKey.HEARTBEAT, ApiKey.LEAVE_GROUP, ApiKey.CONSUMER_GROUP_HEARTBEAT), Observer._membership
+    ),
+}
+
+
+def _error(result: Any) -> str:
+    """Return the name of the error in a response or a part of it, or an empty string if there is none."""
+    if result is None:
+        return NO_RESPONSE
+    return ErrorCode(result.error_code).name if getattr(result, "error_code", 0) else ""
+
+
+def _end_offset(result: Any) -> int:
+    """Return the offset after the last record in a partition's fetch result."""
+    end: int = result.high_watermark
+    if isinstance(result.records, bytes | bytearray | memoryview) and len(result.records) <= MAX_SCANNED_BYTES:
+        with suppress(CorruptBatch):
+            return max((batch.next_offset for batch in iterate_batches(result.records, torn_tail=True)), default=end)
+    return end
+
+
+def _sample(event: Event, batch: RecordBatch) -> bool:
+    """Add the digests and keys of a batch's first records to its event, and return whether the batch could be read.
+
+    A digest omits the timestamp, because kafkajs sets a new one for each retry.
+    """
+    try:
+        records = list(islice(read_records(batch, MAX_SAMPLING_BYTES), SAMPLED_RECORDS))
+    except CorruptBatch:
+        return bool(event["error"])  # the broker rejected the batch too, so no evidence is lost
+    event["digests"] = [crc32(record.value or b"", crc32(record.key or b"")) for record in records]
+    event["keys"] = list(dict.fromkeys(_key_text(record.key) for record in records if record.key))
+    return True
+
+
+def _key_text(key: bytes) -> str:
+    """Return a key as quoted, printable text. A long key is shortened and ends with a checksum."""
+    return repr(key[:MAX_KEY_BYTES])[1:] + (f"...{crc32(key):08x}" if len(key) > MAX_KEY_BYTES else "")

@@ -1,0 +1,146 @@
+"""Run the audit on several brokers and report its findings, for `pytest --kafka-audit` and `blumfeld run --audit`.
+
+A broker keeps its evidence in memory, so the evidence is collected before the broker is stopped.
+"""
+
+from __future__ import annotations
+
+import json
+import threading
+from collections.abc import Collection, Iterable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+from blumfeld.launch.cluster_control.client import Control, ControlError
+from blumfeld.launch.evidence.events import printable
+from blumfeld.launch.evidence.findings import MAX_FACTS, NAMES, Audit, Finding, incomplete
+
+MAX_LISTED: Final = 5
+"""The number of findings of one name that the summary lists."""
+
+
+@dataclass(slots=True)
+class _Source:
+    node_id: int
+    control: Control
+    cursor: list[int] | None = None
+    is_current: bool = True
+    """Whether the last attempt to read the broker succeeded."""
+
+
+class AuditRun:
+    """An audit of brokers that can be added and removed while it runs. Any hashable key can identify a broker."""
+
+    def __init__(self) -> None:
+        self._lock = threading.RLock()
+        self._audit = Audit()
+        self._sources: dict[object, _Source] = {}
+        self._unread: set[int] = set()
+        self._added: list[Finding] = []
+        self._test: str | None = None
+
+    def add(self, key: object, node_id: int, control: Control) -> None:
+        """Start observing a broker, unless this audit already does."""
+        with self._lock:
+            known = self._sources.get(key)
+            if known is not None and known.control.url == control.url:
+                return
+            if known is not None:  # the broker has crashed and restarted
+                self._unread.add(node_id)
+            self._sources[key] = _Source(node_id, control)
+            with suppress(ControlError):  # reading the broker fails too, and is reported
+                control.send("evidence/start")
+
+    def remove(self, key: object) -> None:
+        """Collect the evidence of a broker and stop observing it."""
+        with self._lock:
+            if key in self._sources:
+                self.collect()
+                source = self._sources.pop(key)
+                if not source.is_current:
+                    self._unread.add(source.node_id)
+                with suppress(ControlError):
+                    source.control.send("evidence/stop")
+
+    def collect(self) -> None:
+        """Read the brokers' new events, and attribute them to the current test."""
+        with self._lock:
+            logs = []
+            for source in self._sources.values():
+                try:
+                    logs.append(source.control.call("evidence", cursor=source.cursor))
+                    source.cursor, source.is_current = logs[-1]["cursor"], True
+                except ControlError:
+                    source.is_current = False
+            self._audit.add(logs, self._test)
+
+    def begin_test(self, test: str | None) -> None:
+        """Attribute the events from now on to `test`."""
+        with self._lock:
+            self.collect()
+            self._test = test
+
+    def include(self, findings: Iterable[Finding]) -> None:
+        """Include the findings of another audit in this one's result."""
+        with self._lock:
+            self._added += findings
+            if len(self._added) > MAX_FACTS:
+                self._added[MAX_FACTS:] = [incomplete(f"Only {MAX_FACTS} findings of other processes were kept.")]
+
+    def stop(self) -> list[Finding]:
+        """Stop observing all brokers and return the findings."""
+        with self._lock:
+            for key in list(self._sources):
+                self.remove(key)
+            unread = [
+                incomplete(f"Broker {node_id} crashed, was paused or has no control port, so it could not be read.")
+                for node_id in sorted(self._unread)
+            ]
+            return [*self._audit.findings(), *self._added, *unread]
+
+
+def parse_names(texts: Iterable[str]) -> frozenset[str]:
+    """Parse lists of finding names that are separated by commas or spaces. Raises ValueError for an unknown name."""
+    names = frozenset(name for text in texts for name in text.replace(",", " ").split())
+    if unknown := sorted(names - set(NAMES)):
+        raise ValueError(f"unknown finding {unknown[0]!r}; the findings are {', '.join(NAMES)}")
+    return names
+
+
+def check_findings(findings: Sequence[Any]) -> None:
+    """Raise ValueError unless every item has the form of a finding."""
+    for finding in findings:
+        if not isinstance(finding, dict) or finding.keys() != incomplete("").keys() or finding["name"] not in NAMES:
+            raise ValueError(f"a finding must have a known name, client_id, test, evidence and fix, got {finding!r}")
+
+
+class AuditReport:
+    """The findings of a finished audit, apart from those whose names are in `ignored`."""
+
+    def __init__(self, findings: Sequence[Finding], ignored: Collection[str]) -> None:
+        kept = (finding for finding in findings if finding["name"] not in ignored)
+        self.findings = sorted(kept, key=lambda finding: NAMES.index(finding["name"]))
+        self._ignored = len(findings) - len(self.findings)
+
+    def write_json(self, path: Path) -> None:
+        """Write the findings to a file. Raises OSError."""
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(json.dumps({"findings": self.findings, "ignored": self._ignored}, indent=2) + "\n")
+
+    def summary(self) -> str:
+        """Return the findings as text, grouped by name."""
+        count = f"{len(self.findings)} finding(s)" if self.findings else "no findings"
+        lines = [f"Kafka audit: {count}" + (f", {self._ignored} ignored" if self._ignored else "")]
+        for name in NAMES:
+            group = [finding for finding in self.findings if finding["name"] == name]
+            if group:
+                lines.append(f"{name} ({len(group)})")
+            for finding in group[:MAX_LISTED]:
+                lines.append(f"  {printable(finding['test'])}: " if finding["test"] else "  ")
+                lines[-1] += finding["evidence"]
+            if len(group) > MAX_LISTED:
+                lines.append(f"  ... and {len(group) - MAX_LISTED} more, which the JSON report lists")
+            lines += [f"  Fix: {fix}" for fix in dict.fromkeys(finding["fix"] for finding in group[:MAX_LISTED])]
+        return "\n".join(lines)

@@ -1,0 +1,155 @@
+"""Tests of the first lines of a chaos report, with real clients and faults that are aimed at them."""
+
+import asyncio
+from contextlib import closing
+
+import pytest
+from aiokafka import AIOKafkaProducer
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+
+from blumfeld.control.injection.chaos_plan import ChaosPlan
+from blumfeld.control.injection.observer import MAX_EVENTS, MAX_ITEMS
+from blumfeld.launch.cluster_control.chaos import ChaosRun, format_report
+from blumfeld.launch.evidence.explanations import analyse, explain
+from blumfeld.protocol.keys import ApiKey
+from blumfeld.testing import Cluster
+from tests.waiting import wait_until
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with Cluster() as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def first_line(cluster):
+    cluster.control().call("evidence/start")
+    yield lambda failure="": explain(analyse([cluster.control().call("evidence")]), failure)[0]
+    cluster.control().call("evidence/stop")
+
+
+def fail_once(cluster, api=ApiKey.PRODUCE, **fault):
+    cluster.control().call("faults/add", api=api.name, times=1, **fault)
+
+
+def produce(cluster, topic, *values, **config):
+    config |= {"bootstrap.servers": cluster.bootstrap_servers, "client.id": "till", "log_level": 0}
+    producer = Producer(config | {"batch.num.messages": 1, "retry.backoff.ms": 10, "reconnect.backoff.ms": 1})
+    producer.list_topics(topic, timeout=30)
+    for value in values:
+        producer.produce(topic, value)
+    assert producer.flush(30) == 0
+
+
+def test_a_resent_write_is_a_duplicate(cluster, first_line):
+    fail_once(cluster, error="REQUEST_TIMED_OUT", applied=True)
+    produce(cluster, "orders", "two coffees")
+    assert first_line().startswith(
+        "Likely cause: Offsets 0 and 1 of orders-0 are the same record, resent after REQUEST_TIMED_OUT by producer "
+        "`till`, which is not idempotent. Set enable.idempotence=true. If the producer is the test's own"
+    )
+
+
+@pytest.mark.parametrize(
+    ("is_idempotent", "expected"), [(False, "Set enable_idempotence=True."), (True, "does not explain this failure")]
+)
+async def test_a_lost_response(cluster, first_line, is_idempotent, expected):
+    options = {"enable_idempotence": is_idempotent, "retry_backoff_ms": 10}
+    async with AIOKafkaProducer(bootstrap_servers=cluster.bootstrap_servers, **options) as producer:
+        await asyncio.to_thread(fail_once, cluster, close="reply")
+        await producer.send_and_wait("payments", b"12.50")
+    assert expected in first_line()
+
+
+def test_a_retry_behind_a_later_write_is_a_reordering(cluster, first_line):
+    fail_once(cluster, error="NOT_ENOUGH_REPLICAS", delay=0.1)
+    produce(cluster, "stock", "5 left", "4 left")
+    assert "stock-0 are out of order" in first_line()
+
+
+def test_a_write_without_a_retry(cluster, first_line):
+    fail_once(cluster, error="NOT_ENOUGH_REPLICAS")
+    produce(cluster, "refunds", "3.20", retries=0)
+    assert "NOT_ENOUGH_REPLICAS, which is retriable, and no retry arrived. The records were not written" in first_line()
+
+
+@pytest.mark.parametrize(
+    ("keeps_polling", "expected"), [(True, "then received offset 0 of"), (False, "Catch the commit's error")]
+)
+def test_a_rejected_commit(cluster, first_line, keeps_polling, expected):
+    topic = cluster.kafka.topic()
+    cluster.kafka.produce(topic, "12.50")
+    config = {"bootstrap.servers": cluster.bootstrap_servers, "group.id": topic, "auto.offset.reset": "earliest"}
+    config |= {"enable.auto.commit": False, "fetch.wait.max.ms": 10, "session.timeout.ms": 500}
+    with closing(Consumer(config | {"heartbeat.interval.ms": 50})) as consumer:
+        consumer.subscribe([topic])
+        message = wait_until(lambda: consumer.poll(0.05))
+        fail_once(cluster, ApiKey.OFFSET_COMMIT, error="ILLEGAL_GENERATION")
+        with pytest.raises(KafkaException):
+            consumer.commit(message, asynchronous=False)
+        if keeps_polling:
+            wait_until(lambda: consumer.poll(0.05))
+    assert expected in first_line()
+
+
+def test_a_chaos_report_starts_with_the_explanation(cluster):
+    chaos = ChaosRun(ChaosPlan.parse(0, None, None, ["lost-response:PRODUCE:invoices:1"]))
+    chaos.add(1, 1, cluster.control())
+    produce(cluster, "invoices", "7.00")
+    assert format_report(chaos.stop(), 0).startswith("Likely cause: Offsets 0 and 1 of invoices-0")
+
+
+def lines(*events, failure="", dropped=0):
+    common = {"own": False, "error": "", "client_id": "app", "software": "", "version": "", "at_ms": 0}
+    numbered = [{**common, "sequence": number, **event} for number, event in enumerate(events)]
+    return explain(analyse([{"cluster_id": "c", "log": "1", "dropped": dropped, "events": numbered}]), failure)
+
+
+COMMIT = {"kind": "commit", "group": "g", "topic": "t", "partition": 0, "offset": 1, "transactional_id": ""}
+WRITE = {"kind": "write", "topic": "t", "partition": 0, "digests": [7], "idempotent": False}
+LOADING = {"error": "COORDINATOR_LOAD_IN_PROGRESS"}
+
+
+@pytest.mark.parametrize(
+    ("version", "is_affected"), [("2.11.1-rdkafka-2.11.1", True), ("2.15.0-rdkafka-2.15.0", False)]
+)
+def test_the_stale_commit_error_of_librdkafka(version, is_affected):
+    commit = {**COMMIT, "software": "confluent-kafka-python", "version": version}
+    assert ("Upgrade librdkafka" in lines(commit | LOADING, commit)[0]) is is_affected
+
+
+def test_kafkajs_does_not_retry_end_txn():
+    end = {"kind": "end", "api": "END_TXN", "transactional_id": "t", "committed": True, "client_id": "kafkajs"}
+    assert "defect of the client: kafkajs" in lines(end | LOADING)[0]
+    assert "does not explain" in lines(end | LOADING, end)[0]
+
+
+def test_the_exception_of_the_test_ranks_the_causes():
+    read = {"kind": "read", "topic": "t", "partition": 0, "offset": 0, "end": 2}
+    events = WRITE | {"offset": 0, "error": "NO_RESPONSE"}, WRITE | {"offset": 1}, read
+    events += (COMMIT | {"error": "UNKNOWN_MEMBER_ID"},)
+    assert "are the same record" in lines(*events, failure="assert 2 == 1")[0]
+    assert "never rejoined" in lines(*events, failure="KafkaError{code=UNKNOWN_MEMBER_ID,val=25}")[0]
+
+
+def test_dropped_evidence_is_stated():
+    assert lines(dropped=3)[1].startswith("The evidence is incomplete: 3 event(s)")
+
+
+def test_a_large_compressed_batch_is_recognised(cluster, first_line):
+    fail_once(cluster, close="reply")
+    produce(cluster, "scans", b"page" * 200_000, **{"compression.type": "zstd"})
+    assert "Offsets 0 and 1 of scans-0 are the same record" in first_line()
+
+
+@pytest.mark.slow
+def test_a_broker_counts_the_events_that_it_drops(cluster, first_line):
+    partitions = [TopicPartition("orders", index) for index in range(MAX_ITEMS)]
+    with closing(Consumer({"bootstrap.servers": cluster.bootstrap_servers, "group.id": "monitor"})) as consumer:
+        for _ in range(MAX_EVENTS // MAX_ITEMS + 1):
+            consumer.committed(partitions, timeout=30)
+    log = cluster.control().call("evidence")
+    assert len(log["events"]) == MAX_EVENTS
+    assert log["dropped"] >= MAX_ITEMS
+    assert cluster.control().call("evidence", cursor=log["cursor"])["dropped"] == 0
