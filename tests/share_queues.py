@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from contextlib import closing
 from typing import Any
 
-from blumfeld.testing import Cluster, unique_name
+from blumfeld.testing import Kafka, unique_name
 from tests.interop.clients.shares import ConfluentMember, Member, set_group_config, take
 
 ENABLED = {"errors.deadletterqueue.group.enable": "true"}
@@ -12,11 +13,11 @@ REJECTED = "Offset rejected by client."
 OVER_LIMIT = "Offset delivery count exceeded the threshold."
 
 
-def queue_group(cluster: Cluster, queue: str, *, copy: bool = True) -> str:
+def queue_group(kafka: Kafka, queue: str, *, copy: bool = True) -> str:
     """Configure a share group that has the queue and allows two deliveries, and return its ID."""
     group = unique_name("group")
     set_group_config(
-        cluster.bootstrap_servers,
+        kafka.bootstrap_servers,
         group,
         share_auto_offset_reset="earliest",
         share_delivery_count_limit=2,
@@ -26,8 +27,8 @@ def queue_group(cluster: Cluster, queue: str, *, copy: bool = True) -> str:
     return group
 
 
-def share_member(cluster: Cluster, group: str, topic: str) -> Member:
-    return ConfluentMember(cluster.bootstrap_servers, group, [topic], {"share_acknowledgement_mode": "explicit"})
+def share_member(kafka: Kafka, group: str, topic: str) -> Member:
+    return ConfluentMember(kafka.bootstrap_servers, group, [topic], {"share_acknowledgement_mode": "explicit"})
 
 
 def handle(member: Member, **kinds: str) -> None:
@@ -37,6 +38,17 @@ def handle(member: Member, **kinds: str) -> None:
         for record in take(member, 1):
             member.acknowledge(remaining.pop(record.value), record.value)
         assert member.commit() == {}
+
+
+def reject_one(kafka: Kafka) -> tuple[str, str, str]:
+    """Put offset 1 of a new topic into a new queue, without copying it. Return the topic, the group and the queue."""
+    topic, queue = kafka.topic(), kafka.topic(unique_name("dlq."), config=ENABLED)
+    group = queue_group(kafka, queue, copy=False)
+    kafka.produce(topic, "fine", "poison")
+    with closing(share_member(kafka, group, topic)) as member:
+        handle(member, fine="ACCEPT", poison="REJECT")
+    kafka.consume(queue, count=1)
+    return topic, group, queue
 
 
 def origin(record: Any) -> tuple[str, ...]:

@@ -26,6 +26,7 @@ from blumfeld.console.contents import VIEWS, DecodeResult, RenderedContent, rend
 from blumfeld.console.field_columns import cells, parse_columns
 from blumfeld.console.internal_records import INTERNAL_TOPICS, decode_internal
 from blumfeld.console.templating import url
+from blumfeld.protocol.dead_letters import Origin
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
@@ -265,6 +266,8 @@ class Row(NamedTuple):
     outcome: Outcome
     cells: Sequence[str | None]
     """The text of each additional column that shows a record field, such as `.customer.name`."""
+    origin: Origin | None
+    """The source of a record in a share group's dead letter queue."""
 
 
 class TruncatedRecord(NamedTuple):
@@ -304,7 +307,16 @@ class TruncatedRecord(NamedTuple):
         ]
         columns = self.cells if content is None else cells(fields, content)
         return Row(
-            record.partition, record.offset, record.timestamp, key, value, headers, self.size, record.outcome, columns
+            record.partition,
+            record.offset,
+            record.timestamp,
+            key,
+            value,
+            headers,
+            self.size,
+            record.outcome,
+            columns,
+            Origin.from_headers(record.headers),
         )
 
 

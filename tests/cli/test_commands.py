@@ -17,8 +17,9 @@ from blumfeld.cli.main import cli
 from blumfeld.config.options import BROKER_OPTIONS
 from blumfeld.testing import Cluster, Kafka
 from blumfeld.testing.kafka import unique_name
-from tests.cli.shell import TIMEOUT_S, Shell, blumfeld, commit
+from tests.cli.shell import TIMEOUT_S, Shell, blumfeld, commit, in_terminal
 from tests.interop.clients.shares import Confluent, set_group_config, take
+from tests.share_queues import reject_one
 from tests.waiting import wait_until
 
 
@@ -168,6 +169,20 @@ def test_groups_shows_lag_and_in_flight_records_of_a_share_group(shell: Shell, k
     [shown] = shell.json("groups", group)
     assert (shown["topic"], shown["lag"], shown["delivering"]) == (topic, 2, 2)
     clients.close()
+
+
+@pytest.mark.slow
+def test_groups_lists_the_dead_letters_of_a_share_group(shell: Shell, kafka: Kafka) -> None:
+    topic, group, queue = reject_one(kafka)
+    kafka.produce(queue, "not a dead letter")
+    source = {"topic": topic, "partition": 0, "offset": 1, "deliveries": 1, "cause": "rejected"}
+    assert shell.json("groups", group, "--dead-letters") == [
+        {**source, "queue": queue, "queue_partition": 0, "queue_offset": 0}
+    ]
+    with in_terminal("groups", group, bootstrap=shell.servers) as terminal:
+        assert terminal.wait() == 0
+        assert f"dead letter queue: {queue!r}" in terminal.text
+    assert "has no dead letter queue" in shell.fails("groups", unique_name("other"), "--dead-letters")
 
 
 def test_config_lists_every_property_and_shows_sources(shell: Shell) -> None:

@@ -21,9 +21,9 @@ def test_next_leader_finishes_the_write_to_an_auto_created_queue() -> None:
     }
     with Cluster(brokers=3, config=config, timeout_s=60) as cluster:
         kafka = cluster.kafka
-        topic, group = kafka.topic("jobs", partitions=1), queue_group(cluster, "dlq.jobs")
+        topic, group = kafka.topic("jobs", partitions=1), queue_group(kafka, "dlq.jobs")
         kafka.produce(topic, "first")
-        with closing(share_member(cluster, group, topic)) as member:
+        with closing(share_member(kafka, group, topic)) as member:
             handle(member, first="REJECT")
             wait_until(lambda: "dlq.jobs" in kafka.topics(), "the queue is created")
             kafka.consume("dlq.jobs", count=1)

@@ -24,6 +24,7 @@ from tests.console.readers import reading
 from tests.console.surfer import Page, Surfer
 from tests.coordinator.group.streams.members import subtopology, topology
 from tests.raw import Raw
+from tests.share_queues import reject_one
 
 AN_HOUR_S = 3600
 
@@ -34,6 +35,20 @@ def run(command: list[str]) -> str:
     done = subprocess.run([sys.executable, "-m", *command], capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == 0, done.stderr
     return done.stdout
+
+
+@pytest.mark.slow
+async def test_share_group_links_to_its_dead_letters_and_they_link_to_the_originals(
+    surfer: Surfer, kafka: Kafka
+) -> None:
+    topic, group, queue = reject_one(kafka)
+    page = await surfer.until(f"/groups/group?id={group}", lambda page: page.soup.select("#queue a"))
+    for address in (page.soup.select("#queue a")[0]["href"], f"/topics/{queue}/messages/0/0"):
+        page = await surfer.get(address)
+        [origin] = page.soup.select(".origin")
+        assert origin.get_text() == f"rejected {topic} 0/1"
+    assert "tombstone" not in page.main
+    assert "poison" in (await surfer.get(origin.a["href"])).main
 
 
 @pytest.mark.slow

@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 
 from starlette.responses import Response
 
+from blumfeld.client.admin.dead_letters import visible_queue_topic
 from blumfeld.client.admin.group_members import Group, Member, Partition, group, remove_member
 from blumfeld.client.admin.lag import PartitionLag, partition_lags
 from blumfeld.client.cluster import ClusterClient
@@ -158,8 +159,13 @@ async def overview(visit: Visit) -> Response:
     """Show a group's partitions and members."""
     name = requested_group(visit)
     details = await load_group(visit, name)
+    queue = ""
+    if details.group.kind == SHARE:
+        queue = await visit.cached(("dead letter queue", name), lambda: visible_queue_topic(visit.cluster, name))
     return visit.render(
         "group.html",
+        queue=queue,
+        has_queue_topic=queue in (visit.overview.topics or {}),
         group=name,
         description=details.group,
         reasons=await diagnose_group(visit, details.group, [row.offsets for row in details.partitions]),

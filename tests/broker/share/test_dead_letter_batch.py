@@ -6,6 +6,7 @@ from blumfeld.broker.share.dead_letter_batch import BATCH_BYTES, Originals, Sour
 from blumfeld.broker.share.delivery_state import DeadLetters
 from blumfeld.protocol.batch import RecordBatch
 from blumfeld.protocol.compression import Codec
+from blumfeld.protocol.dead_letters import OVER_LIMIT, Origin
 from blumfeld.protocol.records import Header, Record, build_batch, read_records
 
 SOURCE = Source("workers", "jobs", 3)
@@ -26,6 +27,13 @@ def test_record_has_only_headers_by_default() -> None:
     batch, [record] = build([DeadLetters(12, 12, 5, False)], None)
     assert (record.timestamp, record.key, record.value, batch.not_copied) == (99, None, None, 0)
     assert [value for _, value in record.headers][:5] == [b"jobs", b"3", b"12", b"workers", b"5"]
+    assert Origin.from_headers(record.headers) == Origin("jobs", 3, 12, "workers", 5, OVER_LIMIT)
+
+
+def test_malformed_headers_are_not_an_origin() -> None:
+    headers = Origin("jobs", 3, 12, "workers", 5, OVER_LIMIT).headers()
+    for name, value in (("topic", b"../x"), ("offset", b"9" * 5_000), ("partition", b"-1"), ("group", None)):
+        assert Origin.from_headers([*headers, (f"__dlq.errors.{name}", value)]) is None
 
 
 def test_batch_ends_with_the_originals_and_reports_missing_ones() -> None:
