@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
+import shlex
 import subprocess
 import sys
 from pathlib import Path
@@ -15,6 +17,14 @@ from tests.interop.node import require_kafkajs
 EXAMPLES = Path(__file__).parents[2] / "examples" / "chaos"
 PYTEST = [sys.executable, "-m", "pytest", "-p", "no:hypothesispytest", "-p", "no:cacheprovider", "-p", "no:asyncio"]
 TESTS = re.findall(r"^def (test_\w+)", (EXAMPLES / "test_services.py").read_text(encoding="utf-8"), re.MULTILINE)
+CAUSES = {
+    "test_each_order_is_placed_once": "are the same record.*`checkout`, which is not idempotent",
+    "test_payments_add_up": "`ledger` then received offset 0 of payments-0 again",
+    "test_the_latest_stock_level_is_stored": "A rebalance rejected.*`stock`.*Catch the commit's error",
+    "test_no_signup_is_lost": "`signup` failed with.*no retry arrived",
+    "test_each_sale_is_invoiced_once": "`billing` then received offset 0 of sales-0 again",
+    "test_the_last_parcel_status_wins": "parcels-0 are (out of order|the same record).*`tracking`",
+}
 
 
 def run(*arguments):
@@ -42,11 +52,19 @@ def test_one_seed_fails_a_buggy_service_and_no_fixed_one():
 @pytest.mark.full
 @pytest.mark.interop
 @pytest.mark.parametrize("test", TESTS)
-def test_a_buggy_service_passes_without_chaos_and_fails_within_three_seeds(kafkajs, test):
+def test_a_buggy_service_fails_within_three_seeds_and_needs_at_most_two_faults(kafkajs, test):
     name = f"{test}[buggy]"
-    outcomes, output = run(f"test_services.py::{name}")
-    assert outcomes == {name: "PASSED"}, output
-    assert any(run(f"--kafka-chaos={seed}", f"test_services.py::{name}")[0] == {name: "FAILED"} for seed in (1, 2, 3))
+    for seed in (1, 2, 3):
+        outcomes, output = run(f"--kafka-chaos={seed}", "--kafka-chaos-shrink", f"test_services.py::{name}")
+        if outcomes != {name: "PASSED"}:
+            break
+    assert outcomes == {name: "FAILED"}, output
+    # Shrinking prints this line only if the test passed without faults.
+    assert re.search(r"Shrunk \d+ fault\(s\) to [12] in", output), output
+    assert re.search(rf"^Likely cause: .*{CAUSES[test]}", output, re.MULTILINE), output
+    replay = shlex.split(re.search(r"^To replay: pytest (.*)", output, re.MULTILINE)[1])
+    outcomes, output = run(*replay)
+    assert outcomes == {name: "FAILED"}, output
 
 
 @pytest.mark.full
@@ -55,3 +73,11 @@ def test_a_buggy_service_passes_without_chaos_and_fails_within_three_seeds(kafka
 def test_the_fixed_services_pass_thirty_seeds(kafkajs, seed):
     outcomes, output = run(f"--kafka-chaos={seed}", "-k", "fixed")
     assert outcomes == {f"{test}[fixed]": "PASSED" for test in TESTS}, output
+
+
+@pytest.mark.full
+@pytest.mark.interop
+def test_the_fixed_services_have_no_audit_findings(kafkajs, tmp_path):
+    outcomes, output = run(f"--kafka-audit-json={tmp_path / 'audit.json'}", "-k", "fixed")
+    assert outcomes == {f"{test}[fixed]": "PASSED" for test in TESTS}, output
+    assert json.loads((tmp_path / "audit.json").read_text(encoding="utf-8"))["findings"] == []
