@@ -1,6 +1,6 @@
 """Reduce the chaos faults of a failure to those that it needs, by replaying subsets of them.
 
-Invariant: a result lists faults only if a rerun failed with those faults and another rerun passed without any.
+Invariant: a result lists faults only if a rerun failed with those faults and every rerun without a fault passed.
 """
 
 from __future__ import annotations
@@ -38,6 +38,10 @@ class Inconclusive(Exception):
     """A rerun neither passed nor failed like the first run."""
 
 
+class _FailedWithoutFaults(Exception):
+    """A rerun failed although no fault fired."""
+
+
 class Shrunk(NamedTuple):
     """The smallest set of faults that reproduced a failure, or an empty set if there is none."""
 
@@ -53,6 +57,17 @@ def shrink(faults: Sequence[Mapping[str, Any]], rerun: Callable[[Selectors], Out
     """Find the faults that a failure needs, with at most `MAX_RERUNS` calls of `rerun`."""
     if not 0 < len(faults) <= MAX_ITEMS:
         return Shrunk((), f"Not shrunk: shrinking needs between 1 and {MAX_ITEMS} faults, but got {len(faults)}.")
+    try:
+        return _shrink(faults, rerun)
+    except _FailedWithoutFaults:
+        return Shrunk(
+            (),
+            "Not shrunk: the failure also occurs without faults. Chaos mode is not its cause, unless the rerun "
+            "depends on other tests or on state that an earlier run left outside Kafka.",
+        )
+
+
+def _shrink(faults: Sequence[Mapping[str, Any]], rerun: Callable[[Selectors], Outcome]) -> Shrunk:
     outcomes: dict[Selectors, Outcome] = {}
 
     def attempt(selectors: Selectors) -> Outcome:
@@ -60,11 +75,12 @@ def shrink(faults: Sequence[Mapping[str, Any]], rerun: Callable[[Selectors], Out
             if len(outcomes) >= MAX_RERUNS:
                 raise Inconclusive(f"the limit is {MAX_RERUNS} reruns")
             outcomes[selectors] = rerun(selectors)
+            if outcomes[selectors].has_failed and not _fired(selectors, outcomes[selectors]):
+                raise _FailedWithoutFaults
         return outcomes[selectors]
 
     try:
-        if attempt(()).has_failed:
-            return Shrunk((), "The failure also occurs without faults, so chaos mode is not its cause.")
+        attempt(())
         needed = _reproduce(faults, attempt)
     except Inconclusive as error:
         return Shrunk((), f"Not shrunk: {error}.")
@@ -76,7 +92,7 @@ def shrink(faults: Sequence[Mapping[str, Any]], rerun: Callable[[Selectors], Out
             parts = [needed[start : start + size] for start in range(0, len(needed), size)]
             rests = (tuple(selector for selector in needed if selector not in part) for part in parts)
             smaller = next((rest for rest in rests if attempt(rest).has_failed), None)
-            needed = needed if smaller is None else _fired(smaller, attempt(smaller)) or smaller
+            needed = needed if smaller is None else _fired(smaller, attempt(smaller))
             size = size // 2 if smaller is None else min(size, len(needed) // 2)
     except Inconclusive as error:
         remark = f" Fewer may be enough, but {error}."

@@ -50,6 +50,18 @@ def test_the_reruns_are_bounded():
     assert "Fewer may be enough" in result.summary
 
 
+def test_a_flaky_failure_is_not_blamed_on_faults_that_did_not_fire():
+    outcomes = iter(
+        [
+            Outcome(False, frozenset()),
+            Outcome(True, frozenset({"lost-response:PRODUCE:t1:1", "lost-response:PRODUCE:t2:1"})),
+        ]
+    )
+    result = shrink(faults(2), lambda selectors: next(outcomes, Outcome(True, frozenset())))
+    assert result.selectors == ()
+    assert "also occurs without faults" in result.summary
+
+
 def hanging(selectors):
     raise Inconclusive("a rerun hung")
 
