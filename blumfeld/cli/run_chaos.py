@@ -144,10 +144,16 @@ class RunChaos:
         click.echo(self._failure_text(report) if has_failed else _summary(report, seed), err=True)
 
     def _failure_text(self, report: Mapping[str, Any]) -> str:
-        if any(fault.get("test_failed") for fault in self._faults):
-            lines = [_summary(report, self.plan.seed), "pytest has listed the faults of each failed test."]
-        else:
-            lines = [chaos.format_report(report, self.plan.seed)]
+        others = [fault for fault in self._faults if "test" not in fault]
+        in_tests = len(self._faults) - len(others)
+        lines = []
+        if in_tests:
+            lines += [_summary(report, self.plan.seed), "pytest has listed the faults of each failed test."]
+        if others or not in_tests:
+            if in_tests:
+                lines.append("Outside pytest's tests:")
+                report = {**report, "count": report["count"] - in_tests, "faults": others, "unfired": []}
+            lines.append(chaos.format_report(report, self.plan.seed))
         if self.given_log or len(self._faults) > chaos.MAX_LISTED_FAULTS:
             lines.append(f"All faults are in {self.given_log or self._keep_log()}")
         return "\n".join([*lines, f"To repeat the run, use {chaos.format_options(self.plan, '--chaos')}"])

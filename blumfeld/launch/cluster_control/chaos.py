@@ -150,6 +150,7 @@ def format_report(report: Mapping[str, Any], seed: int, failure: str = "") -> st
     `seed` is the seed that the user can pass to repeat the run. The text starts with the likely causes, which are
     ranked with the help of `failure`, the message of the test's exception.
     """
+    from blumfeld.launch.evidence.events import printable
     from blumfeld.launch.evidence.explanations import explain
 
     listed = report["faults"][-MAX_LISTED_FAULTS:]
@@ -166,4 +167,8 @@ def format_report(report: Mapping[str, Any], seed: int, failure: str = "") -> st
         for node_id in report["missing"]
     ]
     lines += [f"  Did not fire: {selector}" for selector in report.get("unfired", ())]
-    return "\n".join([*explain(report, failure), *lines])
+    if report["count"] or report["missing"]:
+        causes = explain(report, failure)
+    else:
+        causes = ["No fault was injected, so this failure probably also occurs without chaos mode."]
+    return "\n".join([*causes, *map(printable, lines)])

@@ -24,6 +24,7 @@ RANKING: Final = (
     *("unread duplicate", "consumer stopped", "no retry", "rebalance", "possible client defect"),
 )
 """The kinds of causes, starting with the one that most often fails a test."""
+_OFTEN_HARMLESS: Final = frozenset({"unread duplicate", "no retry", "rebalance", "possible client defect"})
 _NO_RESPONSE: Final = "NO_RESPONSE"
 _REBALANCE_ERRORS: Final = frozenset(
     {"UNKNOWN_MEMBER_ID", "ILLEGAL_GENERATION", "REBALANCE_IN_PROGRESS", "STALE_MEMBER_EPOCH", "FENCED_MEMBER_EPOCH"}
@@ -74,14 +75,14 @@ def explain(analysis: Mapping[str, Any], failure: str = "") -> list[str]:
     """Return the first lines of a chaos report. `failure` is the message of the test's exception, if it is known."""
     letters = re.sub(r"[^a-z]", "", failure.lower())
     causes = [Cause(**cause) for cause in analysis["causes"]]
-    causes.sort(
-        key=lambda cause: (not (cause.symptom and re.search(cause.symptom, letters)), RANKING.index(cause.kind))
-    )
+    named = {cause for cause in causes if cause.symptom and re.search(cause.symptom, letters)}
+    causes.sort(key=lambda cause: (cause not in named, RANKING.index(cause.kind)))
     first_of_kind: dict[str, Cause] = {}
     for cause in causes:
         first_of_kind.setdefault(cause.kind, cause)
     shown = list(first_of_kind.values())[:MAX_SHOWN]
-    lines = [f"{'Also observed' if index else 'Likely cause'}: {cause.text}" for index, cause in enumerate(shown)]
+    label = "Possible cause" if shown and shown[0].kind in _OFTEN_HARMLESS and not named else "Likely cause"
+    lines = [f"{'Also observed' if index else label}: {cause.text}" for index, cause in enumerate(shown)]
     if len(causes) > len(shown):
         lines.append(f"{len(causes) - len(shown)} more observation(s) are not shown.")
     if not causes:
@@ -133,14 +134,18 @@ def _explain_write(failed: Event, later: Sequence[Event]) -> Iterator[Cause]:
     writes = _select(later, "write", failed, "client_id", "topic", "partition")
     retries = [write for write in writes if first in write["digests"]]
     written = next((write for write in retries if write["offset"] >= 0), None)
-    fix = f"Set {setting(failed, 'idempotence')}. {_OWN_PRODUCER}"
+    equivalent = "" if library(failed) else " or its equivalent"
+    fix = f"Set {setting(failed, 'idempotence')}{equivalent}. {_OWN_PRODUCER}"
     if not retries:
         fate = "The records were written all the same" if failed["offset"] >= 0 else "The records were not written"
+        is_closed = failed["error"] == _NO_RESPONSE
+        if is_closed:
+            fate += ", and any writes queued behind them on the closed connection were lost"
         text = (
             f"A write to {where} by {producer} failed with {_outcome(failed)}, which is retriable, and no retry "
             f"arrived. {fate}. Raise `{setting(failed, 'retries')}`, and wait for each delivery result."
         )
-        yield Cause("write not retried" if failed["offset"] < 0 else "no retry", text, _symptom(failed))
+        yield Cause("write not retried" if failed["offset"] < 0 or is_closed else "no retry", text, _symptom(failed))
     elif written is not None and failed["offset"] >= 0:
         copy = written["offset"] + written["digests"].index(first)
         if copy != failed["offset"] and not (failed["idempotent"] and _has_offset(retries, failed["offset"])):
@@ -152,6 +157,7 @@ def _explain_write(failed: Event, later: Sequence[Event]) -> Iterator[Cause]:
                 text += ". Idempotence covers only the client's own retries. Do not resend from the application."
             else:
                 text += f", which is not idempotent. {fix}"
+            text += "" if is_read else " No consumer fetched the second copy."
             yield Cause("duplicate" if is_read else "unread duplicate", text)
     elif written is not None and not failed["idempotent"]:
         # A write on another connection to the same broker is another producer's, whose order does not matter.
@@ -191,11 +197,11 @@ def _explain_commit(failed: Event, later: Sequence[Event]) -> Iterator[Cause]:
         yield Cause("no retry", text, _symptom(failed))
     elif failed["error"] == "COORDINATOR_LOAD_IN_PROGRESS" and not failed["transactional_id"]:
         version = _librdkafka_version(failed)
-        if version and version < (2, 15) and not commits[0]["error"]:
+        if (2, 4) <= version < (2, 12) and not commits[0]["error"]:
             text = (
                 f"A {subject} succeeded on its retry, but librdkafka {'.'.join(map(str, version))} may still return "
-                f"{failed['error']} from a synchronous commit. This is a defect of the client, seen in 2.11.1 and "
-                "absent from 2.15. Upgrade librdkafka."
+                f"{failed['error']} from a synchronous commit. This is a defect of the client. "
+                "Upgrade librdkafka to 2.12 or later."
             )
             is_last = all(commit["offset"] == failed["offset"] for commit in commits)
             yield Cause("client defect" if is_last else "possible client defect", text, _symptom(failed))

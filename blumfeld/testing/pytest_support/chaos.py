@@ -91,8 +91,10 @@ class _ChaosPlugin:
         """The control port of the cluster of `blumfeld run`, if pytest runs under that command."""
         self._is_worker = hasattr(config, "workerinput")
         self._only_test = os.environ.get(chaos.TEST_VARIABLE)
-        if self._only_test:  # a rerun for shrinking must neither wait for the user nor start workers
+        if self._only_test:  # a rerun for shrinking must not wait for the user, start workers or replace reports
             vars(config.option).update(blumfeld_keep=False, usepdb=False, numprocesses=0, dist="no", tx=[])
+            vars(config.option).update(xmlpath=None, blumfeld_audit_json=None)
+        self._has_failed_test = False
         self._is_shared = bool(run_url and (self._is_worker or getattr(config.option, "numprocesses", None)))
         self._must_resume = False
         given_log = None if self._only_test else config.option.blumfeld_chaos_log
@@ -212,6 +214,7 @@ class _ChaosPlugin:
         return "\n".join([*lines, _SHARED_WARNING] if self._is_shared else lines)
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        self._has_failed_test |= report.failed
         result = getattr(report, "kafka_chaos", None)
         if result is None:
             return
@@ -253,6 +256,13 @@ class _ChaosPlugin:
             result = chaos_shrink.shrink(failure["faults"], replace(rerun, directory=str(invocation.dir)))
             replay = self._command(replace(self._plan, replay=result.selectors), test)
             self._notes.append(f"{test}: {result.describe(replay)}")
+
+    @pytest.hookimpl(hookwrapper=True)
+    def pytest_sessionfinish(self, session: pytest.Session) -> Iterator[None]:
+        """Let only the test decide whether a rerun failed, and not a check such as a minimum coverage."""
+        yield
+        if self._only_test and not self._has_failed_test and session.exitstatus == pytest.ExitCode.TESTS_FAILED:
+            session.exitstatus = pytest.ExitCode.OK
 
     def pytest_terminal_summary(self, terminalreporter: Any) -> None:
         for note in dict.fromkeys(self._notes):

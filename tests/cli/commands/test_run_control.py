@@ -159,9 +159,23 @@ def test_xdist_workers_warn_about_the_shared_cluster(tmp_path: Path) -> None:
 
 @pytest.mark.full
 def test_a_failed_pytest_test_is_shrunk_alone(tmp_path: Path) -> None:
-    done = run_suite(tmp_path, ["--chaos-shrink"])
+    # As with a minimum coverage, the session fails even if its tests pass.
+    (tmp_path / "conftest.py").write_text("def pytest_sessionfinish(session):\n    session.exitstatus = 1\n")
+    done = run_suite(tmp_path, ["--chaos-shrink"], f"--junitxml={tmp_path / 'report.xml'}")
+    assert 'tests="4"' in (tmp_path / "report.xml").read_text()
     replay = r"To replay: \S+test_written_once blumfeld run .* --chaos-replay=lost-response:PRODUCE:first:\d --"
     assert re.search(replay, done.stderr), done.stderr
+
+
+@pytest.mark.full
+def test_the_faults_of_passed_tests_do_not_explain_another_failure(tmp_path: Path) -> None:
+    (tmp_path / "test_more.py").write_text(
+        "from test_suite import copies\ndef test_tolerant(): assert copies('fifth')\ndef test_broken(): assert False\n"
+    )
+    done = run_suite(tmp_path, [], "-k", "tolerant or broken")
+    assert "No fault was injected" in done.stdout
+    assert "pytest has listed the faults" in done.stderr
+    assert "fifth-0" not in done.stderr
 
 
 @pytest.mark.full

@@ -34,7 +34,7 @@ def fail_once(cluster, api=ApiKey.PRODUCE, **fault):
 
 
 def produce(cluster, topic, *values, **config):
-    config |= {"bootstrap.servers": cluster.bootstrap_servers, "client.id": "till", "log_level": 0}
+    config = {"bootstrap.servers": cluster.bootstrap_servers, "client.id": "till", "log_level": 0} | config
     producer = Producer(config | {"batch.num.messages": 1, "retry.backoff.ms": 10, "reconnect.backoff.ms": 1})
     producer.list_topics(topic, timeout=30)
     for value in values:
@@ -46,7 +46,7 @@ def test_a_resent_write_is_a_duplicate(cluster, first_line):
     fail_once(cluster, error="REQUEST_TIMED_OUT", applied=True)
     produce(cluster, "orders", "two coffees")
     assert first_line().startswith(
-        "Likely cause: Offsets 0 and 1 of orders-0 are the same record, resent after REQUEST_TIMED_OUT by producer "
+        "Possible cause: Offsets 0 and 1 of orders-0 are the same record, resent after REQUEST_TIMED_OUT by producer "
         "`till`, which is not idempotent. Set enable.idempotence=true. If the producer is the test's own"
     )
 
@@ -97,7 +97,19 @@ def test_a_chaos_report_starts_with_the_explanation(cluster):
     chaos = ChaosRun(ChaosPlan.parse(0, None, None, ["lost-response:PRODUCE:invoices:1"]))
     chaos.add(1, 1, cluster.control())
     produce(cluster, "invoices", "7.00")
+    cluster.kafka.consume("invoices")
     assert format_report(chaos.stop(), 0).startswith("Likely cause: Offsets 0 and 1 of invoices-0")
+
+
+def test_a_failure_without_faults_is_not_blamed_on_chaos_mode():
+    assert format_report(ChaosRun(ChaosPlan(0)).stop(), 0).startswith("No fault was injected")
+
+
+def test_a_client_id_cannot_add_lines_to_a_report(cluster):
+    chaos = ChaosRun(ChaosPlan.parse(0, None, None, ["leader-move:PRODUCE:receipts:1"]))
+    chaos.add(1, 1, cluster.control())
+    produce(cluster, "receipts", "7.00", **{"client.id": "till\n1"})
+    assert "from till\\n1: rejected" in format_report(chaos.stop(), 0)
 
 
 def lines(*events, failure="", dropped=0):
@@ -112,7 +124,7 @@ LOADING = {"error": "COORDINATOR_LOAD_IN_PROGRESS"}
 
 
 @pytest.mark.parametrize(
-    ("version", "is_affected"), [("2.11.1-rdkafka-2.11.1", True), ("2.15.0-rdkafka-2.15.0", False)]
+    ("version", "is_affected"), [("2.3.0", False), ("2.4.0", True), ("2.11.1-rdkafka-2.11.1", True), ("2.12.0", False)]
 )
 def test_the_stale_commit_error_of_librdkafka(version, is_affected):
     commit = {**COMMIT, "software": "confluent-kafka-python", "version": version}
@@ -131,6 +143,12 @@ def test_the_exception_of_the_test_ranks_the_causes():
     events += (COMMIT | {"error": "UNKNOWN_MEMBER_ID"},)
     assert "are the same record" in lines(*events, failure="assert 2 == 1")[0]
     assert "never rejoined" in lines(*events, failure="KafkaError{code=UNKNOWN_MEMBER_ID,val=25}")[0]
+
+
+def test_a_lost_response_without_a_retry_also_loses_queued_writes():
+    line = lines(WRITE | {"offset": 0, "error": "NO_RESPONSE"})[0]
+    assert line.startswith("Likely cause")
+    assert "writes queued behind them on the closed connection were lost" in line
 
 
 def test_dropped_evidence_is_stated():
