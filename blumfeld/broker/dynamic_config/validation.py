@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Generic, TypeVar
 
-from blumfeld.broker.metadata.published_image import wait_for_changes
+from blumfeld.broker.metadata.published_image import MAX_CHANGE_WAIT_MS, wait_for_changes, wait_for_metadata
 from blumfeld.broker.network.connection_limits import ConnectionLimits
 from blumfeld.cluster.controller.config_messages import validate_value
 from blumfeld.cluster.controller.decision import ApiError
@@ -112,10 +112,19 @@ class ConfigChanges(Generic[_Resource]):
             await wait_for_changes(
                 broker, before, lambda image: [image.configs.of(resource).get(name) for resource, name in changed]
             )
+        if (ConfigResource(ConfigResourceType.BROKER, str(broker.node_id)), "cordoned.log.dirs") in changed:
+            await wait_for_metadata(broker, lambda image: _is_cordon_registered(broker, image), MAX_CHANGE_WAIT_MS)
 
     def results(self) -> Iterator[tuple[ConfigResource, ApiError]]:
         """Return each resource with its result, in request order."""
         return ((resource, self._results[resource]) for resource in self.resources)
+
+
+def _is_cordon_registered(broker: Broker, image: MetadataImage) -> bool:
+    """Return whether the controller knows this broker's cordoned directories, which a heartbeat reports."""
+    own = image.cluster.brokers.get(broker.node_id)
+    cordoned = broker.replicas.logs.placement.cordoned_directory_ids()
+    return own is None or set(own.cordoned_directories or ()) == set(cordoned)
 
 
 def validate_resource(

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -21,6 +23,8 @@ from blumfeld.security.authorizer import Authorizer
 from blumfeld.security.principal import Principal
 from tests.broker.api.admin_harness import Admin
 from tests.certificates import LOCAL_HOSTS, Certificates
+from tests.cluster.controller.harness import uuid
+from tests.waiting import until
 
 TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP = 2, 4, 8, 16, 32
 SET, DELETE, APPEND, SUBTRACT = range(4)
@@ -161,6 +165,17 @@ async def test_cleaner_threads_must_fit_the_static_dedupe_buffer() -> None:
     error, message = await change(admin, BROKER, "1", ("log.cleaner.threads", SET, "3"))
     assert error is ErrorCode.INVALID_REQUEST
     assert "log.cleaner.dedupe.buffer.size" in message
+
+
+async def test_cordoning_is_acknowledged_once_the_controller_knows_the_directories() -> None:
+    admin = Admin(levels={"metadata.version": 30}).with_brokers(1, log_dirs=[uuid(1001)])
+    admin.replicas.logs = SimpleNamespace(placement=SimpleNamespace(cordoned_directory_ids=lambda: [uuid(1001)]))
+    pending = asyncio.ensure_future(change(admin, BROKER, "1", ("cordoned.log.dirs", SET, "*")))
+    await until(lambda: admin.broker.image.configs.of_broker(1), "the config is stored")
+    assert not pending.done()
+    admin.controller.heartbeat(1, cordoned_log_dirs=[uuid(1001)])
+    admin.catch_up()
+    assert await pending == (ErrorCode.NONE, None)
 
 
 async def test_cluster_wide_listener_config_is_listed(admin: Admin) -> None:
