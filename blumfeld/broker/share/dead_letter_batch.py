@@ -49,9 +49,14 @@ class DeadLetterBatch(NamedTuple):
 
 
 def build_dead_letter_batch(
-    source: Source, letters: Sequence[DeadLetters], originals: Originals | None, max_bytes: int, now_ms: int
+    source: Source,
+    letters: Sequence[DeadLetters],
+    originals: Originals | None,
+    max_bytes: int,
+    now_ms: int,
+    batch_bytes: int = BATCH_BYTES,
 ) -> DeadLetterBatch:
-    """Build one batch for as many of the dead letters as fit.
+    """Build one batch for as many of the dead letters as fit in `batch_bytes`.
 
     A record has only headers if `originals` is None or lacks it, or if its copy would exceed `max_bytes`, the queue's
     `max.message.bytes`.
@@ -67,7 +72,7 @@ def build_dead_letter_batch(
             else:
                 original = None
         size += _max_size(record)
-        if records and size > min(max_bytes, BATCH_BYTES):
+        if records and size > min(max_bytes, batch_bytes):
             break
         records.append(record)
         last_offset = origin.offset

@@ -52,7 +52,10 @@ RETRY_TIMEOUT_S: Final = 30.0
 """The time from a write's first failure to its last attempt. It covers the election of a new leader for the queue."""
 INITIAL_BACKOFF_S: Final = 0.02
 MAX_BACKOFF_S: Final = 1.0
+MAX_COUNTED_GROUPS: Final = 1_000
+"""The number of groups with metrics. Above it, the group whose last write is the oldest loses its metrics."""
 _NAME: Final = "dead-letters"
+_TOO_LARGE: Final = (ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_LARGE)
 
 
 @dataclass(slots=True)
@@ -78,9 +81,10 @@ class _Queue(NamedTuple):
 class _QueueError(Exception):
     """The queue cannot be written to. The message states the cause."""
 
-    def __init__(self, message: str, *, is_retriable: bool = False) -> None:
+    def __init__(self, message: str, *, is_retriable: bool = False, is_too_large: bool = False) -> None:
         super().__init__(message)
         self.is_retriable = is_retriable
+        self.is_too_large = is_too_large
 
 
 class DeadLetterQueues:
@@ -122,18 +126,22 @@ class DeadLetterQueues:
         return task
 
     async def _write(self, source: Source, partition: Partition, letters: Sequence[DeadLetters]) -> int:
-        counts = self.counts.setdefault(source.group_id, Counts())
+        counts = self.counts[source.group_id] = self.counts.pop(source.group_id, None) or Counts()
+        if len(self.counts) > MAX_COUNTED_GROUPS:
+            del self.counts[next(iter(self.counts))]
         clock, backoff = self._broker.env.clock, Backoff(INITIAL_BACKOFF_S, MAX_BACKOFF_S)
         deadline: float | None = None
         while True:
             try:
                 queue = await self._find_queue(source)
                 async with self._batches:
-                    last_offset = await self._write_batch(source, partition, letters, queue)
+                    last_offset = await self._write_batch(source, partition, letters, queue, counts)
                 if last_offset is not None:
                     return last_offset
             except _QueueError as error:
-                deadline = clock.monotonic() + RETRY_TIMEOUT_S if deadline is None else deadline
+                # After a pause of this process, the failure says nothing about the queue, so the timeout starts again.
+                if deadline is None or not self._broker.may_accept_writes():
+                    deadline = clock.monotonic() + RETRY_TIMEOUT_S
                 if not error.is_retriable or clock.monotonic() >= deadline:
                     counts.failures += 1
                     _log.error(
@@ -151,7 +159,7 @@ class DeadLetterQueues:
             await asyncio.sleep(backoff.next_delay_s())
 
     async def _write_batch(
-        self, source: Source, partition: Partition, letters: Sequence[DeadLetters], queue: _Queue
+        self, source: Source, partition: Partition, letters: Sequence[DeadLetters], queue: _Queue, counts: Counts
     ) -> int | None:
         """Write one batch and return its last source offset, or None if the original records cannot be read yet."""
         originals = None
@@ -159,16 +167,29 @@ class DeadLetterQueues:
             originals = await _read_originals(partition, letters)
             if originals is None:
                 return None
-        now_ms = self._broker.env.clock.time_ms()
-        batch = await self._thread.do(build_dead_letter_batch, source, letters, originals, queue.max_bytes, now_ms)
-        counts = self.counts[source.group_id]
-        counts.produces += 1
-        await self._produce(queue, batch.data)
+        now_ms, max_bytes, batch_bytes = self._broker.env.clock.time_ms(), queue.max_bytes, BATCH_BYTES
+        while True:
+            batch = await self._thread.do(
+                build_dead_letter_batch, source, letters, originals, max_bytes, now_ms, batch_bytes
+            )
+            counts.produces += 1
+            try:
+                await self._produce(queue, batch.data)
+                break
+            except _QueueError as error:
+                # The leader's limit can be lower, for example because of segment.bytes. A batch that exceeds
+                # `max_bytes` is a single record without a copy, which cannot shrink.
+                if not error.is_too_large or len(batch.data) > max_bytes:
+                    raise
+                if batch.records > 1:
+                    batch_bytes = len(batch.data) // 2
+                else:
+                    max_bytes = len(batch.data) - 1
         counts.records += batch.records
         if batch.not_copied:
             _log.warning(
                 "Share group %r wrote %d record(s) of %s-%d, between offsets %d and %d, to %s without key and value. "
-                "The originals are deleted, unreadable or larger than the queue's max.message.bytes",
+                "The originals are deleted, unreadable or too large for the queue",
                 source.group_id,
                 batch.not_copied,
                 source.topic,
@@ -250,10 +271,12 @@ class DeadLetterQueues:
             raise _QueueError(f"producing to {target} is not authorized. Allow the brokers' principal to write to it")
         if error:
             message = f"producing to {target} failed with {error.name}: {result.error_message or error.text}"
-            raise _QueueError(message, is_retriable=error.retriable)
+            raise _QueueError(message, is_retriable=error.retriable, is_too_large=error in _TOO_LARGE)
 
     async def _send(self, leader: int, request: ProduceRequest) -> Any:
-        if leader != self._broker.node_id:
+        # ACLs apply only to requests on a connection, and must not depend on which broker leads the queue.
+        has_acls = bool(self._broker.config.str("authorizer.class.name"))
+        if leader != self._broker.node_id or (has_acls and len(self._broker.replicas.image.cluster.brokers) > 1):
             return await self._brokers.send(leader, request, 2 * REQUEST_TIMEOUT_MS)
         # A single broker needs no credentials for its own inter-broker listener, so it cannot rely on connecting to it.
         header = RequestHeader(

@@ -13,6 +13,7 @@ Invariants:
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, TypeVar
 
@@ -21,6 +22,7 @@ from blumfeld.broker.share.share_partition import SharePartition, WriteDeadLette
 from blumfeld.broker.share.share_session_cache import Connection, MemberKey, ShareSessionCache
 from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType
 from blumfeld.concurrency.time_slicing import TimeSlicer
+from blumfeld.config.group_options import DEAD_LETTER_TOPIC
 from blumfeld.coordinator.runtime.deadlines import DeadlineQueue
 from blumfeld.coordinator.share.state import ShareKey
 from blumfeld.protocol.errors import ErrorCode
@@ -33,6 +35,8 @@ if TYPE_CHECKING:
     from blumfeld.env.clock import Clock
 
 K = TypeVar("K")
+
+_log = logging.getLogger("blumfeld.broker.dead_letter_queue")
 
 
 class SharePartitionManager:
@@ -61,6 +65,7 @@ class SharePartitionManager:
         self._replicas = replicas
         self._states = states
         self._write_dead_letters = write_dead_letters
+        self._has_warned_of_level = False
         self._share_partitions: dict[ShareKey, SharePartition] = {}
         self._by_group: dict[str, dict[SharePartition, None]] = {}
         self._by_partition: dict[tuple[str, int], dict[SharePartition, None]] = {}
@@ -86,7 +91,16 @@ class SharePartitionManager:
         configs = image.configs.of(ConfigResource(ConfigResourceType.GROUP, group_id))
         if not configs:
             return self._default_limits
-        return ShareGroupLimits.of(self._config, configs, has_queues=image.features.has_dead_letter_queues)
+        has_queues = image.features.has_dead_letter_queues
+        if not has_queues and not self._has_warned_of_level and configs.get(DEAD_LETTER_TOPIC, "").strip():
+            self._has_warned_of_level = True
+            _log.warning(
+                "Share group %r sets %s, but no group's records reach a dead letter queue while share.version is below "
+                "2. Run `blumfeld features --release 4.4` to preview the upgrade",
+                group_id,
+                DEAD_LETTER_TOPIC,
+            )
+        return ShareGroupLimits.of(self._config, configs, has_queues=has_queues)
 
     # Share-partitions.
 

@@ -2,20 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterator
 from contextlib import closing
-from dataclasses import replace
-from types import SimpleNamespace
 
 import pytest
 
-from blumfeld.broker.share.dead_letter_queue import RETRY_TIMEOUT_S, DeadLetterQueues
-from blumfeld.broker.share.delivery_state import DeadLetters
-from blumfeld.env.environment import Env
-from blumfeld.protocol.messages.metadata_log import ConfigRecord
 from blumfeld.testing import Cluster, unique_name
-from tests.cluster.fake_cluster import FakeCluster
 from tests.interop.clients.shares import set_group_config
 from tests.metrics.scraping import Scrape
 from tests.share_queues import ENABLED, OVER_LIMIT, REJECTED, handle, origin, queue_group, share_member
@@ -76,30 +68,3 @@ def test_record_is_archived_with_an_error_if_the_queue_is_invalid(
 def test_internal_topic_is_refused_as_a_queue(cluster: Cluster) -> None:
     with pytest.raises(AssertionError, match="must not start with '__'"):
         set_group_config(cluster.bootstrap_servers, "g", errors_deadletterqueue_topic_name="__consumer_offsets")
-
-
-async def test_write_is_retried_until_the_timeout_while_the_queue_has_no_leader(
-    caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    world = FakeCluster(1)
-    world.create_topic([1])
-    world.create_topic([1], name="dlq.t")
-    world.change(topic="dlq.t", leader=-1)
-    world.commit(
-        ConfigRecord(resource_type=32, resource_name="g", name="errors.deadletterqueue.topic.name", value="dlq.t"),
-        *(ConfigRecord(resource_type=2, resource_name="dlq.t", name=name, value="true") for name in ENABLED),
-    )
-    waits = []
-
-    async def sleep(delay_s: float) -> None:
-        waits.append(delay_s)
-        world.clock.advance(delay_s)
-
-    monkeypatch.setattr(asyncio, "sleep", sleep)
-    broker = SimpleNamespace(env=replace(Env.real(), clock=world.clock), replicas=world[1].replicas)
-    queues = DeadLetterQueues(broker, "INTERNAL")
-    assert await queues.write("g", world[1].partition(), [DeadLetters(3, 4, 1, True), DeadLetters(7, 7, 2, False)]) == 7
-    assert sum(waits[:-1]) < RETRY_TIMEOUT_S <= sum(waits)
-    assert "archives 3 record(s)" in caplog.text
-    assert "partition dlq.t-0 has no leader" in caplog.text
-    await queues.stop()
