@@ -55,10 +55,24 @@ _EQUIVALENT_PROPERTIES = {
 An example is `log.roll.ms` and `log.roll.hours`.
 """
 
+LISTED_ONLY_IF_SET = frozenset(
+    {
+        *(option.name for option in THROTTLE_RATES),
+        *(f"group.{kind}.assignor.offload.enable" for kind in ("consumer", "share", "streams")),
+        "group.consumer.regex.refresh.interval.ms",
+        "group.streams.acceptable.recovery.lag",
+        "group.streams.max.warmup.replicas",
+        "group.streams.min.task.offset.interval.ms",
+        "group.streams.num.warmup.replicas",
+        "group.streams.task.offset.interval.ms",
+    }
+)
+"""The throttle rates, and broker options that are internal in Apache Kafka."""
+
 
 def describe_broker(config: Config) -> Iterator[ConfigEntry]:
-    """Yield an entry for every broker option, sorted by name. Throttle rates appear only if they are set."""
-    omitted = {option.name for option in THROTTLE_RATES if not config.is_given(option.name)}
+    """Yield an entry for every broker option, sorted by name, except for unset ones in `LISTED_ONLY_IF_SET`."""
+    omitted = {name for name in LISTED_ONLY_IF_SET if not config.is_given(name)}
     for name in sorted(BROKER_OPTIONS.keys() - omitted):
         option = BROKER_OPTIONS[name]
         equivalents = _EQUIVALENT_PROPERTIES.get(name, (name,))

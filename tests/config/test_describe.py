@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from blumfeld.config.describe import ConfigEntry, Synonym, describe_broker, describe_topic
+from blumfeld.config.describe import LISTED_ONLY_IF_SET, ConfigEntry, Synonym, describe_broker, describe_topic
 from blumfeld.config.kafka_config import Config, Source, load
 from blumfeld.config.options import BROKER_OPTIONS
 from blumfeld.config.tables.replication import THROTTLE_RATES
@@ -40,7 +40,14 @@ def test_unset_config_is_described_as_default() -> None:
 
 def test_all_broker_configs_are_described_in_name_order() -> None:
     names = [entry.name for entry in describe_broker(Config())]
-    assert names == sorted(BROKER_OPTIONS.keys() - {option.name for option in THROTTLE_RATES})
+    assert names == sorted(BROKER_OPTIONS.keys() - LISTED_ONLY_IF_SET)
+    assert {option.name for option in THROTTLE_RATES} <= LISTED_ONLY_IF_SET <= BROKER_OPTIONS.keys()
+
+
+def test_internal_broker_config_is_described_only_if_set() -> None:
+    name = "group.streams.task.offset.interval.ms"
+    assert name not in {entry.name for entry in describe_broker(Config())}
+    assert broker(load(settings=[f"{name}=20000"]), name).value == "20000"
 
 
 def test_topic_config_lists_its_override_and_the_broker_value() -> None:
