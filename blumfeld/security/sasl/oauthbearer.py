@@ -127,9 +127,10 @@ def _claim_rules(context: SaslServerContext) -> ClaimRules:
     """
     config = context.config
     rules = ClaimRules.from_config(config)
+    issuers = "any issuer that has the signing keys" if rules.issuer is None else "an issuer with an empty name only"
     for claim, is_expected, accepted in (
         ("audience", bool(rules.audiences), "only tokens without an audience"),
-        ("issuer", bool(rules.issuer), "tokens from any issuer that has the signing keys"),
+        ("issuer", bool(rules.issuer), f"tokens from {issuers}"),
     ):
         expected, allow = f"sasl.oauthbearer.expected.{claim}", f"sasl.oauthbearer.allow.unverified.{claim}"
         if is_expected:

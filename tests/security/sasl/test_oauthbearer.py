@@ -133,6 +133,12 @@ async def test_missing_audience_and_issuer_are_warnings(keys: Path, caplog: pyte
     assert "expected.audience is not set" in (await listener.authenticate(token()))[0]
 
 
+async def test_empty_expected_issuer_is_still_checked(keys: Path, caplog: pytest.LogCaptureFixture) -> None:
+    listener = Listener({URL: f"file://{keys}", **EXPECTED, "sasl.oauthbearer.expected.issuer": ""})
+    assert "an issuer with an empty name only" in caplog.text
+    assert "expected.issuer is ''" in (await listener.authenticate(token()))[0]
+
+
 @pytest.mark.parametrize(("name", "claim"), [("audience", "aud"), ("issuer", "iss")])
 async def test_allow_unverified_skips_only_a_check_without_an_expected_value(keys: Path, name: str, claim: str) -> None:
     properties = {URL: f"file://{keys}", f"sasl.oauthbearer.allow.unverified.{name}": "true", **EXPECTED}
