@@ -16,7 +16,7 @@ TIMEOUT_S = 60.0
 
 
 def kafka_release() -> str:
-    """Return the Apache Kafka release that this version of Blumfeld implements, such as `4.3`."""
+    """Return the Apache Kafka release that this version of Blumfeld implements, such as `4.4`."""
     from blumfeld.cluster.metadata.releases import LATEST_LEVEL, release_of
 
     return release_of(LATEST_LEVEL)

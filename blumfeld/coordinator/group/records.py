@@ -1,4 +1,4 @@
-"""Build and decode `__consumer_offsets` records in the format of Apache Kafka 4.3.
+"""Build and decode `__consumer_offsets` records in the format of Apache Kafka 4.4.
 
 Offsets are written as version 4, or as version 1 if the client set a retention time. Groups are written as version 3.
 Apache Kafka 4.x uses the same versions, so a partition can move between Kafka and Blumfeld brokers.

@@ -1,4 +1,4 @@
-"""Build and decode `__share_group_state` records in the format of Apache Kafka 4.3.
+"""Build and decode `__share_group_state` records in the format of Apache Kafka 4.4.
 
 A snapshot holds the full state of a share partition, and an update holds a later change. Tombstones use the snapshot
 key; updates have no tombstones.

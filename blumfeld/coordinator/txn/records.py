@@ -1,4 +1,4 @@
-"""Build and decode `__transaction_state` records in the format of Apache Kafka 4.3.
+"""Build and decode `__transaction_state` records in the format of Apache Kafka 4.4.
 
 Values are written as version 0 if transaction.version is 0, and otherwise as version 1, whose tagged fields hold the
 previous and next producer IDs and the client's transaction version. As an exception, a transaction that started before

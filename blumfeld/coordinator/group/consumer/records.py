@@ -1,4 +1,4 @@
-"""The consumer group records of Apache Kafka 4.3 (key types 3 to 8 and 16)."""
+"""The consumer group records of Apache Kafka 4.4 (key types 3 to 8 and 16)."""
 
 from __future__ import annotations
 

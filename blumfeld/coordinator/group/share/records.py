@@ -1,4 +1,4 @@
-"""The share group records of Apache Kafka 4.3 (key types 10 to 15)."""
+"""The share group records of Apache Kafka 4.4 (key types 10 to 15)."""
 
 from __future__ import annotations
 
