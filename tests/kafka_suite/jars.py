@@ -18,7 +18,6 @@ STARTS_CLUSTER = re.compile(
     rb"|server/QuorumTestHarness"
 )
 LOCKS = {
-    "jaas": re.compile(rb"SASL_(PLAINTEXT|SSL)|SaslSetup|JaasUtils|writeJaas|JaasConfig"),
     "connect": re.compile(rb"EmbeddedConnect"),
 }
 """State of the whole JVM that only one test can use at a time, and the signs that a class uses it."""

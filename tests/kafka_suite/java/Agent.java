@@ -5,6 +5,7 @@ import java.lang.instrument.Instrumentation;
 import java.security.ProtectionDomain;
 import java.util.Map;
 import java.util.Set;
+import java.util.regex.Pattern;
 import org.objectweb.asm.*;
 import org.objectweb.asm.commons.GeneratorAdapter;
 import org.objectweb.asm.commons.Method;
@@ -27,6 +28,7 @@ public final class Agent implements ClassFileTransformer {
         Map.entry("org/apache/kafka/test/TestSslUtils", "generateKeyPair"),
         Map.entry("org/apache/kafka/common/utils/Exit", EXITS),
         Map.entry("org/apache/kafka/common/utils/internals/Exit", EXITS),
+        Map.entry("org/apache/kafka/connect/runtime/WorkerConfig", "pluginDiscovery"),
         Map.entry("kafka/server/ShareFetchAcknowledgeRequestTest", "sendFirstShareFetchRequest"),
         Map.entry("org/apache/kafka/test/TestUtils", "assertNoLeakedThreadsWithNameAndDaemonStatus"),
         Map.entry("org/apache/kafka/common/test/junit/ClusterTestExtensions", "beforeEach|afterEach"),
@@ -40,10 +42,9 @@ public final class Agent implements ClassFileTransformer {
         Map.entry(KERBEROS, ""),
         Map.entry("org/apache/kafka/server/metrics/KafkaYammerMetrics", "defaultRegistry"));
     /** Classes whose calls that change the whole JVM go to the method of the same name in {@link Hooks}. */
-    private static final Set<String> GLOBAL = Set.of("kafka/server/QuorumTestHarness", "org/apache/kafka/common/utils/Exit",
-        "org/apache/kafka/common/utils/internals/Exit");
+    private static final Pattern GLOBAL = Pattern.compile("(org/apache/)?kafka/.*(Test.*|Jaas.*|SaslSetup.*|/Exit|/LoginManager)");
     private static final Set<String> GLOBAL_CALLS = Set.of("java/lang/System.exit", "java/lang/Runtime.halt",
-        "java/lang/System.setOut", "java/lang/System.setErr", "java/lang/System.clearProperty",
+        "java/lang/System.setOut", "java/lang/System.setErr", "java/lang/System.setProperty", "java/lang/System.clearProperty",
         "javax/security/auth/login/Configuration.setConfiguration");
     private static final Type HOOKS = Type.getObjectType("harness/Hooks"), OBJECT = Type.getType(Object.class);
 
@@ -54,7 +55,7 @@ public final class Agent implements ClassFileTransformer {
     @Override
     public byte[] transform(ClassLoader loader, String name, Class<?> again, ProtectionDomain domain, byte[] bytes) {
         if (name == null) return null;
-        boolean global = GLOBAL.contains(name) || name.matches("(org/apache/)?kafka/.*Test.*") && capturesOutput(bytes);
+        boolean global = GLOBAL.matcher(name).matches();
         if (!global && !HOOKED.containsKey(name)) return null;
         ClassNode type = new ClassNode();
         new ClassReader(bytes).accept(type, 0);
@@ -70,17 +71,16 @@ public final class Agent implements ClassFileTransformer {
         return out.toByteArray();
     }
 
-    private static boolean capturesOutput(byte[] bytes) {
-        String code = new String(bytes, java.nio.charset.StandardCharsets.ISO_8859_1);
-        return code.contains("\0\6setOut") || code.contains("\0\6setErr");
-    }
-
     private static void redirect(MethodNode method) {
-        for (AbstractInsnNode step : method.instructions) {
+        for (AbstractInsnNode step : method.instructions.toArray()) {
             if (step instanceof MethodInsnNode call && GLOBAL_CALLS.contains(call.owner + "." + call.name)) {
                 if (call.getOpcode() != Opcodes.INVOKESTATIC) call.desc = "(L" + call.owner + ";" + call.desc.substring(1);
                 call.setOpcode(Opcodes.INVOKESTATIC);
                 call.owner = HOOKS.getInternalName();
+            } else if (step instanceof FieldInsnNode read && read.getOpcode() == Opcodes.GETSTATIC && read.owner.endsWith("/LoginManager")
+                && read.name.endsWith("_INSTANCES")) {
+                method.instructions.insertBefore(read, new LdcInsnNode(read.name));
+                method.instructions.set(read, new MethodInsnNode(Opcodes.INVOKESTATIC, HOOKS.getInternalName(), "logins", "(Ljava/lang/String;)Ljava/util/Map;"));
             }
         }
     }

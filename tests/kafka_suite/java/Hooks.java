@@ -26,6 +26,8 @@ public final class Hooks {
                 return (Boolean) arguments[0] ? ((org.apache.kafka.common.message.ApiMessageType) self).highestSupportedVersion(false) : PASS;
             case "ClusterConfig":
                 return ((MetadataVersion) field(self, "metadataVersion")).isProduction() ? PASS : MetadataVersion.LATEST_PRODUCTION;
+            case "WorkerConfig": // scanning all test jars for Connect plugins takes minutes
+                return org.apache.kafka.connect.runtime.isolation.PluginDiscoveryMode.SERVICE_LOAD;
             case "Exit":
                 return exitProcedure(Lane.current(), method, arguments);
             case "TestSslUtils": // generating RSA keys took most of the JVM's time; the keys of one test still differ
@@ -132,11 +134,22 @@ public final class Hooks {
         exit(code);
     }
 
+    public static String setProperty(String name, String value) {
+        if (!name.equals(Lane.JAAS_FILE)) return value == null ? System.clearProperty(name) : System.setProperty(name, value);
+        Lane.current().jaasFile = value;
+        return null;
+    }
+
     public static String clearProperty(String name) {
-        return Lane.current().locks.contains("jaas") ? System.clearProperty(name) : null;
+        return setProperty(name, null);
     }
 
     public static void setConfiguration(Configuration configuration) {
-        if (Lane.current().locks.contains("jaas")) Configuration.setConfiguration(configuration);
+        Lane.current().jaas = configuration == Lane.JAAS ? null : configuration;
+    }
+
+    /** Replaces a static cache of LoginManager, through which lanes would share their logins. */
+    public static Map<Object, Object> logins(String cache) {
+        return Lane.current().logins.computeIfAbsent(cache, any -> new HashMap<>());
     }
 }

@@ -21,7 +21,7 @@ import org.apache.kafka.metadata.util.BatchFileWriter;
 final class Node {
     private static final Map<SharedServer, Node> ALL = new ConcurrentHashMap<>();
     private static final ObjectMapper JSON = new ObjectMapper();
-    private static final String HARNESS = "HARNESS", JAAS_FILE = "java.security.auth.login.config";
+    private static final String HARNESS = "HARNESS";
     private static final String HARNESS_LOGIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
         + " username=\"harness\" password=\"harness\" user_harness=\"harness\";";
     /** Controller ports that the harness has switched from plaintext to the harness's login. */
@@ -135,8 +135,7 @@ final class Node {
             properties.store(out, null);
         }
         Files.deleteIfExists(readyFile);
-        String jaas = lane.locks.contains("jaas") ? System.getProperty(JAAS_FILE) : null;
-        process = new NodeProcess(directory, jaas == null ? "" : "-D" + JAAS_FILE + "=" + jaas);
+        process = new NodeProcess(directory, lane.jaasFile == null ? "" : "-D" + Lane.JAAS_FILE + "=" + lane.jaasFile);
         servesClients = asBroker;
         while (!Files.exists(readyFile)) {
             for (Node other : lane.nodes) {

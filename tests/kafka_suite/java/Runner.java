@@ -39,6 +39,7 @@ public final class Runner {
         PrintStream noise = new PrintStream(new FileOutputStream(OUT.resolve("output.log").toFile(), true), true);
         System.setOut(Lane.stream(lane -> lane.out, noise));
         System.setErr(Lane.stream(lane -> lane.err, noise));
+        javax.security.auth.login.Configuration.setConfiguration(Lane.JAAS);
         Iterator<JsonNode> classes = plan.get("classes").iterator();
         Launcher launcher = launcher();
         for (boolean more = true; more || !LANES.isEmpty(); Thread.sleep(100)) {
