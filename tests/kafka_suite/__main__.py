@@ -65,14 +65,13 @@ def run(release, classes, expectations, options):
 
 def plan_class(name, journal, expectations, options):
     """Return the methods of a class that must not run now, or None if there is nothing to run."""
-    known = journal.methods.get(name)
+    known = journal.methods.get(name, ())
     found = tally(journal, [name], expectations, options.tests)
-    if options.rerun:
-        wanted = {test.removeprefix(f"{name}.").partition("#")[0] for test in found.tests["other failures"]}
-        return [method for method in known if method not in wanted] if wanted else None
-    if not found.remaining_classes:
-        return None
-    return [method for method in known or () if (name, method) in journal.finished]
+    failed = {test.removeprefix(f"{name}.").partition("#")[0] for test in found.tests["other failures"]}
+    again = failed if options.rerun else set()
+    if found.remaining_classes and (options.resume or not options.rerun):
+        return [method for method in known if (name, method) in journal.finished and method not in again]
+    return [method for method in known if method not in again] if again else None
 
 
 def main():

@@ -28,6 +28,8 @@ public final class Hooks {
                 return ((MetadataVersion) field(self, "metadataVersion")).isProduction() ? PASS : MetadataVersion.LATEST_PRODUCTION;
             case "WorkerConfig": // scanning all test jars for Connect plugins takes minutes
                 return org.apache.kafka.connect.runtime.isolation.PluginDiscoveryMode.SERVICE_LOAD;
+            case "SaslSetup":
+                throw new NeedsJvmBroker("Kerberos");
             case "Exit":
                 return exitProcedure(Lane.current(), method, arguments);
             case "TestSslUtils": // generating RSA keys took most of the JVM's time; the keys of one test still differ

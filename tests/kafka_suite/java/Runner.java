@@ -27,6 +27,8 @@ public final class Runner {
         }
     }
 
+    /** Methods that count calls in static fields. */
+    private static final String STATIC_COUNTERS = "test.*(ClusterResourceListener|Interceptor).*";
     private static final ObjectMapper JSON = new ObjectMapper();
     private static final PrintStream CONSOLE = System.out;
     private static final Path OUT = Path.of(System.getProperty("harness.out"));
@@ -76,7 +78,7 @@ public final class Runner {
             for (TestIdentifier id : all)
                 if (wanted.matcher(type + "." + method(id)).find() && !excluded.matcher(type + "." + method(id)).find() && !omitted.contains(method(id)))
                     units.computeIfAbsent(sharesCluster ? type : method(id), any -> new ArrayList<>()).add(id);
-            units.values().forEach(methods -> QUEUE.add(new Unit(type, methods, locks)));
+            units.forEach((name, methods) -> QUEUE.add(new Unit(type, methods, name.matches(STATIC_COUNTERS) ? Set.of("counters") : locks)));
         } catch (ClassNotFoundException | RuntimeException | LinkageError error) {
             record("unloadable", type, Map.of("note", root(error).toString()));
         }
