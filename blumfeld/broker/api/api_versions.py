@@ -1,4 +1,4 @@
-"""ApiVersions, versions 0–5: list the supported APIs and features (KIP-35, KIP-482, KIP-511, KIP-584).
+"""ApiVersions, versions 0–5: list the supported APIs and features (KIP-35, KIP-482, KIP-511, KIP-584, KIP-1242).
 
 An unsupported version gets a version 0 response with UNSUPPORTED_VERSION and the version range of ApiVersions itself,
 so that the client can retry. Unlike Apache Kafka, the broker does not support or list the telemetry APIs.
@@ -32,6 +32,9 @@ def api_versions(broker: Broker, context: Context, request: ApiVersionsRequest) 
 
     response = build_api_versions_response(SERVED.values(), context, request)
     if response.error_code == ErrorCode.NONE:
+        if (request.cluster_id, request.node_id) not in ((None, -1), (broker.cluster_id, broker.node_id)):
+            # The client's metadata is stale: this address now belongs to another broker.
+            return ApiVersionsResponse(error_code=ErrorCode.REBOOTSTRAP_REQUIRED, api_keys=[])
         client = context.peer.client_information
         client.client_id = context.client_id[:MAX_NAME_LENGTH]
         client.software = request.client_software_name[:MAX_NAME_LENGTH]
@@ -55,6 +58,8 @@ def build_api_versions_response(
     if version >= 3 and not (
         _SOFTWARE.fullmatch(request.client_software_name) and _SOFTWARE.fullmatch(request.client_software_version)
     ):
+        return ApiVersionsResponse(error_code=ErrorCode.INVALID_REQUEST, api_keys=[])
+    if (request.cluster_id is None) != (request.node_id == -1):
         return ApiVersionsResponse(error_code=ErrorCode.INVALID_REQUEST, api_keys=[])
     return ApiVersionsResponse(error_code=ErrorCode.NONE, api_keys=[_row(api) for api in rows.values()])
 
