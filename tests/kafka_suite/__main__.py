@@ -27,7 +27,7 @@ JVM_OPTIONS = (
     f"-Dlog4j2.configurationFile={jars.HERE / 'log4j2.properties'}",
 )
 SAMPLE = (
-    r"SaslScramSslEndToEndAuthorizationTest|ExampleConnectIntegrationTest|\.WordCountTest",
+    r"SaslScramSslEndToEndAuthorizationTest|ExampleConnectIntegrationTest|\.InternalTopicIntegrationTest",
     r"\.(TopicCommand|PlaintextConsumer(Commit|Fetch)?|PlaintextProducerSend|PlaintextAdminIntegration)Test",
     r"\.(Produce|Metadata|ListOffsets|JoinGroup|OffsetCommit|ConsumerGroupHeartbeat|ShareFetchAcknowledge)RequestTest$",
     r"\.TransactionsTest",

@@ -133,6 +133,7 @@ public final class Runner {
                 if (lane.timedOut) report(lane, unit, id, "timeout", "before the test began", null);
                 lane.lastEventMs = System.currentTimeMillis();
                 lane.timedOut = false;
+                if (id.isTest() && unit.methods.size() == 1 && lane.nodes.isEmpty()) lane.keyPairs.set(0);
             }
 
             @Override
