@@ -126,7 +126,7 @@ class DeadLetterQueues:
         return task
 
     async def _write(self, source: Source, partition: Partition, letters: Sequence[DeadLetters]) -> int:
-        counts = self.counts[source.group_id] = self.counts.pop(source.group_id, None) or Counts()
+        counts = self.counts[source.group_id] = self.counts.pop(source.group_id, Counts())
         if len(self.counts) > MAX_COUNTED_GROUPS:
             del self.counts[next(iter(self.counts))]
         clock, backoff = self._broker.env.clock, Backoff(INITIAL_BACKOFF_S, MAX_BACKOFF_S)
