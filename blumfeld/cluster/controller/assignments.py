@@ -29,12 +29,13 @@ def new_partition(
 
 
 def validate_manual_assignment(
-    cluster: ClusterImage, replicas: Sequence[int], replication_factor: int | None
+    cluster: ClusterImage, replicas: Sequence[int], replication_factor: int | None, current: Sequence[int] = ()
 ) -> ApiError | None:
     """Validate a manual replica assignment.
 
     Return an error if the replica list is empty, names an unregistered broker, or names a broker twice. If
-    `replication_factor` is given, the list must also have exactly that many replicas.
+    `replication_factor` is given, the list must also have exactly that many replicas. A broker whose log directories
+    are all cordoned is allowed only if it is among the partition's `current` replicas.
     """
     code = ErrorCode.INVALID_REPLICA_ASSIGNMENT
     if not replicas:
@@ -45,6 +46,12 @@ def validate_manual_assignment(
             return ApiError(
                 code,
                 f"The manual partition assignment includes broker {replica}, but no such broker is registered.",
+            )
+        if replica not in current and not cluster.brokers[replica].accepts_replicas:
+            return ApiError(
+                code,
+                f"Broker {replica} accepts no new replicas, because all its log directories are cordoned. Choose"
+                " another broker, or change its cordoned.log.dirs.",
             )
         if replica == previous:
             return ApiError(code, f"The manual partition assignment includes the broker {replica} more than once.")

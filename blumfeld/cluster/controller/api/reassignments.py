@@ -114,7 +114,7 @@ def _alter(
     entry = PartitionEntry(topic, requested.partition_index, partition)
     if requested.replicas is None:
         return _cancel(state, entry, records)
-    error = validate_manual_assignment(state.image.cluster, requested.replicas, None)
+    error = validate_manual_assignment(state.image.cluster, requested.replicas, None, partition.replicas)
     if error is None and not factor_may_change:
         error = _check_replication_factor(partition, requested.replicas)
     if error is not None:

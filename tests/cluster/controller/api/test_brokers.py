@@ -9,6 +9,7 @@ import pytest
 from blumfeld.cluster.controller.periodic import PeriodicTasks
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.broker_registration import BrokerRegistrationRequest
+from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 from blumfeld.protocol.messages.metadata_log import (
     BrokerRegistrationChangeRecord,
     FeatureLevelRecord,
@@ -17,7 +18,8 @@ from blumfeld.protocol.messages.metadata_log import (
     UnregisterBrokerRecord,
 )
 from blumfeld.protocol.messages.unregister_broker import UnregisterBrokerRequest
-from tests.cluster.controller.harness import Controller, uuid
+from tests.cluster.controller.harness import Controller, new_topic, uuid
+from tests.cluster.controller.requests import reassign
 
 
 @pytest.fixture
@@ -504,6 +506,18 @@ def test_a_broker_with_all_directories_cordoned_gets_no_new_replicas(controller:
         name = f"after-{len(cordoned)}"
         controller.with_topic(name, 4, 1)
         assert {controller.partition(name, index).replicas[0] for index in range(4)} == chosen
+
+
+def test_a_cordoned_broker_keeps_its_replicas_but_cannot_be_assigned_new_ones() -> None:
+    controller = Controller(levels={"metadata.version": 30})
+    controller.register(1, log_dirs=[uuid(11)])
+    controller.unfence(1)
+    controller.with_brokers(2).with_topic("orders", assignments=[[1], [2]])
+    controller.heartbeat(1, cordoned_log_dirs=[uuid(11)])
+    [created] = controller.send(CreateTopicsRequest(topics=[new_topic("new", assignments=[[1]])])).topics
+    assert created.error_code == ErrorCode.INVALID_REPLICA_ASSIGNMENT
+    assert reassign(controller, [2, 1], index=1)[0] is ErrorCode.INVALID_REPLICA_ASSIGNMENT
+    assert reassign(controller, [2, 1], index=0)[0] is ErrorCode.NONE
 
 
 # Unregistration
