@@ -33,7 +33,9 @@ def versions(script: Script) -> None:
         feature.name: f"{feature.min_version}-{feature.max_version}" for feature in response.supported_features
     }
     script.steps["api versions/finalized"] = {
-        feature.name: feature.max_version_level for feature in response.finalized_features
+        feature.name: feature.max_version_level
+        for feature in response.finalized_features
+        if feature.name != "kraft.version"  # depends on how the quorum is configured
     }
     for name, version in (("", "1"), ("a", ""), ("a b", "1"), ("-a", "1"), ("a", "1 2")):
         request = ApiVersionsRequest(client_software_name=name, client_software_version=version)

@@ -245,6 +245,8 @@ class Membership:
         to_write += [records.regex_tombstone(group.group_id, pattern) for pattern in group.regexes_only_of(members)]
         epoch = group.epoch + 1
         to_write.append(records.group_epoch(group.group_id, epoch, self._shard.hashes.of_topics(topics)))
+        if len(members) == len(group.members):  # The next member is assigned without a delay.
+            to_write.append(records.target_epoch(group.group_id, epoch, 0))
         _log.info("Bumped the epoch of group %s to %d after removing %d member(s)", group.group_id, epoch, len(members))
         return to_write
 

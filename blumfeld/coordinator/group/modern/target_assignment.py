@@ -142,6 +142,8 @@ class TargetAssignmentBuilder(Generic[G]):
             if len(records) == budgets.ASSIGNMENT_RECORDS:
                 now_ms = yield records
                 records = []
+        if group.assignment_epoch > epoch:
+            return  # The group became empty in the meantime, and the assignment epoch must not decrease.
         if group.epoch == epoch and group.members.keys() != members.keys():
             return  # A static member was replaced; the next heartbeat restarts the computation.
         yield [*records, self._assignments.epoch_record(group.group_id, epoch, now_ms)]

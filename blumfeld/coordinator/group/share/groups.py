@@ -265,6 +265,8 @@ class ShareGroups(ModernGroups[ShareGroup]):
             records.member_tombstone(group.group_id, member.member_id),
             records.group_epoch(group.group_id, group.epoch + 1, metadata_hash),
         ]
+        if len(group.members) == 1:  # The next member is assigned without a delay.
+            to_write.append(records.target_epoch(group.group_id, group.epoch + 1, 0))
         return Decision(to_write, responses)
 
     def _renew_session(self, group_id: str, member_id: str) -> None:

@@ -397,6 +397,8 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
                 group.description_epochs,
             ),
         ]
+        if len(group.members) == 1:  # The next member is assigned without a delay.
+            to_write.append(records.target_epoch(group_id, group.epoch + 1, 0))
         return Decision(to_write, responses)
 
     # --- StreamsGroupDescribe ---
