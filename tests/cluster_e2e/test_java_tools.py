@@ -123,7 +123,7 @@ def test_active_controller_is_removed_and_added_again(
     directory_id = uuid_to_text(node.directory_id)
     which = ("--controller-id", str(node.id), "--controller-directory-id", directory_id)
     gone = tools.run(*command, "remove-controller", *which)
-    assert gone == f"Removed  KRaft controller {node.id} with directory id {directory_id}\n"
+    assert gone == f"Removed KRaft controller {node.id} with directory id {directory_id}\n"
     wait_until(lambda: active_controller(cluster) != node.id, "another controller is active")
     wait_until(lambda: roles().get(node.id) == "Observer", "the removed controller is an observer")
     topic = cluster.kafka.topic()

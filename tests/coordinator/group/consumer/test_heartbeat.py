@@ -202,6 +202,28 @@ def test_assignment_interval_delays_the_next_assignment() -> None:
     assert (ada.assignment, bob.assignment) == ({"orders": [0, 1]}, {"orders": [2, 3]})
 
 
+def test_assignment_interval_does_not_delay_the_first_member_of_an_emptied_group() -> None:
+    world = GroupHarness()
+    ada, bob = Member(world, "ada"), Member(world, "bob")
+    ada.join()
+    ada.leave()
+    bob.join()
+    assert bob.assignment == {"orders": [0, 1, 2, 3]}
+
+
+def test_assignment_in_progress_does_not_lower_the_epoch_of_an_emptied_group() -> None:
+    world = GroupHarness(settings=NO_DELAY_SETTINGS, topics=FakeTopics(orders=5_000))
+    ada = Member(world, "ada")
+    ada.join()
+    for _ in range(3):
+        world.apply_decision(world.machine.expire(("consumer", "assign", "g"), world.now_ms))
+    ada.leave()
+    written = len(world.log)
+    world.advance(10)
+    described = world.machine.consumer.describe("g")
+    assert (described.assignment_epoch, len(world.log)) == (described.group_epoch, written)
+
+
 def test_static_member_keeps_its_assignment(world: GroupHarness) -> None:
     ada, bob = Member(world, "ada-1", instance_id="ada"), Member(world, "bob")
     ada.join()
