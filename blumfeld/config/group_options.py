@@ -41,7 +41,13 @@ _INTERNAL_ROWS: Final = (
         synonyms=(("group.streams.acceptable.recovery.lag", 1),),
     ),
     Option(
-        "streams.num.warmup.replicas", Type.INT, 2, "The maximum number of warm-up tasks.", Between(0), effect=False
+        "streams.num.warmup.replicas",
+        Type.INT,
+        None,
+        "The maximum number of warm-up tasks.",
+        Between(0),
+        synonyms=(("group.streams.num.warmup.replicas", 1),),
+        effect=False,
     ),
     _number(
         "streams.task.offset.interval.ms",
@@ -215,6 +221,7 @@ BOUNDS = MappingProxyType(
             "group.streams.min.heartbeat.interval.ms", "group.streams.max.heartbeat.interval.ms"
         ),
         "streams.num.standby.replicas": Bounds(None, "group.streams.max.standby.replicas"),
+        "streams.num.warmup.replicas": Bounds(None, "group.streams.max.warmup.replicas"),
         "streams.session.timeout.ms": Bounds(
             "group.streams.min.session.timeout.ms", "group.streams.max.session.timeout.ms"
         ),

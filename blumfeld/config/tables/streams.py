@@ -155,7 +155,6 @@ OPTIONS = (
         20,
         "The maximum allowed value of a group's streams.num.warmup.replicas.",
         Between(0),
-        effect=False,
     ),
     Option(
         "group.streams.topology.description.plugin.class",

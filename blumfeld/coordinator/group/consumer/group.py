@@ -148,6 +148,17 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
         resolved = self.regexes.get(member.subscribed_regex or "")
         return names if resolved is None else names | resolved.topics
 
+    def changes_preferred_assignor(self, before: ConsumerMember, after: ConsumerMember, default: str) -> bool:
+        """Return whether a member's update changes the server-side assignor that most members prefer."""
+        if before.server_assignor == after.server_assignor:
+            return False
+        votes = dict(self.assignors)
+        old = max(votes, key=votes.__getitem__, default=default)
+        for name, change in ((before.server_assignor, -1), (after.server_assignor, 1)):
+            if name is not None:
+                count(votes, (name,), change)
+        return old != max(votes, key=votes.__getitem__, default=default)
+
     def topics_with(self, before: ConsumerMember, after: ConsumerMember) -> Collection[str]:
         """Return the topics that the group would subscribe to if member `before` were replaced by `after`."""
         names = self.subscribers_with(before, after)

@@ -123,7 +123,9 @@ class Membership:
             to_write.append(records.member(group.group_id, after))
         has_names_changed = after.subscribed_topics != before.subscribed_topics
         regex = self._regexes.change(group, before, after, now_ms, to_write)
-        bumps_epoch = has_names_changed or regex.is_resolved
+        default = self._shard.config.consumer_assignors[0]
+        has_assignor_changed = group.changes_preferred_assignor(before, after, default)
+        bumps_epoch = has_names_changed or regex.is_resolved or has_assignor_changed
         epoch = group.epoch
         if bumps_epoch or group.needs_metadata_refresh:
             metadata_hash = self._shard.hashes.of_topics(group.topics_with(before, after))
@@ -131,7 +133,8 @@ class Membership:
                 epoch += 1
                 to_write.append(records.group_epoch(group.group_id, epoch, metadata_hash))
                 _log.info("Bumped the epoch of group %s to %d", group.group_id, epoch)
-                self._shard.config.causes.record(group.group_id, _bump_reason(group, after, has_names_changed))
+                reason = _bump_reason(group, after, has_names_changed, has_assignor_changed)
+                self._shard.config.causes.record(group.group_id, reason)
             group.mark_metadata_refreshed(epoch)
             if group.has_old_metadata_record:
                 to_write.append(records.subscription_metadata_tombstone(group.group_id))
@@ -251,12 +254,16 @@ class Membership:
         return to_write
 
 
-def _bump_reason(group: ConsumerGroup, member: ConsumerMember, has_names_changed: bool) -> str:
+def _bump_reason(
+    group: ConsumerGroup, member: ConsumerMember, has_names_changed: bool, has_assignor_changed: bool
+) -> str:
     """Describe the reason for a group epoch bump."""
     if member.member_id not in group.members:
         return f"member {member.member_id} of client {member.client_id} joined"
     if has_names_changed:
         return f"member {member.member_id} of client {member.client_id} changed its subscription"
+    if has_assignor_changed:
+        return f"member {member.member_id} of client {member.client_id} changed the group's assignor"
     return "the subscribed topics or their partitions changed"
 
 

@@ -101,6 +101,7 @@ REJECTED = {
     "group, too long": (GROUP, "g", ("consumer.session.timeout.ms", SET, "60001"), ErrorCode.INVALID_CONFIG),
     "group, too often": (GROUP, "g", ("consumer.heartbeat.interval.ms", SET, "4999"), ErrorCode.INVALID_CONFIG),
     "group, too seldom": (GROUP, "g", ("consumer.heartbeat.interval.ms", SET, "15001"), ErrorCode.INVALID_CONFIG),
+    "group, warm-up": (GROUP, "g", ("streams.num.warmup.replicas", SET, "21"), ErrorCode.INVALID_CONFIG),
     "metrics config": (CLIENT_METRICS, "m", ("every", SET, "1"), ErrorCode.INVALID_REQUEST),
     "no subscription": (CLIENT_METRICS, "", ("interval.ms", SET, "1000"), ErrorCode.INVALID_REQUEST),
     "metrics number": (CLIENT_METRICS, "m", ("interval.ms", SET, "often"), ErrorCode.INVALID_CONFIG),

@@ -47,6 +47,13 @@ def test_second_member_gets_partitions_after_the_first_revokes_them(world: Group
     assert world.machine.consumer.describe("g").group_state == "Stable"
 
 
+def test_a_new_preferred_assignor_starts_a_rebalance(world: GroupHarness) -> None:
+    ada = Member(world, "ada")
+    ada.join()
+    epochs = [ada.heartbeat(server_assignor=name).ok().member_epoch for name in ("uniform", "range", "range")]
+    assert epochs == [2, 3, 3]
+
+
 def test_large_assignment_is_computed_in_the_background() -> None:
     world = GroupHarness(settings=NO_DELAY_SETTINGS, topics=FakeTopics(orders=5_000))
     ada = Member(world, "ada")
