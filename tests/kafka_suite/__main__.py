@@ -97,7 +97,10 @@ def main():
             for name in classes
             if (omit := plan_class(name, journal, expectations, options)) is not None
         ]
-        run(jars.RELEASE, plan, expectations, options)
+        for release in (jars.RELEASE, jars.PREVIOUS_RELEASE):
+            part = [entry for entry in plan if jars.release_for(entry["name"]) == release]
+            if part and not (options.out / "stop").exists():
+                run(release, part, expectations, options)
     found = tally(Journal(journal_file.read_text().splitlines()), classes, expectations, options.tests)
     (options.out / "report.txt").write_text(found.report())
     print(f"{found.summary()}\nDetails: {options.out / 'report.txt'}")

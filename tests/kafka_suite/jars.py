@@ -13,6 +13,8 @@ from pathlib import Path
 HERE = Path(__file__).parent
 CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "blumfeld-kafka-suite"
 RELEASE, PREVIOUS_RELEASE = "4.4.0", "4.3.1"
+NEEDS_PREVIOUS_RELEASE = re.compile(r"\.connect\.mirror\.|\.clients\.consumer\.ConsumerBounceTest|\.SmokeTestDriver")
+"""The classes from test jars of the previous release that do not link against the current one."""
 STARTS_CLUSTER = re.compile(
     rb"test/api/Cluster(Test|Template)|KafkaClusterTestKit|Embedded(Kafka|Connect)(Cluster|Standalone)"
     rb"|server/QuorumTestHarness"
@@ -38,6 +40,11 @@ def libraries(release):
             subprocess.run([*maven, *options], check=True)
             Path(scratch, "jars").rename(directory)
     return directory
+
+
+def release_for(name):
+    """Return the release on whose jars a test class runs."""
+    return PREVIOUS_RELEASE if NEEDS_PREVIOUS_RELEASE.search(name) else RELEASE
 
 
 def class_path(release):

@@ -30,6 +30,7 @@ public final class Agent implements ClassFileTransformer {
         Map.entry("org/apache/kafka/common/utils/internals/Exit", EXITS),
         Map.entry("org/apache/kafka/connect/runtime/WorkerConfig", "pluginDiscovery"),
         Map.entry("kafka/api/SaslSetup", "initializeKerberos"),
+        Map.entry("org/apache/kafka/common/test/SslManager", "createSslConfig"),
         Map.entry("kafka/server/ShareFetchAcknowledgeRequestTest", "sendFirstShareFetchRequest"),
         Map.entry("org/apache/kafka/test/TestUtils", "assertNoLeakedThreadsWithNameAndDaemonStatus"),
         Map.entry("org/apache/kafka/common/test/junit/ClusterTestExtensions", "beforeEach|afterEach"),

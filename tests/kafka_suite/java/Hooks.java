@@ -8,6 +8,7 @@ import org.apache.kafka.common.*;
 import org.apache.kafka.common.message.ShareFetchRequestData;
 import org.apache.kafka.common.requests.*;
 import org.apache.kafka.server.common.MetadataVersion;
+import org.junit.platform.commons.support.ReflectionSupport;
 
 /** The replacements for the methods that {@link Agent} intercepts. */
 public final class Hooks {
@@ -30,6 +31,8 @@ public final class Hooks {
                 return org.apache.kafka.connect.runtime.isolation.PluginDiscoveryMode.SERVICE_LOAD;
             case "SaslSetup":
                 throw new NeedsJvmBroker("Kerberos");
+            case "SslManager": // the test kit signs certificates for every cluster, but few clusters use them
+                return calledBy("KafkaClusterTestKit$Builder") ? lazySslConfig(self) : PASS;
             case "Exit":
                 return exitProcedure(Lane.current(), method, arguments);
             case "TestSslUtils": // generating RSA keys took most of the JVM's time; the keys of one test still differ
@@ -102,6 +105,24 @@ public final class Hooks {
             }
         }
         return null;
+    }
+
+    private static boolean calledBy(String type) {
+        return StackWalker.getInstance().walk(frames -> frames.skip(3).findFirst()).orElseThrow().getClassName().endsWith(type);
+    }
+
+    private static Map<String, Object> lazySslConfig(Object manager) {
+        return new AbstractMap<>() {
+            private Map<String, Object> config;
+
+            @Override
+            @SuppressWarnings("unchecked")
+            public Set<Entry<String, Object>> entrySet() {
+                if (config == null) config = (Map<String, Object>) ReflectionSupport.invokeMethod(
+                    ReflectionSupport.findMethod(manager.getClass(), "createSslConfig").orElseThrow(), manager);
+                return config.entrySet();
+            }
+        };
     }
 
     private static java.security.KeyPair newKeyPair() {
