@@ -13,7 +13,9 @@ from pathlib import Path
 HERE = Path(__file__).parent
 CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "blumfeld-kafka-suite"
 RELEASE, PREVIOUS_RELEASE = "4.4.0", "4.3.1"
-NEEDS_PREVIOUS_RELEASE = re.compile(r"\.connect\.mirror\.|\.clients\.consumer\.ConsumerBounceTest|\.SmokeTestDriver")
+NEEDS_PREVIOUS_RELEASE = re.compile(
+    r"\.connect\.mirror\.|\.clients\.(consumer\.ConsumerBounce|admin\.DeleteTopic)Test|\.SmokeTestDriver"
+)
 """The classes from test jars of the previous release that do not link against the current one."""
 STARTS_CLUSTER = re.compile(
     rb"test/api/Cluster(Test|Template)|KafkaClusterTestKit|Embedded(Kafka|Connect)(Cluster|Standalone)"
