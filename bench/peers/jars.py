@@ -39,8 +39,8 @@ def libs_directory() -> Path:
 @cache
 def kafka_jars() -> list[str]:
     """Return the paths of Apache Kafka's JARs and dependencies, downloading them if needed, or raise JarsMissing."""
-    if not _are_there():
-        _fetch()
+    if not _are_there(libs_directory()):
+        _fetch(libs_directory(), kafka_release())
     return sorted(str(jar) for jar in libs_directory().glob("*.jar"))
 
 
@@ -57,16 +57,25 @@ def library_jar(group: str, name: str, version: str) -> str:
     return str(jar)
 
 
-def _are_there() -> bool:
-    return any(libs_directory().glob(BROKER))
+@cache
+def mirror_maker_jars() -> list[str]:
+    """Return the JARs of the release that pom.xml names for MirrorMaker, which cannot run on those of another one."""
+    release = re.findall(r"<mirror\.version>(.*?)<", POM.read_text(encoding="utf-8"))[0]
+    libs = libs_directory() / f"mirror-maker-{release}"
+    if not _are_there(libs):
+        _fetch(libs, release)
+    return sorted(str(jar) for jar in libs.glob("*.jar"))
 
 
-def _fetch() -> None:
+def _are_there(libs: Path) -> bool:
+    return any(libs.glob(BROKER))
+
+
+def _fetch(libs: Path, release: str) -> None:
     """Download the JARs with Maven under a file lock, and move them into place only after it succeeds."""
     import fcntl  # Imported here so that this module also loads on platforms without fcntl.
 
-    libs = libs_directory()
-    if others := [jar.name for jar in libs.glob("kafka-*.jar") if not jar.stem.endswith(f"-{kafka_release()}")]:
+    if others := [jar.name for jar in libs.glob("kafka-*.jar") if not jar.stem.endswith(f"-{release}")]:
         raise JarsMissing(f"{libs} has {others[0]} but no broker JAR. Set KAFKA_LIBS to a complete or empty directory")
     maven = shutil.which("mvn")
     if maven is None:
@@ -74,9 +83,9 @@ def _fetch() -> None:
     libs.mkdir(parents=True, exist_ok=True)
     with (libs / "fetching.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        if not _are_there():
+        if not _are_there(libs):
             with TemporaryDirectory(dir=libs) as directory:
-                _run_maven(maven, directory, "dependency:copy-dependencies")
+                _run_maven(maven, directory, "dependency:copy-dependencies", f"-Dkafka.version={release}")
                 jars = sorted(Path(directory).glob("*.jar"), key=lambda jar: jar.match(BROKER))
                 for jar in jars:
                     jar.replace(libs / jar.name)

@@ -324,7 +324,7 @@ def test_output_matches_apache_kafka_tools(admin: Admin) -> None:
     admin(f"kafka-acls --add --allow-principal User:{name} --operation DescribeConfigs --topic {topic}")
     admin.expires_at(f"kafka-acls --list --topic {topic}", bool)
     lines = {
-        ("kafka-configs", "kafka.admin.ConfigCommand"): [
+        ("kafka-configs", "org.apache.kafka.tools.ConfigCommand"): [
             f"--describe --topic {topic}",
             f"--describe --topic {topic} --all",
             "--describe --topic missing",

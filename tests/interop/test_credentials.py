@@ -176,7 +176,7 @@ def test_blumfeld_commands_authenticate_with_command_config(guarded: Broker, tmp
 @pytest.mark.java
 def test_java_tools_authenticate_and_manage_scram_credentials(guarded: Broker, tmp_path: Path) -> None:
     tools = JavaTools()
-    configs = ("kafka.admin.ConfigCommand", "--bootstrap-server", guarded.address)
+    configs = ("org.apache.kafka.tools.ConfigCommand", "--bootstrap-server", guarded.address)
     configs += ("--command-config", str(properties(tmp_path / "alice.properties", "SCRAM-SHA-512", PASSWORD)))
     carol = ("--entity-type", "users", "--entity-name", unique_name("carol"))
     try:

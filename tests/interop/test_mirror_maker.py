@@ -17,6 +17,7 @@ from typing import Any
 
 import pytest
 
+from bench.peers.jars import mirror_maker_jars
 from blumfeld.testing import Cluster, Kafka, Message
 from tests.interop.java import java_command, require_java
 from tests.interop.kafka import ApacheKafka
@@ -69,7 +70,7 @@ def mirror_maker(home: Path, clusters: Clusters) -> Iterator[None]:
     properties, log = home / "mirror.properties", home / "log"
     properties.write_text(printed + FAST_SYNC)
     with log.open("ab") as output:
-        command = [*java_command(require_java()), MAIN, str(properties)]
+        command = [*java_command(mirror_maker_jars()), MAIN, str(properties)]
         process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
     try:
         yield

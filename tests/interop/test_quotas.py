@@ -25,7 +25,7 @@ from tests.interop.node import run_node
 from tests.raw import Raw
 from tests.waiting import wait_until
 
-CONFIGS = "kafka.admin.ConfigCommand"
+CONFIGS = "org.apache.kafka.tools.ConfigCommand"
 PERFORMANCE = "org.apache.kafka.tools.ProducerPerformance"
 SetQuotas = Callable[..., None]
 

@@ -36,11 +36,12 @@ OLD, NEW = 1, 4
 """The IDs of the first old and first new node in the guide. Commands for them are repeated for higher IDs."""
 TOOLS = {
     "kafka-cluster.sh": "ClusterTool",
-    "kafka-configs.sh": "kafka.admin.ConfigCommand",
+    "kafka-configs.sh": "org.apache.kafka.tools.ConfigCommand",
     "kafka-reassign-partitions.sh": "org.apache.kafka.tools.reassign.ReassignPartitionsCommand",
     "kafka-storage.sh": "kafka.tools.StorageTool",
     "kafka-topics.sh": "TopicCommand",
 }
+TOOLS_OF_4_3 = {**TOOLS, "kafka-configs.sh": "kafka.admin.ConfigCommand"}
 OWN = ("kafka-server-start.sh", "kafka-server-stop.sh", "kill")
 JOINS = {"Apache Kafka": "kafka-storage.sh", "Blumfeld": "blumfeld format"}
 STOPS = {"Apache Kafka": "kafka-server-stop.sh", "Blumfeld": "kill "}
@@ -172,7 +173,8 @@ class Guide:
                 own[command](*arguments)
             else:
                 files = {file.name: str(file) for file in self.home.iterdir()}
-                out = self._tools.run(TOOLS[command], *[files.get(word, word) for word in arguments])
+                tool = (TOOLS_OF_4_3 if self._release == "4.3" else TOOLS)[command]
+                out = self._tools.run(tool, *[files.get(word, word) for word in arguments])
         except (ToolFailed, RuntimeError, WaitFailed) as failed:
             error = str(failed)
         return {"code": 1 if error else 0, "out": out, "err": error}
