@@ -170,5 +170,5 @@ def format_report(report: Mapping[str, Any], seed: int, failure: str = "") -> st
     if report["count"] or report["missing"]:
         causes = explain(report, failure)
     else:
-        causes = ["No fault was injected, so this failure probably also occurs without chaos mode."]
+        causes = ["No fault was injected. Check whether the test also fails without chaos, or after another failure."]
     return "\n".join([*causes, *map(printable, lines)])
