@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from blumfeld.concurrency import budgets
-from blumfeld.coordinator.group.config import GroupConfig
+from blumfeld.coordinator.group.config import SETTINGS, GroupConfig
 from blumfeld.coordinator.group.consumer.group import ConsumerGroup
 from blumfeld.coordinator.group.streams.group import StreamsGroup
 from blumfeld.coordinator.runtime.decision import Completion, Decision
@@ -97,6 +97,7 @@ class World:
             min_session_timeout_ms=100,
             initial_rebalance_delay_ms=random.choice((0, 300)),
             settings={
+                **SETTINGS,
                 "consumer.session.timeout.ms": SESSION_MS,
                 "consumer.heartbeat.interval.ms": HEARTBEAT_MS,
                 "consumer.assignment.interval.ms": random.choice((0, 0, 1_000)),
