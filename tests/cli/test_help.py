@@ -81,7 +81,7 @@ def test_run_shows_its_own_defaults(commands):
         return next(option.help for option in commands[path].params if option.name == name).partition("[default: ")[2]
 
     passed_to_up = commands["blumfeld run"].make_context("run", ["true"]).params["for_up"]
-    assert passed_to_up == ["--port", "0", "--default-profile", "test"]
+    assert passed_to_up == ["--port", "0", "--free-registry-port", "--default-profile", "test"]
     assert default("blumfeld run", "port").startswith("a free port")
     assert default("blumfeld run", "profile").startswith("test")
     assert "9092" in default("blumfeld up", "port")

@@ -90,7 +90,6 @@ def test_large_values_are_exported_in_chunks_and_round_trip(data: bytes | None) 
 
 def test_malformed_records_cannot_crash_the_avro_decoder() -> None:
     """Cover recursive schemas and arrays that could claim billions of zero-size elements."""
-    pytest.importorskip("fastavro")
     node = {"type": "record", "name": "a.Node", "fields": [{"name": "next", "type": ["null", "Node"]}]}
     read = avro(json.dumps(node))
     assert read(b"\2\2\0", False) == {"next": {"next": {"next": None}}}

@@ -49,6 +49,8 @@ APPLIED_PROPERTIES = {
     "sasl.login.read.timeout.ms": "7",
     "sasl.mechanism.controller.protocol": "PLAIN",
     "sasl.mechanism.inter.broker.protocol": "PLAIN",
+    "sasl.oauthbearer.allow.unverified.audience": "true",
+    "sasl.oauthbearer.allow.unverified.issuer": "true",
     "sasl.oauthbearer.client.credentials.client.id": "id",
     "sasl.oauthbearer.client.credentials.client.secret": "secret",
     "sasl.oauthbearer.clock.skew.seconds": "7",
