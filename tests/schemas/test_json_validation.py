@@ -107,7 +107,7 @@ def test_an_unusable_pattern_is_an_error(pattern):
 
 def test_a_script_needs_re2(monkeypatch):
     monkeypatch.setitem(sys.modules, "re2", None)
-    with pytest.raises(ValueError, match="pip install google-re2"):
+    with pytest.raises(ValueError, match="pip install 'google-re2"):
         create_codec("JSON", json.dumps({"pattern": r"\p{IsThai}"})).encode("a")
 
 

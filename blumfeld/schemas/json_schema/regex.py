@@ -239,7 +239,7 @@ def _script(name: str) -> _Ranges:
     try:
         import re2
     except ImportError:
-        raise ValueError(f"{name} is not a Unicode category. For scripts, run: pip install google-re2") from None
+        raise ValueError(f"{name} is not a Unicode category. For scripts, run: pip install 'google-re2>=1.1'") from None
     options = re2.Options()
     options.log_errors = False
     try:
