@@ -307,7 +307,7 @@ class Observer(Middleware):
 
         def finish(future: asyncio.Future[bool]) -> None:
             self._sampling_bytes -= size
-            self._skipped += future.cancelled() or not future.result()
+            self._skipped += future.cancelled() or future.exception() is not None or not future.result()
 
         self._sampling_bytes += size
         self._thread.do(_sample, event, batch).add_done_callback(finish)

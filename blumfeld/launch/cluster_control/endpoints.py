@@ -243,15 +243,15 @@ class ClusterEndpoints:
         """Move the evidence from the brokers' bounded logs into the audit."""
         self._running_audit().collect()
 
-    def include_in_audit(self, *, findings: list[Any]) -> None:
-        """Include findings from other clusters in the audit's result."""
+    def include_in_audit(self, *, findings: list[Any], has_clients: bool = False) -> None:
+        """Include findings from other clusters in the audit's result, and whether those clusters had clients."""
         from blumfeld.launch.evidence.audit import check_findings
 
         try:
             check_findings(findings)
         except ValueError as error:
             raise BadRequest(str(error)) from error
-        self._running_audit().include(findings)
+        self._running_audit().include(findings, has_clients=has_clients)
 
     def stop_audit(self) -> list[dict[str, Any]]:
         """Stop the audit and return its findings."""

@@ -19,6 +19,8 @@ from blumfeld.launch.evidence.findings import MAX_FACTS, NAMES, Audit, Finding, 
 
 MAX_LISTED: Final = 5
 """The number of findings of one name that the summary lists."""
+_REGISTRY: Final = "blumfeld-registry"
+"""The client ID of the schema registry, which uses the cluster even if nothing else does."""
 
 
 @dataclass(slots=True)
@@ -40,6 +42,8 @@ class AuditRun:
         self._unread: set[int] = set()
         self._added: list[Finding] = []
         self._test: str | None = None
+        self.has_clients = False
+        """Whether any client was observed, by this audit or by one that it includes."""
 
     def add(self, key: object, node_id: int, control: Control) -> None:
         """Start observing a broker, unless this audit already does."""
@@ -75,6 +79,7 @@ class AuditRun:
                 except ControlError:
                     source.is_current = False
             self._audit.add(logs, self._test)
+            self.has_clients |= any(event["client_id"] != _REGISTRY for log in logs for event in log["events"])
 
     def begin_test(self, test: str | None) -> None:
         """Attribute the events from now on to `test`."""
@@ -82,15 +87,20 @@ class AuditRun:
             self.collect()
             self._test = test
 
-    def include(self, findings: Iterable[Finding]) -> None:
+    def include(self, findings: Iterable[Finding], *, has_clients: bool = False) -> None:
         """Include the findings of another audit in this one's result."""
         with self._lock:
+            self.has_clients |= has_clients
             self._added += findings
             if len(self._added) > MAX_FACTS:
                 self._added[MAX_FACTS:] = [incomplete(f"Only {MAX_FACTS} findings of other processes were kept.")]
 
-    def stop(self) -> list[Finding]:
-        """Stop observing all brokers and return the findings."""
+    def stop(self, *, is_partial: bool = False) -> list[Finding]:
+        """Stop observing all brokers and return the findings.
+
+        Args:
+            is_partial: Whether another audit will include this one, so that observing no client is not a finding.
+        """
         with self._lock:
             for key in list(self._sources):
                 self.remove(key)
@@ -98,7 +108,11 @@ class AuditRun:
                 incomplete(f"Broker {node_id} crashed, was paused or has no control port, so it could not be read.")
                 for node_id in sorted(self._unread)
             ]
-            return [*self._audit.findings(), *self._added, *unread]
+            findings = [*self._audit.findings(), *self._added, *unread]
+            if not (findings or self.has_clients or is_partial):
+                fix = "Connect the application to a fixture's broker, or to $KAFKA_BOOTSTRAP_SERVERS of `blumfeld run`."
+                findings.append(incomplete("No client used an audited broker.", fix))
+            return findings
 
 
 def parse_names(texts: Iterable[str]) -> frozenset[str]:
@@ -114,6 +128,9 @@ def check_findings(findings: Sequence[Any]) -> None:
     for finding in findings:
         if not isinstance(finding, dict) or finding.keys() != incomplete("").keys() or finding["name"] not in NAMES:
             raise ValueError(f"a finding must have a known name, client_id, test, evidence and fix, got {finding!r}")
+        for key, value in finding.items():
+            if not isinstance(value, str) and (value is not None or key not in ("client_id", "test")):
+                raise ValueError(f"a finding's {key} must be a string, got {value!r}")
 
 
 class AuditReport:

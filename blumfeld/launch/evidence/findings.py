@@ -41,9 +41,9 @@ KAFKA_MINIMUMS_MS: Final = {
 """The lowest values that Apache Kafka accepts by default, for the settings whose minimum the test profile lowers."""
 
 
-def incomplete(evidence: str) -> Finding:
+def incomplete(evidence: str, fix: str = "Audit a smaller run, and let its brokers and workers finish.") -> Finding:
     """Return the finding that part of a run could not be audited."""
-    fix = "Other findings may be missing. Audit a smaller run, and let its brokers and workers finish."
+    evidence += " Other findings may be missing or wrong."
     return {"name": INCOMPLETE, "client_id": None, "test": None, "evidence": evidence, "fix": fix}
 
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 import os
 from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any, Final
+from weakref import WeakKeyDictionary
 
 import pytest
 
@@ -34,6 +35,7 @@ OPTIONS: Final[dict[str, dict[str, Any]]] = {
     "-audit-json": {"metavar": "PATH", "help": "Run the audit, and write its findings to this JSON file."},
 }
 _WORKER_FINDINGS: Final = "blumfeld_audit_findings"
+_WORKER_HAS_CLIENTS: Final = "blumfeld_audit_has_clients"
 _FINDINGS_PER_REQUEST: Final = 500
 
 
@@ -66,12 +68,20 @@ class _AuditPlugin:
         self._cleanup = ExitStack()
         self._report: AuditReport | None = None
         self._problems: dict[str, None] = {}
+        self._observed_pids: WeakKeyDictionary[BrokerHandle, int] = WeakKeyDictionary()
 
     def broker_ready(self, broker: BrokerHandle) -> None:
         self._audit.add(broker, broker.id, broker.control)
+        self._observed_pids[broker] = broker.pid
 
     def broker_stopping(self, broker: BrokerHandle) -> None:
+        from blumfeld.launch.evidence.findings import incomplete
+
         self._audit.remove(broker)
+        if broker.is_running and self._observed_pids.get(broker, broker.pid) != broker.pid:
+            self._observed_pids[broker] = broker.pid
+            evidence = f"Broker {broker.id} was not observed after it was started again."
+            self._audit.include([incomplete(evidence, "Call wait_ready() after start(), or use restart().")])
 
     def _call_run(self, endpoint: str, **arguments: Any) -> None:
         """Call the cluster of `blumfeld run --audit`, if there is one. Workers share it, so they name no tests."""
@@ -101,21 +111,27 @@ class _AuditPlugin:
         from blumfeld.launch.evidence.findings import incomplete
 
         lost = [incomplete(f"Worker {node.gateway.id} crashed, so its findings are lost.")]
-        self._audit.include(getattr(node, "workeroutput", {}).get(_WORKER_FINDINGS, lost))
+        output = getattr(node, "workeroutput", {})
+        self._audit.include(output.get(_WORKER_FINDINGS, lost), has_clients=output.get(_WORKER_HAS_CLIENTS, False))
 
     @pytest.hookimpl(trylast=True)
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
         from blumfeld.launch.evidence.audit import AuditReport
+        from blumfeld.launch.evidence.findings import incomplete
 
         self._cleanup.close()
-        findings, option = self._audit.stop(), self._config.option
+        if os.environ.get("BLUMFELD_CLUSTER_CONTROL") and not (self._run_url or self._is_worker):
+            self._audit.include([incomplete("The cluster of `blumfeld run` was not audited.", "Pass --audit to it.")])
+        findings, option = self._audit.stop(is_partial=self._is_worker or bool(self._run_url)), self._config.option
         if self._is_worker:
-            self._config.workeroutput[_WORKER_FINDINGS] = findings  # type: ignore[attr-defined]
+            output = {_WORKER_FINDINGS: findings, _WORKER_HAS_CLIENTS: self._audit.has_clients}
+            self._config.workeroutput.update(output)  # type: ignore[attr-defined]
             return
         report = self._report = AuditReport(findings, self._ignored)
         self._call_run("audit/test", name=None)
-        for start in range(0, len(report.findings), _FINDINGS_PER_REQUEST):
-            self._call_run("audit/include", findings=report.findings[start : start + _FINDINGS_PER_REQUEST])
+        for start in range(0, len(report.findings) or 1, _FINDINGS_PER_REQUEST):
+            part = report.findings[start : start + _FINDINGS_PER_REQUEST]
+            self._call_run("audit/include", findings=part, has_clients=self._audit.has_clients)
         if option.blumfeld_audit_json:
             try:
                 report.write_json(self._config.invocation_params.dir / option.blumfeld_audit_json)
@@ -127,7 +143,5 @@ class _AuditPlugin:
     def pytest_terminal_summary(self, terminalreporter: Any) -> None:
         if self._report is not None and self._is_requested:
             terminalreporter.write_line(self._report.summary(), yellow=bool(self._report.findings))
-            if os.environ.get("BLUMFELD_CLUSTER_CONTROL") and not self._run_url:
-                terminalreporter.write_line("The cluster of `blumfeld run` was not audited: pass --audit to it.")
         for problem in self._problems:
             terminalreporter.write_line(problem, red=True)

@@ -4,6 +4,8 @@ All scenarios run at once on one broker. A scenario's name is its client ID, gro
 """
 
 import asyncio
+import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
@@ -13,7 +15,7 @@ from aiokafka import TopicPartition as AioPartition
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 
 from blumfeld.launch.evidence import findings as rules
-from blumfeld.launch.evidence.audit import AuditReport, AuditRun
+from blumfeld.launch.evidence.audit import AuditReport, AuditRun, check_findings
 from blumfeld.testing import Cluster
 from tests.waiting import until, wait_until
 
@@ -135,6 +137,26 @@ def only_setting(cluster, name, bad):
     read_to_end(cluster, name, **{"session.timeout.ms": 5999 if bad else 6000})
 
 
+CONSUMER_PROTOCOL = """
+import os, sys
+from confluent_kafka import Consumer
+
+_, servers, name = sys.argv
+config = {"bootstrap.servers": servers, "client.id": name, "group.id": name, "group.protocol": "consumer"}
+reader = Consumer(config | {"enable.partition.eof": True})
+reader.subscribe([name])
+assert reader.poll(60) is not None
+if name.endswith("good"):
+    reader.close()
+os._exit(0)
+"""
+
+
+def consumer_protocol(cluster, name):
+    cluster.kafka.topic(name)
+    subprocess.run([sys.executable, "-c", CONSUMER_PROTOCOL, cluster.bootstrap_servers, name], check=True, timeout=120)
+
+
 SCENARIOS = {
     "mixed-partitioners": (mixed_partitioners, "partitioner=murmur2_random"),
     "short-lived-producers": (short_lived_producers, "opened 10 connections to write 10 records"),
@@ -161,6 +183,7 @@ def findings():
             for name, (scenario, _) in SCENARIOS.items()
             for bad in (True, False)
         ]
+        runs += [threads.submit(consumer_protocol, cluster, name) for name in ("kip-848-bad", "kip-848-good")]
         for run in runs:
             run.result()
         return audit.stop()
@@ -187,6 +210,11 @@ def test_a_close_case_has_no_finding(findings, name):
 
 
 @pytest.mark.slow
+def test_a_member_of_the_consumer_protocol_must_leave_too(findings):
+    assert (names_for(findings, "kip-848-bad"), names_for(findings, "kip-848-good")) == (["no-leave-group"], [])
+
+
+@pytest.mark.slow
 def test_only_the_scenarios_clients_are_reported(findings):
     assert [found for found in findings if not str(found["client_id"]).endswith(("-bad", "-good"))] == []
 
@@ -204,6 +232,22 @@ def test_only_the_scenarios_clients_are_reported(findings):
 )
 def test_typos(name, other, expected):
     assert rules.is_typo(name, other) is rules.is_typo(other, name) is expected
+
+
+def test_an_audit_without_clients_is_not_clean():
+    (found,) = AuditRun().stop()
+    assert (found["name"], found["evidence"][:9]) == ("incomplete-evidence", "No client")
+    assert AuditRun().stop(is_partial=True) == []
+    audit = AuditRun()
+    audit.include([], has_clients=True)
+    assert audit.stop() == []
+
+
+@pytest.mark.parametrize(("key", "value"), [("evidence", None), ("fix", []), ("test", 7)])
+def test_an_included_finding_must_be_printable(key, value):
+    check_findings([rules.incomplete("A worker crashed.")])
+    with pytest.raises(ValueError, match=f"{key} must be a string"):
+        check_findings([rules.incomplete("A worker crashed.") | {key: value}])
 
 
 def test_exceeding_a_limit_is_a_finding(monkeypatch):

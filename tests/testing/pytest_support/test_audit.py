@@ -26,10 +26,21 @@ def test_variable():
     if "BLUMFELD_AUDIT" in os.environ:
         write(os.environ["KAFKA_BOOTSTRAP_SERVERS"], "kiosk")
 """
+RESTARTS = """
+from blumfeld.testing import Cluster
+
+def test_restarts():
+    with Cluster() as cluster:
+        cluster.brokers[1].kill()
+        cluster.brokers[1].restart()
+        cluster.kafka.produce("orders", "observed")
+        cluster.brokers[1].kill()
+        cluster.brokers[1].start()
+"""
 
 
-def run(directory, *command):
-    (directory / "test_shop.py").write_text(SUITE)
+def run(directory, *command, suite=SUITE):
+    (directory / "test_shop.py").write_text(suite)
     done = subprocess.run(command, cwd=directory, capture_output=True, text=True, timeout=200)
     return done.returncode, done.stdout + done.stderr
 
@@ -62,6 +73,27 @@ def test_run_reports_its_cluster_and_the_fixtures_once(tmp_path, options, expect
         ("weak-acks", "till", "test_shop.py::test_fixture"),
         ("weak-acks", "kiosk", "test_shop.py::test_variable"),
     }
+
+
+@pytest.mark.slow
+def test_a_broker_that_was_started_without_waiting_is_reported_as_unobserved(tmp_path):
+    code, output = run(tmp_path, *PYTEST, "--kafka-audit-fail", suite=RESTARTS)
+    assert (code, "1 passed" in output) == (1, True), output
+    assert "1 finding(s)\nincomplete-evidence (1)\n  Broker 1 was not observed after" in output
+
+
+@pytest.mark.slow
+@pytest.mark.full
+@pytest.mark.parametrize(
+    ("command", "expected"),
+    [
+        ([*RUN, "--audit-fail", "--", sys.executable, "-c", ""], "No client used an audited broker."),
+        ([*RUN, "--", *PYTEST, "--kafka-audit-fail", "-k", "variable"], "`blumfeld run` was not audited."),
+    ],
+)
+def test_a_run_that_checked_nothing_fails(tmp_path, command, expected):
+    code, output = run(tmp_path, *command)
+    assert (code, expected in output) == (1, True), output
 
 
 def test_an_unknown_name_is_a_usage_error(tmp_path):
