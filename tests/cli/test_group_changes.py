@@ -5,10 +5,14 @@ from __future__ import annotations
 import pytest
 
 from blumfeld.cli.group_changes import duration, moment
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
+from blumfeld.protocol.messages.share_group_describe import ShareGroupDescribeRequest
 from blumfeld.protocol.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
 from blumfeld.testing import Kafka, unique_name
 from tests.cli.shell import Shell, commit
 from tests.raw import Raw
+from tests.waiting import wait_until
 
 
 @pytest.fixture
@@ -73,6 +77,9 @@ def test_share_group_offsets_are_reset_and_deleted(shell: Shell, kafka: Kafka) -
     topic, group = kafka.topic(), unique_name("group")
     kafka.produce(topic, "one", "two")
     with Raw(shell.servers) as raw:
+        raw.ask(FindCoordinatorRequest(key=group), 1)  # creates the offsets topic
+        describe = ShareGroupDescribeRequest(group_ids=[group], include_authorized_operations=False)
+        wait_until(lambda: raw.ask(describe, 1).groups[0].error_code == ErrorCode.GROUP_ID_NOT_FOUND)
         for epoch in (0, -1):
             heartbeat = ShareGroupHeartbeatRequest(
                 group_id=group, member_id="A" * 22, member_epoch=epoch, rack_id=None, subscribed_topic_names=[topic]
