@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING
 from blumfeld.coordinator.group.consumer import conversion, protocol
 from blumfeld.coordinator.group.consumer.member import ClassicMembership, ConsumerMember, MemberState
 from blumfeld.coordinator.group.consumer.membership import KIND, Membership, check_instance
-from blumfeld.coordinator.group.join import FIRST_VERSION_WITH_MEMBER_IDS, Join
+from blumfeld.coordinator.group.join import FIRST_VERSION_WITH_MEMBER_IDS, FIRST_VERSION_WITH_SKIP_ASSIGNMENT, Join
 from blumfeld.coordinator.group.modern.errors import RequestRejected
-from blumfeld.coordinator.group.rebalance import sync_error
+from blumfeld.coordinator.group.rebalance import join_response, sync_error
 from blumfeld.coordinator.runtime.decision import NOTHING, Completion, Decision
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.join_group import JoinGroupResponse
@@ -89,7 +89,7 @@ class ClassicMembers:
             to_write=to_write,
         )
         if replaced is not None and replaced.classic is None and not request.member_id and self._becomes_classic(group):
-            return self._join_classic_group(join, group, replaced, now_ms)
+            return self._join_classic_group(join, group, replaced, member_id, now_ms)
         after = before._replace(
             instance_id=request.group_instance_id or before.instance_id,
             rack_id=subscription.rack_id or before.rack_id,
@@ -132,21 +132,55 @@ class ClassicMembers:
         are_classic = group.classic_members == len(group.members) - 1
         return are_classic and config.can_downgrade and len(group.members) <= config.max_size
 
-    def _join_classic_group(self, join: Join, group: ConsumerGroup, replaced: ConsumerMember, now_ms: int) -> Decision:
-        """Convert a consumer group to a classic group, then add the sender of the JoinGroup request as a new member.
+    def _join_classic_group(
+        self, join: Join, group: ConsumerGroup, replaced: ConsumerMember, member_id: str, now_ms: int
+    ) -> Decision:
+        """Convert a consumer group to a classic group, and respond to JoinGroup without waiting for other members.
 
         This happens when the last consumer-protocol member is a static member that restarts with the classic protocol.
+        If the assignment can stay, the member becomes the leader, because only a leader watches the subscribed topics.
+        Otherwise the group rebalances, which the member learns from its SyncGroup response.
         """
-        joining = self._shard.join_handler
         if len(group.members) == 1:
-            return joining.create(join, now_ms, group.tombstones())
-        to_write, memberships = conversion.downgrade(self._shard, group, [replaced], now_ms)
+            return self._shard.join_handler.create(join, now_ms, group.tombstones())
+        leads = self._keeps_assignment(join, group, replaced)
+        member = replaced._replace(
+            member_id=member_id,
+            rebalance_timeout_ms=join.rebalance_timeout_ms,
+            client_id=join.client.client_id,
+            client_host=join.client.host,
+            classic=ClassicMembership(join.request.session_timeout_ms, join.protocols),
+        )
+        leader = member_id if leads else None
+        to_write, memberships = conversion.downgrade(self._shard, group, [replaced], now_ms, member, leader)
 
         def finish_downgrade() -> Decision:
             conversion.complete_downgrade(self._shard, group.group_id, memberships, now_ms)
-            return joining.join(join, now_ms)
+            classic = self._shard.classic[group.group_id]
+            classic.members[member_id].connection_id = join.client.connection_id
+            response = join_response(classic, member_id, with_members=leads, skip_assignment=leads)
+            return Decision(responses=[Completion(join.ticket, response)])
 
         return Decision(to_write, then=finish_downgrade)
+
+    def _keeps_assignment(self, join: Join, group: ConsumerGroup, replaced: ConsumerMember) -> bool:
+        """Return whether a downgrade needs no rebalance.
+
+        The target assignment must be current, every member must have reached it, and the joining member must be able
+        to become the leader without computing an assignment (KIP-814).
+        """
+        topics = protocol.subscription(join.protocols[0].metadata).topics
+        owned = {(topic_id, p) for topic_id, partitions in replaced.owned.items() for p in partitions}
+        target = {(topic_id, p) for topic_id, partitions in group.target_of(replaced).items() for p in partitions}
+        return (
+            join.version >= FIRST_VERSION_WITH_SKIP_ASSIGNMENT
+            and set(topics) == set(replaced.subscribed_topics)
+            and not replaced.subscribed_regex
+            and group.assignment_epoch == group.epoch
+            and group.metadata_hash == self._shard.hashes.of_topics(group.topics_without(()))
+            and owned == target
+            and all(m is replaced or m.is_reconciled_to(group.epoch) for m in group.members.values())
+        )
 
     # --- SyncGroup and Heartbeat -----------------------------------------------------------------------------------
 

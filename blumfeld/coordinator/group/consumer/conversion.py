@@ -17,9 +17,8 @@ from blumfeld.coordinator.group.consumer.group import ConsumerGroup
 from blumfeld.coordinator.group.consumer.member import ClassicMembership, ConsumerMember
 from blumfeld.coordinator.group.member import Client, Member
 from blumfeld.coordinator.group.modern.errors import RequestRejected
-from blumfeld.coordinator.group.modern.group import NO_PARTITIONS
 from blumfeld.coordinator.group.rebalance import join_error, sync_error
-from blumfeld.coordinator.runtime.decision import Completion, Decision
+from blumfeld.coordinator.runtime.decision import NOTHING, Completion, Decision
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 
 if TYPE_CHECKING:
@@ -156,13 +155,17 @@ def downgrade(
     group: ConsumerGroup,
     leaving: Collection[ConsumerMember],
     now_ms: int,
+    joining: ConsumerMember | None = None,
+    leader: str | None = None,
 ) -> tuple[list[LogRecord], dict[str, ClassicMembership]]:
     """Return the records that convert a consumer group to a classic group, and each member's JoinGroup parameters.
 
-    The members in `leaving` are left out. The group metadata record names no leader, so a coordinator that loads it
-    starts a rebalance.
+    The members in `leaving` are left out, and `joining` is added. Without a `leader` the group must rebalance, which a
+    coordinator that loads the record also detects.
     """
     remaining = {m.member_id: m for m in group.members.values() if m not in leaving}
+    if joining is not None:
+        remaining[joining.member_id] = joining
     classic = ClassicGroup(group.group_id)
     classic.generation = group.epoch
     classic.protocol_type = "consumer"
@@ -174,11 +177,11 @@ def downgrade(
     classic.protocol_name = classic.select_protocol()
     assignments = []
     for kept in classic.members.values():
-        target = group.targets.get(kept.member_id, NO_PARTITIONS)
+        target = group.target_of(remaining[kept.member_id])
         subscription = kept.metadata(classic.protocol_name) or b""
         assignments.append((kept, protocol.assignment(shard.metadata, target, subscription)))
     to_write = list(group.tombstones())
-    to_write.append(classic_records.stable_group(classic, assignments, leader=None, timestamp_ms=now_ms))
+    to_write.append(classic_records.stable_group(classic, assignments, leader=leader, timestamp_ms=now_ms))
     _log.info("Downgrading group %s to a classic group with %d members", group.group_id, len(remaining))
     return to_write, memberships
 
@@ -199,8 +202,8 @@ def complete_downgrade(
 ) -> Decision:
     """Finish converting a consumer group to a classic group.
 
-    This restores each member's list of supported protocols, starts the members' session timers and triggers a
-    rebalance.
+    This restores each member's list of supported protocols and starts the members' session timers. A group without a
+    leader rebalances.
     """
     group = shard.classic[group_id]
     for member in list(group.members.values()):
@@ -211,4 +214,6 @@ def complete_downgrade(
             session_timeout_ms=member.session_timeout_ms,
         )
         shard.rebalances.renew_session(group, member)
+    if group.leader is not None:
+        return NOTHING
     return shard.rebalances.prepare(group, now_ms, [], "the group was downgraded from the consumer protocol")

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.protocol.messages.consumer_protocol import ConsumerProtocolAssignment
-from blumfeld.protocol.messages.coordinator_log import encode_versioned
+from blumfeld.protocol.messages.consumer_protocol import ConsumerProtocolAssignment, ConsumerProtocolSubscription
+from blumfeld.protocol.messages.coordinator_log import decode_versioned, encode_versioned
 from tests.coordinator.group.consumer.classic import ClassicConsumer
 from tests.coordinator.group.consumer.members import Member
 from tests.coordinator.group.harness import GroupHarness
@@ -105,6 +105,44 @@ def test_static_member_rejoining_as_classic_downgrades_the_group(world: GroupHar
     run_clients(world, again, old, rounds=20)
     assert kind(world) == "classic"
     check_fully_assigned(world, again, old)
+
+
+def rejoin_as_classic(world: GroupHarness, *topics: str, version: int = 9):
+    subscription = encode_versioned(ConsumerProtocolSubscription(topics=list(topics) or ["orders"]), 1)
+    return world.join(instance_id="ada", protocols=(("range", subscription),), version=version).ok()
+
+
+@pytest.mark.parametrize("fails_over", [False, True])
+def test_static_member_downgrades_a_stable_group_without_a_rebalance(world: GroupHarness, fails_over: bool) -> None:
+    new, old = Member(world, "ada-1", instance_id="ada"), ClassicConsumer(world, "bob")
+    run_clients(world, new, old)
+    partitions = sorted(new.assignment["orders"])
+    new.leave(-2)
+    joined = rejoin_as_classic(world)
+    assert (joined.leader, joined.skip_assignment, len(joined.members)) == (joined.member_id, True, 2)
+    if fails_over:
+        world = world.restarted()
+    assert (kind(world), world.state()) == ("classic", "Stable")
+    synced = world.sync(joined.member_id, joined.generation_id, instance_id="ada").ok()
+    [assigned] = decode_versioned(ConsumerProtocolAssignment, synced.assignment).assigned_partitions
+    assert sorted(assigned.partitions) == partitions
+    assert world.heartbeat(old.member_id, old.generation).error is ErrorCode.NONE
+
+
+@pytest.mark.parametrize("cause", ["old client", "subscription", "partitions", "reconciling"])
+def test_static_member_downgrades_with_a_rebalance(world: GroupHarness, cause: str) -> None:
+    new, old = Member(world, "ada-1", instance_id="ada"), ClassicConsumer(world, "bob")
+    run_clients(world, new, old)
+    if cause == "partitions":
+        world.topics.put("orders", 6)
+    elif cause == "reconciling":
+        run_clients(world, ClassicConsumer(world, "cyd"), rounds=3)
+    topics = ["orders", "payments"] if cause == "subscription" else []
+    joined = rejoin_as_classic(world, *topics, version=5 if cause == "old client" else 9)
+    for coordinator in (world, world.restarted()):
+        assert (kind(coordinator), coordinator.state()) == ("classic", "PreparingRebalance")
+        synced = coordinator.sync(joined.member_id, joined.generation_id, instance_id="ada")
+        assert synced.error is ErrorCode.REBALANCE_IN_PROGRESS
 
 
 def test_downgraded_group_rebalances_after_coordinator_failover(world: GroupHarness) -> None:
