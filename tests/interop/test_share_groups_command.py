@@ -109,7 +109,8 @@ def test_console_share_consumer_receives_every_record_once(tools: JavaTools, kaf
     set_group_config(servers, group, share_auto_offset_reset="earliest")
     kafka.produce(topic, *[b"%d" % n for n in range(50)])
     arguments = ("--bootstrap-server", servers, "--topic", topic, "--group", group, "--timeout-ms", "5000")
-    assert sorted(map(int, tools.run(CONSUMER, *arguments).split())) == list(range(50))
+    until_all = (*arguments[:-1], str(int(TIMEOUT_S * 1000)), "--max-messages", "50")
+    assert sorted(map(int, tools.run(CONSUMER, *until_all).split())) == list(range(50))
     assert tools.run(CONSUMER, *arguments).split() == []
 
 
