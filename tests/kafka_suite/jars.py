@@ -14,7 +14,8 @@ HERE = Path(__file__).parent
 CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "blumfeld-kafka-suite"
 RELEASE, PREVIOUS_RELEASE = "4.4.0", "4.3.1"
 NEEDS_PREVIOUS_RELEASE = re.compile(
-    r"\.connect\.mirror\.|\.clients\.(consumer\.ConsumerBounce|admin\.DeleteTopic)Test|\.SmokeTestDriver"
+    r"\.connect\.mirror\.|\.SmokeTestDriver"
+    r"|\.clients\.\w+\.(ConsumerBounce|DeleteTopic|Producer(FailureHandling|IdExpiration|SendWhileDeletion))Test"
 )
 """The classes from test jars of the previous release that do not link against the current one."""
 STARTS_CLUSTER = re.compile(

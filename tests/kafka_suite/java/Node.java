@@ -287,7 +287,8 @@ final class Node {
         if (settings.getOrDefault("controller.quorum.voters", "").endsWith(":0"))
             settings.put("controller.quorum.voters", voters.entrySet().stream()
                 .map(voter -> voter.getKey() + "@localhost:" + voter.getValue().getPort()).collect(Collectors.joining(",")));
-        if (voters.values().stream().anyMatch(address -> HARNESS_CONTROLLERS.contains(address.getPort()))) {
+        boolean startsWithController = shared.socketFactory() instanceof Ports; // which may not have chosen its login yet
+        if (relayed && startsWithController || voters.values().stream().anyMatch(address -> HARNESS_CONTROLLERS.contains(address.getPort()))) {
             requireHarnessLogin(config.controllerListenerNames().get(0), settings, protocols);
             settings.put("sasl.mechanism.controller.protocol", "PLAIN");
         }
