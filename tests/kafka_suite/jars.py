@@ -15,7 +15,7 @@ CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "blumfe
 RELEASE, PREVIOUS_RELEASE = "4.4.0", "4.3.1"
 NEEDS_PREVIOUS_RELEASE = re.compile(
     r"\.connect\.mirror\.|\.SmokeTestDriver"
-    r"|\.clients\.\w+\.(ConsumerBounce|DeleteTopic|Producer(FailureHandling|IdExpiration|SendWhileDeletion))Test"
+    r"|\.clients\.\w+\.(ConsumerBounce|ShareConsumer|DeleteTopic|Producer(FailureHandling|IdExpiration|SendWhileDeletion))Test"
 )
 """The classes from test jars of the previous release that do not link against the current one."""
 STARTS_CLUSTER = re.compile(
