@@ -39,7 +39,7 @@ def parse_arguments():
     add = parser.add_argument
     add("classes", nargs="*", metavar="CLASS", help="regular expressions that select classes, in the order to run them")
     add("--tests", default="", metavar="REGEX", help="run only the tests whose package.Class.method matches")
-    add("--sample", action="store_true", help="run a selection of classes that takes about ten minutes")
+    add("--sample", action="store_true", help="run a selection of classes meant to take about ten minutes")
     add("--resume", action="store_true", help="keep the results, and run the tests that have not finished")
     add("--rerun", action="store_true", help="keep the results, and repeat the other failures; the report counts them")
     add("--report", action="store_true", help="only report the results so far")

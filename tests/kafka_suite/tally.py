@@ -3,7 +3,7 @@
 The journal has one JSON object per line, with an `event` and a `class`:
 
 - `found`: all test `methods` of the class. `unloadable`: the class cannot be loaded, for the reason in `note`.
-- `started` and `finished`: an attempt to run `methods`. An attempt replaces the earlier results of its methods.
+- `started` and `finished`: an attempt to run `methods`. A finished attempt replaces their earlier results.
 - `result`: the `status` and `note` of one `variant` of `methods`. The status is `passed`, `failed`, `timeout`,
   `skipped`, or `offline` for a test that passed without starting a node.
 
@@ -55,13 +55,15 @@ class Journal:
         """The status and note of each variant, by class and method."""
         self.failed_earlier = set()
         """The tests that failed in an attempt before the last."""
+        self._standing = defaultdict(dict)
+        """The failures of earlier attempts, which stand until a later attempt finishes."""
         for line in lines:
             with suppress(json.JSONDecodeError):  # A killed run may have written half a line.
                 self._apply(json.loads(line))
 
     def outcomes(self, name, method):
         """Return the status and note of each variant. A failure of the whole method overrides those that passed."""
-        results = self.results.get((name, method))
+        results = self.results.get((name, method), {}) | self._standing.get((name, method), {})
         if not results:
             return {"": ("lost", "no result was reported") if (name, method) in self.finished else ("unfinished", "")}
         if len(results) > 1 and (whole := results.get("", ("", "")))[0] in FAILURES:
@@ -79,9 +81,11 @@ class Journal:
             if event["event"] == "started":
                 self.finished.discard(key)
                 earlier = self.results.pop(key, {})
-                self.failed_earlier |= {(*key, variant) for variant in earlier if earlier[variant][0] in FAILURES}
+                self._standing[key] |= {variant: own for variant, own in earlier.items() if own[0] in FAILURES}
+                self.failed_earlier |= {(*key, variant) for variant in self._standing[key]}
             elif event["event"] == "finished":
                 self.finished.add(key)
+                self._standing.pop(key, None)
             elif event["event"] == "result" and self.results[key].get(event["variant"], [""])[0] not in FAILURES:
                 self.results[key][event["variant"]] = event["status"], event["note"]
 

@@ -117,9 +117,9 @@ def test_a_pass_after_a_failure_is_counted_as_such():
     assert found.passed_on_rerun == [f"{CLASS}.testA#2"]
 
 
-def test_an_interrupted_rerun_is_not_a_pass():
+def test_a_failure_stands_after_an_interrupted_rerun():
     found = judge(["testA"], [*attempt("testA", "failed"), event("started", "testA"), result("testA", "passed", "#1")])
-    assert verdicts(found) == {"testA#1": "unfinished"}
+    assert verdicts(found) == {"testA#1": "other failures"}
 
 
 def test_every_entry_needs_a_reason():
