@@ -288,7 +288,7 @@ async def test_avro_and_protobuf_are_decoded_with_uploaded_schemas(
     kafka.produce(name, avro, b"\0\0\0\0\x07" + avro, b"no Avro", None)
     kafka.produce(other, proto, b"\0\0\0\0\x09\x02\x02" + proto, b"\0\0\0\0\x09\0\x08\x05", b"\xff")
     page = await surfer.get(f"/topics/{name}/messages/schemas")
-    assert "Invalid Avro schema" in (await surfer.send(page, "Add schema", schema='{"type": "colour"}')).main
+    assert 'Unknown type "colour"' in (await surfer.send(page, "Add schema", schema='{"type": "colour"}')).main
     refused = await surfer.send(page, "Add schema", schema="message Order {")
     assert "Invalid Protobuf file: line 1:" in refused.main
     read = await surfer.send(page, "Add schema", schema=AVRO)
