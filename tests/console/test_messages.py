@@ -312,7 +312,7 @@ async def test_avro_and_protobuf_are_decoded_with_uploaded_schemas(
         raise MissingDependency(f"{what} needs more")
 
     monkeypatch.setattr("blumfeld.console.schemas._require", missing)
-    assert "Avro needs more" in (await surfer.send(page, "Add schema", schema='"long"')).main
+    assert "Protobuf needs more" in (await surfer.send(page, "Add schema", schema="message A {}")).main
 
 
 async def test_schemas_are_stored_as_files_in_a_directory(kafka_broker: Cluster, kafka: Kafka, tmp_path: Path) -> None:
