@@ -286,6 +286,7 @@ class ShareFetchOperation:
         )
         for _ in range(MAX_READ_ATTEMPTS):
             result = self._read(share_partition, max_bytes)
+            share_partition.cold_read = None
             if result.error is not ErrorCode.NONE:
                 return self._partition_error(topic_id, index, result.error)
             deliveries, log = share_partition.deliveries, share_partition.partition.log
@@ -332,7 +333,12 @@ class ShareFetchOperation:
             in_file=False,
         )
         if result.blocking_read is not None:
-            share_partition.load_records(result.blocking_read)
+            cold, committed_only = share_partition.cold_read, self._limits.committed_only
+            if cold is not None and (cold.offset, cold.committed_only) == (offset, committed_only):
+                read = cold.result
+                result.error, result.records, result.next_offset = read.error, read.records, read.next_offset
+            else:
+                share_partition.load_records(offset, committed_only, result.blocking_read)
         return empty_result(partition.log) if result.error is ErrorCode.OFFSET_OUT_OF_RANGE else result
 
     # Waiting.

@@ -310,12 +310,14 @@ async def _read_originals(partition: Partition, letters: Sequence[DeadLetters]) 
             in_file=False,
         )
         if result.blocking_read is not None:
-            await run_in_thread(result.blocking_read)
-        elif len(result.records):
+            read = await run_in_thread(result.blocking_read)
+            if not len(read.records) and read.error is ErrorCode.NONE:
+                continue  # The segment changed during the read.
+            result.error, result.records, result.next_offset = read.error, read.records, read.next_offset
+        if len(result.records):
             return Originals(result.records, result.next_offset)
-        elif result.error is ErrorCode.NONE:  # Below the high watermark, compaction has removed the records.
+        if result.error is ErrorCode.NONE:  # Below the high watermark, compaction has removed the records.
             return Originals(b"", result.high_watermark) if first < result.high_watermark else None
-        elif result.error in (ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.KAFKA_STORAGE_ERROR):
+        if result.error in (ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.KAFKA_STORAGE_ERROR):
             return None  # The share-partition is about to close, and the next leader copies the records.
-        else:
-            return Originals(b"", letters[-1].last + 1)
+        return Originals(b"", letters[-1].last + 1)

@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
 from blumfeld.broker.share.delivery_state import Acknowledgement, DeadLetters, DeliveryState, StateBatch
 from blumfeld.broker.share.limits import ShareGroupLimits
@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     from blumfeld.coordinator.share.state import ShareKey
     from blumfeld.env.clock import Clock
     from blumfeld.storage.log.results import LookupResult
+    from blumfeld.storage.log.results import ReadResult as LogReadResult
 
 _Change: TypeAlias = WriteShareGroupStateRequest.Topic.Partition
 AcknowledgeResult: TypeAlias = ErrorCode | asyncio.Future[ErrorCode]
@@ -55,6 +56,14 @@ STALE_STATE_ERRORS: Final = frozenset(
     }
 )
 """The share coordinator errors which mean that the local share state is stale and must be reloaded."""
+
+
+class ColdRead(NamedTuple):
+    """The result of a read in a worker thread, with its start offset and isolation level."""
+
+    offset: int
+    committed_only: bool
+    result: LogReadResult
 
 
 class SharePartition:
@@ -96,6 +105,11 @@ class SharePartition:
         """The reason why the share-partition closed, or NONE while it is open."""
         self.is_reading = False
         """True while a worker thread loads records from disk. Waiting fetches are woken when the thread finishes."""
+        self.cold_read: ColdRead | None = None
+        """The last read of a worker thread, until a fetch uses it.
+
+        Reading again would not do: without `RWF_NOWAIT`, older records never count as cached.
+        """
         self._leader_epoch = partition.leader_epoch
         self._state_epoch = 0
         self._states = states
@@ -178,16 +192,18 @@ class SharePartition:
         self.schedule_lock_expiry()
         return error or self._write_and_wait()
 
-    def load_records(self, work: Callable[[], object]) -> None:
-        """Read uncached records in a worker thread to bring them into the page cache."""
+    def load_records(self, offset: int, committed_only: bool, read: Callable[[], LogReadResult]) -> None:
+        """Run a blocking read in a worker thread, and keep its result in `cold_read` for the next fetch."""
 
-        def done(_: object) -> None:
+        def done(result: LogReadResult) -> None:
             self.is_reading = False
+            if len(result.records) or result.error:  # An empty result means that the read must be repeated.
+                self.cold_read = ColdRead(offset, committed_only, result)
             self._wake(self.signal)
             self._notify_if_idle()
 
         self.is_reading = True
-        self._when(run_in_thread(work), done)
+        self._when(run_in_thread(read), done)
 
     def release(self, member: str) -> None:
         """Release the records of a member whose share session has ended."""
