@@ -272,7 +272,7 @@ class Audit:
                     "no-leave-group",
                     event,
                     f"Consumer {client(event)} disconnected without leaving group `{printable(event['group'])}`, so "
-                    "nobody reads its partitions until its session expires.",
+                    "no member reads its partitions until its session expires.",
                     "Close the consumer at shutdown.",
                 )
 
