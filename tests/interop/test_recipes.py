@@ -11,7 +11,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from confluent_kafka import Consumer
+from kafka import KafkaConsumer
 
 from blumfeld.testing import Cluster
 from tests.cli.shell import blumfeld
@@ -46,10 +46,13 @@ def test_curl_recipe(tmp_path: Path) -> None:
     (block,) = re.findall(r"^```console\n(\$ curl .*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
     lines = [line.removeprefix("$ ") for line in block.splitlines()]
     with Cluster(data=tmp_path / "data") as cluster:
-        consumer = Consumer({"bootstrap.servers": cluster.bootstrap_servers, "group.id": "kitchen"})
+        # librdkafka can deadlock if close() finds an assignment that no poll() has handled.
+        consumer = KafkaConsumer(
+            bootstrap_servers=cluster.bootstrap_servers, group_id="kitchen", enable_auto_commit=False
+        )
         consumer.subscribe([cluster.kafka.topic("orders")])
         cluster.kafka.wait_until(
-            lambda: consumer.poll(0.1) or cluster.kafka.members("kitchen"), "the group has a member"
+            lambda: consumer.poll(100) or cluster.kafka.members("kitchen"), "the group has a member"
         )
         home = os.path.dirname(sys.executable)
         environment = {**os.environ, "CONTROL": str(cluster.control().url), "PATH": f"{home}:{os.environ['PATH']}"}
