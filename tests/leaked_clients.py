@@ -23,6 +23,8 @@ NATIVE_THREADS = Path("/proc/self/task")
 CLIENT_THREAD = re.compile(r"rdk:main|kafka-io-.*|.*-network-thread")
 THREAD_EXIT_S = 5
 """How long the thread of a closed client may take to exit."""
+HUNG_CALL = "hung librdkafka call"
+"""The name of a thread that a test abandons if librdkafka never returns. Its client cannot be closed."""
 HAS_FAILED = pytest.StashKey[bool]()
 
 
@@ -85,10 +87,11 @@ def _thread_ids():
 def _client_threads(known_ids):
     """Return the names of the client threads whose IDs are not in `known_ids`."""
     names = {thread.native_id: thread.name for thread in threading.enumerate()}
-    found = []
+    found, hung = [], 0
     for thread_id in _thread_ids() - known_ids:
         with suppress(OSError):  # The thread has exited.
             name = names.get(thread_id) or (NATIVE_THREADS / str(thread_id) / "comm").read_text().strip()
+            hung += name == HUNG_CALL
             if CLIENT_THREAD.fullmatch(name):
                 found.append(f"thread {name}")
-    return found
+    return found[hung:]

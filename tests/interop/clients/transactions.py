@@ -21,6 +21,7 @@ from kafka.structs import OffsetAndMetadata
 from tests.interop.clients.aio import _loop
 from tests.interop.clients.interface import TIMEOUT_S
 from tests.interop.java_transactions import JavaTransactions
+from tests.leaked_clients import HUNG_CALL
 
 T = TypeVar("T")
 SESSION_MS = 10_000
@@ -37,7 +38,7 @@ def call_with_timeout(seconds: float, method: Callable[..., T], *arguments: Any)
         except Exception as error:
             response.set_exception(error)
 
-    threading.Thread(target=call, daemon=True).start()
+    threading.Thread(target=call, name=HUNG_CALL, daemon=True).start()
     return response.result(seconds)
 
 
