@@ -49,6 +49,7 @@ _AT_MOST = (
     ("group.streams.assignment.interval.ms", "group.streams.max.assignment.interval.ms"),
     ("group.streams.min.task.offset.interval.ms", "group.streams.task.offset.interval.ms"),
     ("group.streams.num.standby.replicas", "group.streams.max.standby.replicas"),
+    ("group.streams.num.warmup.replicas", "group.streams.max.warmup.replicas"),
 )
 """Pairs of properties in which the first must not exceed the second."""
 

@@ -39,6 +39,7 @@ KNOWN_DIFFERENCES = {
     "replica.alter.log.dirs.io.max.bytes.per.second": "a dynamic config, which Apache Kafka ignores in a file",
     "replica.selector.class": "Blumfeld does not load Java classes",
     "internal.segment.bytes": "a segment must be large enough for one record",
+    "group.streams.rack.aware.assignment.tags": "Blumfeld accepts a repeated tag key",
     **{
         name: "Blumfeld does not load Java classes"
         for name, option in BROKER_OPTIONS.items()
