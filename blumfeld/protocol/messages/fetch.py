@@ -113,3 +113,17 @@ class FetchResponse(Response, key=ApiKey.FETCH, versions="4-18", flexible="12+")
         host: String
         port: Int32
         rack: String | None = None
+
+
+# Compiled modules use these names, because mypyc has no nested classes.
+FetchRequestReplicaState = FetchRequest.ReplicaState
+FetchRequestTopic = FetchRequest.Topic
+FetchRequestPartition = FetchRequest.Topic.Partition
+FetchRequestForgottenTopic = FetchRequest.ForgottenTopic
+FetchResponseTopic = FetchResponse.Topic
+FetchResponsePartition = FetchResponse.Topic.Partition
+FetchResponseEpochEndOffset = FetchResponse.Topic.Partition.EpochEndOffset
+FetchResponseLeaderIdAndEpoch = FetchResponse.Topic.Partition.LeaderIdAndEpoch
+FetchResponseSnapshotId = FetchResponse.Topic.Partition.SnapshotId
+FetchResponseAbortedTransaction = FetchResponse.Topic.Partition.AbortedTransaction
+FetchResponseNodeEndpoint = FetchResponse.NodeEndpoint

@@ -54,3 +54,10 @@ class OffsetCommitResponse(Response, key=ApiKey.OFFSET_COMMIT, versions="2-10", 
         class Partition(Struct):
             partition_index: Int32
             error_code: Int16
+
+
+# Compiled modules use these names, because mypyc has no nested classes.
+OffsetCommitRequestTopic = OffsetCommitRequest.Topic
+OffsetCommitRequestPartition = OffsetCommitRequest.Topic.Partition
+OffsetCommitResponseTopic = OffsetCommitResponse.Topic
+OffsetCommitResponsePartition = OffsetCommitResponse.Topic.Partition

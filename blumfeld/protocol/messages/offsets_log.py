@@ -6,7 +6,9 @@ The classes are ordered by key type. `coordinator_log.py` encodes and decodes th
 from __future__ import annotations
 
 from blumfeld.protocol.messages.coordinator_log import RecordTypes
-from blumfeld.protocol.primitives import ZERO_UUID, Array, Bytes, Int8, Int16, Int32, Int64, String, UInt16, Uuid
+from blumfeld.protocol.messages.offset_commit_record import OffsetCommitKey as OffsetCommitKey
+from blumfeld.protocol.messages.offset_commit_record import OffsetCommitValue as OffsetCommitValue
+from blumfeld.protocol.primitives import Array, Bytes, Int8, Int16, Int32, Int64, String, UInt16, Uuid
 from blumfeld.protocol.schema import Record, Struct, field
 
 
@@ -24,29 +26,6 @@ class LegacyOffsetCommitValue(Record, key=0, versions="0"):
     offset: Int64
     metadata: String
     commit_timestamp: Int64
-
-
-class OffsetCommitKey(Record, key=1, versions="0"):
-    """The key of a committed offset (type 1)."""
-
-    group: String
-    topic: String
-    partition: Int32
-
-
-class OffsetCommitValue(Record, key=1, versions="0-4", flexible="4+"):
-    """A group's committed offset for one partition.
-
-    Version 1 adds the expiry timestamp. Version 2 removes it (KIP-211). Version 3 adds the leader epoch (KIP-320).
-    Version 4 is flexible and adds the topic id as a tagged field (KIP-915, KIP-848).
-    """
-
-    offset: Int64
-    leader_epoch: Int32 = field(versions="3+", default=-1, ignorable=True)
-    metadata: String
-    commit_timestamp: Int64
-    expire_timestamp: Int64 = field(versions="1", default=-1, ignorable=True)
-    topic_id: Uuid = field(versions="4+", tag=0, default=ZERO_UUID, ignorable=True)
 
 
 class GroupMetadataKey(Record, key=2, versions="0"):

@@ -71,3 +71,13 @@ class ProduceResponse(Response, key=ApiKey.PRODUCE, versions="3-13", flexible="9
         host: String
         port: Int32
         rack: String | None = None
+
+
+# Compiled modules use these names, because mypyc has no nested classes.
+ProduceRequestTopic = ProduceRequest.Topic
+ProduceRequestPartition = ProduceRequest.Topic.Partition
+ProduceResponseTopic = ProduceResponse.Topic
+ProduceResponsePartition = ProduceResponse.Topic.Partition
+ProduceResponseLeaderIdAndEpoch = ProduceResponse.Topic.Partition.LeaderIdAndEpoch
+ProduceResponseRecordError = ProduceResponse.Topic.Partition.RecordError
+ProduceResponseNodeEndpoint = ProduceResponse.NodeEndpoint

@@ -65,3 +65,13 @@ class ShareAcknowledgeResponse(Response, key=ApiKey.SHARE_ACKNOWLEDGE, versions=
         host: String
         port: Int32
         rack: String | None = None
+
+
+# Compiled modules use these names, because mypyc has no nested classes.
+ShareAcknowledgeRequestTopic = ShareAcknowledgeRequest.Topic
+ShareAcknowledgeRequestPartition = ShareAcknowledgeRequest.Topic.Partition
+ShareAcknowledgeRequestAcknowledgementBatch = ShareAcknowledgeRequest.Topic.Partition.AcknowledgementBatch
+ShareAcknowledgeResponseTopic = ShareAcknowledgeResponse.Topic
+ShareAcknowledgeResponsePartition = ShareAcknowledgeResponse.Topic.Partition
+ShareAcknowledgeResponseLeaderIdAndEpoch = ShareAcknowledgeResponse.Topic.Partition.LeaderIdAndEpoch
+ShareAcknowledgeResponseNodeEndpoint = ShareAcknowledgeResponse.NodeEndpoint

@@ -84,3 +84,15 @@ class ShareFetchResponse(Response, key=ApiKey.SHARE_FETCH, versions="1-2", flexi
         host: String
         port: Int32
         rack: String | None = None
+
+
+# Compiled modules use these names, because mypyc has no nested classes.
+ShareFetchRequestTopic = ShareFetchRequest.Topic
+ShareFetchRequestPartition = ShareFetchRequest.Topic.Partition
+ShareFetchRequestAcknowledgementBatch = ShareFetchRequest.Topic.Partition.AcknowledgementBatch
+ShareFetchRequestForgottenTopic = ShareFetchRequest.ForgottenTopic
+ShareFetchResponseTopic = ShareFetchResponse.Topic
+ShareFetchResponsePartition = ShareFetchResponse.Topic.Partition
+ShareFetchResponseLeaderIdAndEpoch = ShareFetchResponse.Topic.Partition.LeaderIdAndEpoch
+ShareFetchResponseAcquiredRecords = ShareFetchResponse.Topic.Partition.AcquiredRecords
+ShareFetchResponseNodeEndpoint = ShareFetchResponse.NodeEndpoint

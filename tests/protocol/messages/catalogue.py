@@ -16,6 +16,7 @@ OTHER_MODULES = (
     "header",
     "metadata_log",
     "offsets_log",
+    "offset_commit_record",
     "transactions_log",
     "share_state_log",
     "control_records",

@@ -44,7 +44,8 @@ def test_keys_and_values_round_trip(types: RecordTypes) -> None:
 
 @pytest.mark.parametrize("module", [offsets_log, transactions_log, share_state_log], ids=lambda module: module.__name__)
 def test_every_declared_record_has_a_registered_type(module: ModuleType) -> None:
-    assert declared_in(module) == [message for pair in module.RECORD_TYPES for message in pair]
+    registered = [message for pair in module.RECORD_TYPES for message in pair]
+    assert declared_in(module) == [message for message in registered if message.__module__ == module.__name__]
 
 
 def test_unknown_record_type_decodes_to_none() -> None:

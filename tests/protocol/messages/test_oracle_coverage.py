@@ -10,7 +10,9 @@ from tests.protocol.messages.oracle_gaps import gaps
 from tests.protocol.messages.oracles import KafkaPython
 from tests.protocol.messages.recordings import recordings
 
-MODULES_IN_NEITHER = frozenset({"metadata_log", "offsets_log", "transactions_log", "share_state_log", "quorum_state"})
+MODULES_IN_NEITHER = frozenset(
+    {"metadata_log", "offsets_log", "offset_commit_record", "transactions_log", "share_state_log", "quorum_state"}
+)
 """No Python oracle supports the records of internal topics or the Raft quorum state."""
 
 MESSAGES_IN_NEITHER = frozenset(
