@@ -22,7 +22,7 @@ from bench.figures import Figures, Goal, Value, at_most, ratio_at_least, ratio_a
 from bench.first_ack import seconds_to_first_ack
 from bench.imports import import_seconds
 from bench.machine import Machine
-from bench.options import add_common
+from bench.options import add_checkouts, add_common
 from bench.peers import OURS, peers
 from bench.peers.peer import MakePeer, Peer
 from bench.peers.processes import cpu_percent, cpu_seconds, peak_resident_mib, resident_mib
@@ -74,6 +74,8 @@ def measure(makers: Mapping[str, MakePeer], effort: RunSize, machine: Machine) -
     with TemporaryDirectory(prefix="bench-") as directory:
         home = Path(directory)
         measure_starts(makers, figures, effort.starts, home, machine)
+        if not effort.repeats:
+            return figures
         with ExitStack() as stack:
             running = {name: stack.enter_context(make(home / name, 1)) for name, make in makers.items()}
             for name, peer in running.items():
@@ -197,14 +199,17 @@ def main(arguments: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="bench broker", description=__doc__)
     defaults = RunSize()
     parser.add_argument("--starts", type=int, default=defaults.starts, help="Number of starts per broker")
-    parser.add_argument("--repeats", type=int, default=defaults.repeats, help="Number of runs per workload")
+    parser.add_argument(
+        "--repeats", type=int, default=defaults.repeats, help="Runs per workload; 0 measures only starts"
+    )
     parser.add_argument("--scale", type=float, default=defaults.scale, help="Workload size relative to the default")
     parser.add_argument("--warm-up", type=float, default=defaults.warm_up_s, metavar="SECONDS")
+    add_checkouts(parser)
     add_common(parser)
     options = parser.parse_args(arguments)
     effort = RunSize(options.starts, options.repeats, options.scale, options.warm_up)
     machine = Machine(options.patience)
-    figures = measure(peers(alone=options.alone), effort, machine)
+    figures = measure(peers(alone=options.alone, checkouts=options.checkout), effort, machine)
     print(figures.report(with_range=options.range), machine, sep="\n\n")
     return 0
 

@@ -66,7 +66,7 @@ class Figures:
     """The measurements of one benchmark, by metric in insertion order. The first peer is Blumfeld."""
 
     def __init__(self, peers: list[str]) -> None:
-        self._peers = peers
+        self.peers = peers
         self._values: dict[str, dict[str, list[float]]] = {}
         self._goals: dict[str, Goal] = {}
 
@@ -92,14 +92,14 @@ class Figures:
 
     def ratio(self, figure: str) -> float | None:
         """Return Blumfeld's median divided by the other peer's, or None."""
-        if len(self._peers) < 2:
+        if len(self.peers) < 2:
             return None
-        ours, other = (self.median(figure, peer) for peer in self._peers[:2])
+        ours, other = (self.median(figure, peer) for peer in self.peers[:2])
         return None if ours is None or not other else ours / other
 
     def verdict(self, figure: str) -> str:
         """Return "met" or "missed", or an empty string if the metric has no goal that can be evaluated."""
-        goal, ours = self._goals.get(figure), self.median(figure, self._peers[0])
+        goal, ours = self._goals.get(figure), self.median(figure, self.peers[0])
         return "" if goal is None or ours is None else goal.evaluate(ours, self.ratio(figure))
 
     def missed(self) -> list[str]:
@@ -115,14 +115,14 @@ class Figures:
     def table(self, *, with_range: bool = False) -> str:
         """Return a Markdown table of medians, ratios and goals. `with_range` adds the minimum and maximum."""
         lines = [
-            f"| figure | n | {' | '.join(self._peers)} | ratio | goal |",
-            f"|---|---:|{'---:|' * len(self._peers)}---:|---|",
+            f"| figure | n | {' | '.join(self.peers)} | ratio | goal |",
+            f"|---|---:|{'---:|' * len(self.peers)}---:|---|",
         ]
         for figure in self._values:
-            cells = [self._cell(figure, peer, with_range) for peer in self._peers]
+            cells = [self._cell(figure, peer, with_range) for peer in self.peers]
             ratio, goal = self.ratio(figure), self._goals.get(figure)
             judged = "" if goal is None else f"{goal} {self.verdict(figure)}".strip()
-            count = max(len(self.values(figure, peer)) for peer in self._peers)
+            count = max(len(self.values(figure, peer)) for peer in self.peers)
             lines.append(
                 f"| {figure} | {count} | {' | '.join(cells)} | {'' if ratio is None else f'{ratio:.2f}'} | {judged} |"
             )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+from pathlib import Path
 
 
 def add_common(parser: argparse.ArgumentParser) -> None:
@@ -16,3 +17,21 @@ def add_common(parser: argparse.ArgumentParser) -> None:
         metavar="SECONDS",
         help="Wait this long for an idle machine before each measurement",
     )
+
+
+def add_checkouts(parser: argparse.ArgumentParser) -> None:
+    """Add `--checkout`, which takes a list of directories, to a parser."""
+    parser.add_argument(
+        "--checkout",
+        type=_checkout,
+        nargs="+",
+        default=[],
+        metavar="DIR",
+        help="Also measure the Blumfeld checkouts or installations in these directories",
+    )
+
+
+def _checkout(text: str) -> Path:
+    if not Path(text, "blumfeld", "__main__.py").is_file():
+        raise argparse.ArgumentTypeError(f"{text} is not a Blumfeld checkout: it has no blumfeld/__main__.py")
+    return Path(text).resolve()

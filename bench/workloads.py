@@ -1,9 +1,10 @@
 """Measures eight sustained workloads beside a warmed-up Apache Kafka, using a low-overhead Go client (franz-go).
 
-The workloads are defined in load_generator/workloads.go. Each implementation has one cluster for all rounds, so that a
-JVM keeps its compiled code. Only one cluster is under load at a time, and the order is reversed after each round.
-Before each measurement, the workload runs for 2 s, or on a JVM until the JIT compiler has used less than 5% of the CPU
-time for 6 s. The ratio compares the first two columns.
+The workloads are defined in load_generator/workloads.go, and a ninth is Kafka's producer performance tool. Each
+implementation has one cluster for all rounds, so that a JVM keeps its compiled code. Only one cluster is under load at
+a time, and the order is reversed after each round. Before each measurement with the Go client, the workload runs for
+2 s, or on a JVM until the JIT compiler has used less than 5% of the CPU time for 6 s. The ratio compares the first two
+columns.
 """
 
 from __future__ import annotations
@@ -14,18 +15,19 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any
 
+from bench import producer_perf
+from bench.chart import ratio_chart
 from bench.figures import Figures, Value, ratio_at_least, ratio_at_most
 from bench.machine import Machine
-from bench.options import add_common
-from bench.peers import OURS, peers
-from bench.peers.kafka import KafkaPeer
-from bench.peers.ours import BlumfeldPeer
+from bench.options import add_checkouts, add_common
+from bench.peers import peers
+from bench.peers.kafka import KafkaPeer, why_unavailable
 from bench.peers.peer import MakePeer, Peer
 
 SOURCE = Path(__file__).parent / "load_generator"
@@ -43,9 +45,13 @@ WORKLOADS = {
     "keyed": "10,000 keyed records/s on 100 partitions",
     "fanout": "fan-out to 50 consumers",
     "share": "share group",
+    "producer_perf": "Kafka's producer performance tool",
 }
 FIXED_RATE = ("keyed", "fanout", "share")
 """The workloads whose goal is a latency. The others run as fast as possible, and their goal is a rate."""
+BATCHES = ("compacted_lz4", "compacted_zstd", "plain_lz4")
+"""The workloads in which the client uses most of the CPU, so that their goal is the broker's CPU time."""
+RATE, P99, CPU = "records/s", "p99 ms", "broker CPU µs/record"
 
 
 def build(directory: Path) -> Path:
@@ -58,6 +64,8 @@ def build(directory: Path) -> Path:
 
 def run_workload(program: Path, peer: Peer, workload: str, seconds: float, warm_up_s: float) -> dict[str, Any]:
     """Run one workload and return the load generator's result, which has the key "error" if the workload failed."""
+    if workload == "producer_perf":
+        return producer_perf.run(peer, seconds)
     command = [
         *(str(program), "-bootstrap", peer.bootstrap_servers, "-pids", ",".join(map(str, peer.pids))),
         *("-only", f"^{workload}$", "-seconds", str(seconds), "-warmup", str(warm_up_s)),
@@ -76,14 +84,31 @@ def run_workload(program: Path, peer: Peer, workload: str, seconds: float, warm_
 def values(workload: str, nodes: int, result: Mapping[str, Any]) -> Iterator[Value]:
     """Yield the table rows of one result."""
     title = _title(workload, nodes)
-    advantage = 1.0 if nodes == 1 else 1.2
     if workload in FIXED_RATE:
         yield Value(f"{title}, p50 ms", result["p50_ms"])
-        yield Value(f"{title}, p99 ms", result["p99_ms"], ratio_at_most(round(1 / advantage, 2)))
+        yield Value(f"{title}, {P99}", result["p99_ms"], ratio_at_most(0.7))
     else:
-        yield Value(f"{title}, records/s", result["records_per_s"], ratio_at_least(advantage))
-        yield Value(f"{title}, p99 ms", result["p99_ms"])
-    yield Value(f"{title}, broker CPU µs/record", result["broker_cpu_us_per_record"])
+        goal = None if workload in BATCHES else ratio_at_least(1.0 if workload == "producer_perf" else 1.2)
+        yield Value(f"{title}, {RATE}", result["records_per_s"], goal)
+        yield Value(f"{title}, {P99}", result["p99_ms"])
+    yield Value(
+        f"{title}, {CPU}", result["broker_cpu_us_per_record"], ratio_at_most(1.1) if workload in BATCHES else None
+    )
+
+
+def chart(figures: Figures, nodes: int) -> str:
+    """Return an SVG chart of the ratios for one cluster size."""
+
+    def ratios(measure: str, workloads: Iterable[str]) -> dict[str, float]:
+        found = {WORKLOADS[workload]: figures.ratio(f"{_title(workload, nodes)}, {measure}") for workload in workloads}
+        return {label: ratio for label, ratio in found.items() if ratio is not None}
+
+    groups = {
+        "Rate": (True, ratios(RATE, WORKLOADS)),
+        "p99 latency at a fixed rate": (False, ratios(P99, FIXED_RATE)),
+        "Broker CPU time per record": (False, ratios(CPU, (name for name in WORKLOADS if name not in FIXED_RATE))),
+    }
+    return ratio_chart(f"{' divided by '.join(figures.peers[:2])} (the dashed line is 1)", groups)
 
 
 def _title(workload: str, nodes: int) -> str:
@@ -91,13 +116,11 @@ def _title(workload: str, nodes: int) -> str:
 
 
 def _factories(options: argparse.Namespace) -> dict[str, MakePeer]:
-    found = peers(alone=options.alone)
+    found = peers(alone=options.alone, checkouts=options.checkout)
     if KafkaPeer.name in found:  # With Kafka's default of 2, share groups do not work on a single broker.
         found[KafkaPeer.name] = partial(
             KafkaPeer, properties={"share.coordinator.state.topic.min.isr": "1"}, own_session=True
         )
-    if options.checkout is not None:
-        found[f"{OURS} ({options.checkout.resolve().name})"] = partial(BlumfeldPeer, checkout=options.checkout)
     return found
 
 
@@ -131,7 +154,7 @@ def measure(program: Path, options: argparse.Namespace, machine: Machine) -> tup
                         if "error" in result:
                             failed.append(f"failed: {label}: {result['error']}")
                             continue
-                        if result["jit_share"] > COLD_JIT_SHARE:
+                        if result.get("jit_share", 0) > COLD_JIT_SHARE:
                             cold.append(f"cold JVM: {label}: {result['jit_share']:.0%} of the CPU time was compilation")
                         figures.add_all(name, values(workload, nodes, result))
     return figures, failed, cold
@@ -144,11 +167,13 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--warm-up", type=float, default=60.0, metavar="SECONDS", help="Maximum warm-up per workload")
     parser.add_argument("--nodes", type=int, nargs="+", default=[1, 3], help="Cluster sizes to measure")
     parser.add_argument("--only", nargs="+", choices=WORKLOADS, default=list(WORKLOADS), help="Workloads to run")
-    parser.add_argument("--checkout", type=Path, metavar="DIR", help="Also measure the Blumfeld checkout in DIR")
+    parser.add_argument("--chart", type=Path, metavar="FILE", help="Draw the first cluster size's ratios as SVG")
+    add_checkouts(parser)
     add_common(parser)
     options = parser.parse_args(arguments)
-    if options.checkout is not None and not (options.checkout / "blumfeld" / "__main__.py").is_file():
-        parser.error(f"{options.checkout} is not a Blumfeld checkout: it has no blumfeld/__main__.py")
+    if "producer_perf" in options.only and (reason := why_unavailable()):
+        print(f"Skipping {WORKLOADS['producer_perf']}: {reason}", file=sys.stderr)
+        options.only.remove("producer_perf")
     if shutil.which("go") is None:
         print("Cannot build the load generator: `go` is not on the PATH. Install Go.", file=sys.stderr)
         return 1
@@ -156,6 +181,8 @@ def main(arguments: list[str] | None = None) -> int:
     with tempfile.TemporaryDirectory() as directory:
         figures, failed, cold = measure(build(Path(directory)), options, machine)
     print(figures.report(with_range=options.range), *cold, *failed, machine, sep="\n\n")
+    if options.chart is not None:
+        options.chart.write_text(chart(figures, options.nodes[0]), encoding="utf-8")
     return 1 if failed else 0
 
 
