@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from blumfeld import kernel as kernel  # installs the import hook for the compiled request path
+
 if TYPE_CHECKING:
     from blumfeld import testing as testing
 

@@ -16,7 +16,7 @@ import click
 
 import blumfeld
 from blumfeld.cli.option_forwarding import ForwardingGroup
-from blumfeld.kernel import FORM
+from blumfeld.kernel import FORM, REQUEST_PATH_FORM
 
 COMMAND_GROUPS = {
     "Run a cluster": {
@@ -119,7 +119,9 @@ class LazyGroup(ForwardingGroup):
 
 @click.group(cls=LazyGroup, context_settings={"help_option_names": ["-h", "--help"]})
 @click.version_option(
-    blumfeld.__version__, prog_name="blumfeld", message=f"%(prog)s, version %(version)s\nkernel: {FORM}"
+    blumfeld.__version__,
+    prog_name="blumfeld",
+    message=f"%(prog)s, version %(version)s\nkernel: {FORM}\nrequest path: {REQUEST_PATH_FORM}",
 )
 @click.option(
     "-b",

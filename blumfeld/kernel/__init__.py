@@ -1,8 +1,7 @@
-"""Selects the compiled or the interpreted form of the per-record loops in `source.py`.
+"""Selects the compiled or the interpreted form of the per-record loops in `source.py` and of the request path.
 
-`build.py` compiles that file with mypyc into an extension module whose name contains a hash of the source. An
-extension that was built from any other source is therefore never imported. `BLUMFELD_KERNEL=interpreted` ignores the
-extension.
+`build.py` compiles with mypyc either `source.py` alone or the whole request path, which includes `source.py`. Code that
+was built from any other source never runs. `BLUMFELD_KERNEL=interpreted` ignores all compiled code.
 """
 
 from __future__ import annotations
@@ -12,9 +11,18 @@ from importlib import import_module
 from types import ModuleType
 from typing import TYPE_CHECKING, Final
 
+from blumfeld.kernel import request_path
 from blumfeld.kernel.naming import extension_name
 
-__all__ = ["FORM", "IS_COMPILED", "kernel", "let_threads_run"]
+__all__ = ["FORM", "IS_COMPILED", "REQUEST_PATH_FORM", "kernel", "let_threads_run", "mypyc_attr"]
+
+if TYPE_CHECKING:
+    from mypy_extensions import mypyc_attr
+else:
+
+    def mypyc_attr(*names, **values):
+        """Leave a class unchanged. Only mypyc reads the arguments, so `mypy_extensions` need not be installed."""
+        return lambda cls: cls
 
 
 def let_threads_run() -> None:
@@ -22,17 +30,18 @@ def let_threads_run() -> None:
 
 
 def _import_extension() -> ModuleType | None:
-    if os.environ.get("BLUMFELD_KERNEL") == "interpreted":
-        return None
     try:
         return import_module(f"blumfeld.kernel.{extension_name()}")
     except (ImportError, OSError):
         return None
 
 
-_extension = _import_extension()
-IS_COMPILED: Final = _extension is not None
+_is_allowed = os.environ.get("BLUMFELD_KERNEL") != "interpreted"
+_has_request_path = _is_allowed and request_path.install()
+_extension = _import_extension() if _is_allowed and not _has_request_path else None
+IS_COMPILED: Final = _has_request_path or _extension is not None
 FORM: Final = "compiled" if IS_COMPILED else "interpreted"
+REQUEST_PATH_FORM: Final = "compiled" if _has_request_path else "interpreted"
 
 if TYPE_CHECKING or _extension is None:
     from blumfeld.kernel import source as kernel

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 import blumfeld
-from blumfeld.kernel import FORM, IS_COMPILED, kernel, source
+from blumfeld.kernel import FORM, IS_COMPILED, REQUEST_PATH_FORM, kernel, source
 from blumfeld.kernel.build import CompilationFailed, compile_kernel
 from tests.kernel.agreement import compare
 
@@ -50,9 +50,13 @@ def test_an_extension_is_ignored_after_its_source_changes(tmp_path: Path) -> Non
 
 def test_version_reports_the_form() -> None:
     first = f"blumfeld, version {blumfeld.__version__}"
-    assert run_python("-m", "blumfeld", "--version").splitlines() == [first, f"kernel: {FORM}"]
+    assert run_python("-m", "blumfeld", "--version").splitlines() == [
+        first,
+        f"kernel: {FORM}",
+        f"request path: {REQUEST_PATH_FORM}",
+    ]
     output = run_python("-m", "blumfeld", "--version", BLUMFELD_KERNEL="interpreted")
-    assert output.splitlines() == [first, "kernel: interpreted"]
+    assert output.splitlines() == [first, "kernel: interpreted", "request path: interpreted"]
 
 
 @pytest.mark.full
