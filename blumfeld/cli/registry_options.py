@@ -24,19 +24,21 @@ if TYPE_CHECKING:
 class RegistryOptions(NamedTuple):
     """The schema registry URL and TLS files that a command was given.
 
-    `is_selected` is False if the URL comes only from `$SCHEMA_REGISTRY_URL`.
+    `is_selected` is False if the URL comes only from `$SCHEMA_REGISTRY_URL`, or from the cluster. In the latter case,
+    `is_discovered` is True and the client sends no credentials.
     """
 
     url: str
     ca_file: str | None
     cert_file: str | None
     is_selected: bool
+    is_discovered: bool = False
 
     def create_client(self) -> RegistryClient:
         """Create a schema registry client. Raises ClickException if the URL or a TLS file is invalid."""
         from blumfeld.schemas.registry_client import RegistryClient
 
-        user_info = os.environ.get(USER_INFO)
+        user_info = None if self.is_discovered else os.environ.get(USER_INFO)
         try:
             return RegistryClient(self.url, user_info=user_info, ca_file=self.ca_file, cert_file=self.cert_file)
         except ValueError as error:
@@ -59,6 +61,11 @@ class RegistryOptions(NamedTuple):
 def warn_of_ignored_registry(reason: str) -> None:
     """Print a warning that `$SCHEMA_REGISTRY_URL` is ignored, with the reason."""
     click.echo(f"Warning: ${SHARED_URL} is ignored. {reason}", err=True)
+
+
+def is_registry_disabled() -> bool:
+    """Return whether the current command was given `--no-registry`."""
+    return bool(click.get_current_context().params.get("no_registry"))
 
 
 def registry_options(function: Callable[..., None]) -> Callable[..., None]:

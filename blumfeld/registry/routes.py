@@ -216,7 +216,8 @@ def _delete_context(request: ApiRequest, state: State, results: Results) -> Deci
 
 def _cluster_ids(request: ApiRequest, state: State, results: Results) -> Any:
     clusters = {"kafka-cluster": state.cluster_id, "schema-registry-cluster": "schema-registry"}
-    return {"scope": {"path": [], "clusters": clusters}}
+    topic = {"topic": state.topic} if request.flag("topic") else {}  # Blumfeld's commands compare it with their cluster
+    return {"scope": {"path": [], "clusters": clusters}, **topic}
 
 
 class Route(NamedTuple):

@@ -59,6 +59,8 @@ class State:
         self.default_level = default_level
         self.cluster_id = ""
         """The ID of the Kafka cluster from which the records were read."""
+        self.topic: dict[str, str] = {}
+        """The name and ID of the topic from which the records were read."""
         self.highest_ids = dict(highest_ids or {})
         self.subjects: dict[str, dict[int, Version]] = {}
         self.configs: dict[str, dict[str, Any]] = {}

@@ -35,6 +35,7 @@ from blumfeld.protocol import records as batches
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.offsets import list_offsets_request
+from blumfeld.protocol.primitives import uuid_to_text
 from blumfeld.registry import SCHEMAS_TOPIC
 from blumfeld.registry.errors import Code, RegistryError
 from blumfeld.registry.records import Record
@@ -241,6 +242,7 @@ class Store:
         """
         state = State(self.state.default_level, self.state.highest_ids)
         state.cluster_id = (await self._cluster.metadata([])).cluster_id or ""
+        state.topic = {"name": self.topic, "id": uuid_to_text(leader.topic_id)}
         position = await self._list_offset(leader, EARLIEST)
         while position < end:
             consumed, position = await self._fetch(leader, position)

@@ -250,6 +250,8 @@ def command(
         for warning in resolved.saved.warnings if resolved.saved else ():
             click.echo(f"Warning: {warning}", err=True)
         registry = None if registry_at is None else _registry(registry_at, security)
+        if registry is not None:
+            resolved = resolved._replace(config=registry.advertise(resolved.config))
         console = None if console_at is None else _console(console_at, security, registry)
         services = Services(security, registry, seed, console)
         if len(resolved.plan.nodes) == 1 or node is not None:

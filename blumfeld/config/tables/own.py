@@ -108,6 +108,14 @@ OPTIONS = (
         "The Prometheus metrics endpoint, as a loopback port or HOST:PORT; 0 selects a free port. When "
         "`blumfeld up` starts several brokers, they use consecutive ports.",
     ),
+    Option(
+        "blumfeld.registry.url",
+        Type.STRING,
+        None,
+        "The URL at which `blumfeld` commands find the cluster's schema registry. The host 0.0.0.0 stands for the "
+        "broker's advertised host. `blumfeld up --registry` supplies a default; set it if a container maps the "
+        "registry to another port.",
+    ),
 )
 
 

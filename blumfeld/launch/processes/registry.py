@@ -12,9 +12,11 @@ import time
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
+from blumfeld.config.kafka_config import Config, Layer
+from blumfeld.config.variables import variable_of
 from blumfeld.launch.processes.console import open_socket, url_of
 from blumfeld.launch.processes.http_server import ServerProcess
-from blumfeld.launch.processes.registry_environment import CA_FILE, CERT_FILE, USER_INFO, with_registry
+from blumfeld.launch.processes.registry_environment import CA_FILE, CERT_FILE, URL_PROPERTY, USER_INFO, with_registry
 from blumfeld.node.errors import StartError
 from blumfeld.node.private_files import write_privately
 
@@ -90,6 +92,18 @@ class RegistryProcess(ServerProcess):
             [bootstrap_servers, "--url-file", self._url_file, "--allow-host", self._host],
             {name: value for name, value in self._environment.items() if not name.startswith(_WITHHELD_VARIABLES)},
         )
+
+    def advertise(self, config: Config) -> Config:
+        """Return `config` with this registry's URL, unless it has one, and pass the URL on to child brokers.
+
+        The URL is not a `--set` setting, so a data directory does not keep it for a start without the registry.
+        """
+        if config.is_given(URL_PROPERTY):
+            return config
+        host, port = self._socket.getsockname()[:2]
+        url = f"{self.url.partition(':')[0]}://{f'[{host}]' if ':' in host else host}:{port}"
+        os.environ[variable_of(URL_PROPERTY)] = url
+        return config.with_layer(Layer("--registry", {URL_PROPERTY: url}))
 
     def is_ready(self) -> bool:
         """Return whether the registry is serving requests.

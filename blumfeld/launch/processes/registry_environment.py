@@ -1,4 +1,4 @@
-"""The environment variables with which clients find a schema registry."""
+"""The environment variables and the broker property with which clients find a schema registry."""
 
 from __future__ import annotations
 
@@ -11,6 +11,8 @@ OWN_URL: Final = "BLUMFELD_SCHEMA_REGISTRY"
 USER_INFO: Final = "SCHEMA_REGISTRY_BASIC_AUTH_USER_INFO"
 CA_FILE: Final = "SCHEMA_REGISTRY_CA_FILE"
 CERT_FILE: Final = "SCHEMA_REGISTRY_CERT_FILE"
+URL_PROPERTY: Final = "blumfeld.registry.url"
+"""The broker property with which a cluster advertises its registry."""
 
 
 def with_registry(environment: Mapping[str, str], url: str, user_info: str) -> dict[str, str]:

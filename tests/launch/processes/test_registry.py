@@ -19,6 +19,7 @@ from bs4 import BeautifulSoup
 from blumfeld.launch.processes.broker import BrokerProcess, StartFailed
 from blumfeld.node.ready_file import Ready
 from blumfeld.testing import Kafka, RegistryError, SchemaRegistry
+from tests.cli.discovery import discover
 from tests.cli.shell import blumfeld
 
 SEED = {"schemas": {"names-value": {"schema": '"string"'}}, "topics": {"names": {"records": ["Ada"]}}}
@@ -47,11 +48,14 @@ def test_seeded_schemas_are_served_shown_in_the_console_and_kept(tmp_path: Path,
         with urlopen(f"{ready.console}/schemas", timeout=60) as page:
             assert "names-value" in page.read().decode()
         assert f"schema registry  {ready.registry}" in process.tail(50)
+        assert discover(ready.bootstrap_servers).url == ready.registry
     with pytest.raises(RegistryError, match="Cannot reach"):
         SchemaRegistry(ready.registry).subjects()
     if brokers == "3":
         with up(tmp_path, *options) as (ready, _):
             assert SchemaRegistry(ready.registry).subjects() == ["names-value"]
+        with up(tmp_path, *options[:-2]) as (ready, _):
+            assert discover(ready.bootstrap_servers) is None
 
 
 @pytest.mark.slow
