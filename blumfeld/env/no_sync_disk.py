@@ -7,16 +7,8 @@ from __future__ import annotations
 
 from typing import ClassVar
 
-from blumfeld.env.disk import RealDisk, RealFile
-
-
-class NoSyncFile(RealFile):
-    """A real file whose `sync` does nothing."""
-
-    __slots__ = ()
-
-    def sync(self) -> None:
-        """Do nothing, because this file is never flushed to disk."""
+from blumfeld.env.disk import RealDisk
+from blumfeld.env.real_file import NoSyncFile, RealFile
 
 
 class NoSyncDisk(RealDisk):

@@ -15,10 +15,11 @@ import pytest
 
 from blumfeld.env import paths
 from blumfeld.env.clock import ManualClock
-from blumfeld.env.disk import LOOK_BEHIND_BYTES, RECENT_S, Disk, DiskBusy, File, RealDisk, make_durable_directories
+from blumfeld.env.disk import Disk, DiskBusy, File, RealDisk, make_durable_directories
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.env.memory_disk import MemoryDisk
 from blumfeld.env.no_sync_disk import NoSyncDisk
+from blumfeld.env.real_file import LOOK_BEHIND_BYTES, RECENT_S
 
 _LARGE = 3 << 20
 
@@ -323,8 +324,8 @@ def test_partially_failed_append_is_rolled_back(tmp_path: Path, monkeypatch: pyt
     def full(fd: int, data: bytes, position: int) -> int:
         raise OSError(errno.ENOSPC, "full")
 
-    monkeypatch.setattr("blumfeld.env.disk._pwritev", half)
-    monkeypatch.setattr("blumfeld.env.disk._pwrite", full)
+    monkeypatch.setattr("blumfeld.env.real_file._pwritev", half)
+    monkeypatch.setattr("blumfeld.env.real_file._pwrite", full)
     with pytest.raises(OSError, match="full"):
         file.append([b"lost", b"too"])
     assert (file.size, os.path.getsize(tmp_path / "f")) == (4, 4)
@@ -350,14 +351,14 @@ def without_nowait(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPat
     def unsupported(*arguments: object) -> int:
         raise OSError(errno.EOPNOTSUPP, "Operation not supported")
 
-    monkeypatch.setattr("blumfeld.env.disk._NOWAIT", None if request.param == "Python" else 8)
-    monkeypatch.setattr("blumfeld.env.disk._preadv", unsupported)
+    monkeypatch.setattr("blumfeld.env.real_file._NOWAIT", None if request.param == "Python" else 8)
+    monkeypatch.setattr("blumfeld.env.real_file._preadv", unsupported)
 
 
 @pytest.mark.usefixtures("without_nowait")
 def test_only_recent_writes_count_as_cached_without_rwf_nowait(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     now = 100.0
-    monkeypatch.setattr("blumfeld.env.disk._monotonic", lambda: now)
+    monkeypatch.setattr("blumfeld.env.real_file._monotonic", lambda: now)
     size = 2 * LOOK_BEHIND_BYTES
     (tmp_path / "f").write_bytes(bytes(size))
     file = RealDisk().open(str(tmp_path / "f"))
@@ -376,8 +377,8 @@ def test_only_recent_writes_count_as_cached_without_rwf_nowait(tmp_path: Path, m
 
 @pytest.mark.usefixtures("without_nowait")
 def test_the_bytes_that_count_as_cached_are_limited(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("blumfeld.env.disk._monotonic", lambda: 100.0)
-    monkeypatch.setattr("blumfeld.env.disk.RECENT_BYTES", 10)
+    monkeypatch.setattr("blumfeld.env.real_file._monotonic", lambda: 100.0)
+    monkeypatch.setattr("blumfeld.env.real_file.RECENT_BYTES", 10)
     file = RealDisk().open(str(tmp_path / "f"), create=True)
     file.preallocate(100)
     file.write_at(0, bytes(11))

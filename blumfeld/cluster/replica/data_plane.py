@@ -12,7 +12,7 @@ from blumfeld.cluster.metadata.cluster import ClusterImage
 from blumfeld.cluster.replica.alter_partition_manager import AlterPartitionManager
 from blumfeld.cluster.replica.directory_assignments import DirectoryAssignments
 from blumfeld.cluster.replica.follower_state import Membership
-from blumfeld.cluster.replica.replica_fetcher import ReplicaFetcherManager
+from blumfeld.cluster.replica.replica_fetcher_manager import ReplicaFetcherManager
 from blumfeld.cluster.replica.replica_manager import ReplicaManager
 from blumfeld.concurrency.time_slicing import TimeSlicer
 from blumfeld.security.client_security import PLAINTEXT_SECURITY

@@ -33,6 +33,7 @@ if TYPE_CHECKING:
 
     from blumfeld.cluster.replica.fetch_session_handler import SentPosition
     from blumfeld.cluster.replica.partition import Partition
+    from blumfeld.cluster.replica.replica_fetcher_manager import FetchOptions
     from blumfeld.cluster.replica.replication_throttle import ReplicationThrottle
     from blumfeld.protocol.messages.fetch import FetchRequest, FetchResponse
 
@@ -52,34 +53,6 @@ SESSION_ERRORS: Final = frozenset(
         ErrorCode.INCONSISTENT_TOPIC_ID,
     }
 )
-
-
-class FetchOptions:
-    """The replica.fetch.* settings of a follower.
-
-    `idle_wait_ms` is the longest fetch wait time, which is reached while all partitions are idle.
-    """
-
-    __slots__ = ("backoff_s", "idle_wait_ms", "max_bytes", "max_wait_ms", "min_bytes", "response_max_bytes", "throttle")
-
-    def __init__(
-        self,
-        *,
-        max_wait_ms: int = 500,
-        idle_wait_ms: int = 0,
-        min_bytes: int = 1,
-        max_bytes: int = 1 << 20,
-        response_max_bytes: int = 10 << 20,
-        backoff_s: float = 1.0,
-    ) -> None:
-        self.max_wait_ms = max_wait_ms
-        self.idle_wait_ms = max(idle_wait_ms, max_wait_ms)
-        self.min_bytes = min_bytes
-        self.max_bytes = max_bytes
-        self.response_max_bytes = response_max_bytes
-        self.backoff_s = backoff_s
-        self.throttle: ReplicationThrottle | None = None
-        """The follower replication throttle, which can be replaced at any time."""
 
 
 class _PartitionFetchState:

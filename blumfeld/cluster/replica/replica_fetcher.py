@@ -1,4 +1,4 @@
-"""Runs the replica fetchers, one for each leader that this broker follows.
+"""Runs the replica fetcher for one leader that this broker follows.
 
 This module manages connections and timing. `follower_fetch_state.py` builds the requests and applies the responses.
 
@@ -8,17 +8,16 @@ Invariants:
   the leader complete the long poll. An Apache Kafka leader completes it with a harmless error.
 - Nothing is fetched before this broker is registered, because the leader needs its broker epoch.
 - After a connection failure, the fetcher backs off for 50 ms, doubling up to replica.fetch.backoff.ms.
-- A leader with no followed partitions has no connection, task or timer.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
-from blumfeld.cluster.replica.follower_fetch_state import FetchOptions, FollowerFetchState
+from blumfeld.cluster.replica.follower_fetch_state import FollowerFetchState
 from blumfeld.concurrency.backoff import Backoff
 from blumfeld.concurrency.time_slicing import TimeSlicer
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
@@ -30,14 +29,12 @@ if TYPE_CHECKING:
 
     from blumfeld.cluster.replica.follower_state import Membership
     from blumfeld.cluster.replica.partition import Partition
-    from blumfeld.cluster.replica.replication_throttle import ReplicationThrottle
-    from blumfeld.config.kafka_config import Config
+    from blumfeld.cluster.replica.replica_fetcher_manager import FetchOptions, Flush
     from blumfeld.env.environment import Env
     from blumfeld.protocol.messages.fetch import FetchResponse
 
 _log = logging.getLogger("blumfeld.cluster.fetcher")
 
-Flush = Callable[["Partition", int], "Future[int]"]
 
 FETCH_VERSION: Final = 17
 """The Fetch version that brokers use with each other at metadata.version 25.
@@ -52,7 +49,6 @@ MAX_OVERTAKE_AFTER_S: Final = 0.1
 The delay collects several new partitions in one request, which saves the leader work.
 """
 FIRST_RECONNECT_S: Final = 0.05
-IDLE_WAIT_MS: Final = 4000
 LATEST: Final = -1
 EARLIEST: Final = -2
 
@@ -361,135 +357,3 @@ class ReplicaFetcher:
             for result in topic.partitions
             if result.error_code == ErrorCode.NONE
         }
-
-
-class ReplicaFetcherManager:
-    """The replica fetchers of this broker, one per leader.
-
-    Args:
-        env: Provides the clock and the network.
-        config: The broker's configuration, for the replica.fetch.* properties.
-        membership: This broker's identity and the other brokers' endpoints.
-        listener: The name of the inter-broker listener.
-        notify_waiters: Called with each partition whose log offsets changed.
-        flush: Flushes a partition's log up to an offset.
-    """
-
-    def __init__(
-        self,
-        env: Env,
-        config: Config,
-        membership: Membership,
-        listener: str,
-        notify_waiters: Callable[[Partition], None],
-        flush: Flush,
-    ) -> None:
-        self._env = env
-        self._membership = membership
-        self._listener = listener
-        self._notify_waiters = notify_waiters
-        self._flush = flush
-        self._timeout_ms = config.int("replica.socket.timeout.ms")
-        self._options = FetchOptions(
-            max_wait_ms=config.int("replica.fetch.wait.max.ms"),
-            idle_wait_ms=_idle_wait_ms(config),
-            min_bytes=config.int("replica.fetch.min.bytes"),
-            max_bytes=config.int("replica.fetch.max.bytes"),
-            response_max_bytes=config.int("replica.fetch.response.max.bytes"),
-            backoff_s=config.int("replica.fetch.backoff.ms") / 1000,
-        )
-        self._fetchers: dict[int, ReplicaFetcher] = {}
-        self._leaders: dict[Partition, int] = {}
-        self._stopping: dict[asyncio.Task[None], None] = {}
-        self._unfenced_epoch = -1
-        """The broker epoch in which this broker was last unfenced."""
-        self._stopped = False
-
-    def throttle(self, throttle: ReplicationThrottle | None) -> None:
-        """Set or remove the follower replication throttle."""
-        self._options.throttle = throttle
-
-    def follow(self, partition: Partition) -> None:
-        """Start or restart fetching a partition from its leader. This has no effect after `stop`."""
-        self.unfollow(partition)
-        if self._stopped:
-            return  # Metadata still arrives during shutdown, but the logs are about to be closed.
-        leader = partition.leader_id
-        fetcher = self._fetchers.get(leader)
-        if fetcher is None:
-            fetcher = self._fetchers[leader] = ReplicaFetcher(
-                self._env,
-                leader,
-                self._membership,
-                self._address_of,
-                self._options,
-                self._timeout_ms,
-                self._notify_waiters,
-                self._flush,
-            )
-        self._leaders[partition] = leader
-        fetcher.follow(partition)
-
-    def unfollow(self, partition: Partition) -> None:
-        """Stop fetching a partition, if it is being fetched."""
-        leader = self._leaders.pop(partition, None)
-        if leader is not None:
-            self._fetchers[leader].unfollow(partition)
-
-    def brokers_changed(self, broker_ids: Iterable[int]) -> None:
-        """Resume fetching from each leader whose broker registration has changed.
-
-        If this broker itself was fenced and then unfenced in the same broker epoch, all fetchers reconnect, because the
-        fencing suggests a network outage. After an outage, TCP retransmission backoff can keep the old connections
-        stalled for a further period as long as the outage itself. That stall would also block acks=all produce
-        requests.
-        """
-        changed = set(broker_ids)
-        own = self._membership.cluster.brokers.get(self._membership.node_id)
-        if own is not None and own.id in changed and not own.fenced:
-            if self._unfenced_epoch == own.epoch:
-                self.on_registered()
-            self._unfenced_epoch = own.epoch
-        for broker_id in changed:
-            fetcher = self._fetchers.get(broker_id)
-            if fetcher is not None:
-                fetcher.resume()
-
-    def drop_idle(self) -> None:
-        """Stop the fetchers that have no partitions left. Called after each metadata delta.
-
-        In addition, each fetcher that has newly added partitions sends its next Fetch request early.
-        """
-        for fetcher in self._fetchers.values():
-            fetcher.send_changes_soon()
-        for leader in [leader for leader, fetcher in self._fetchers.items() if not len(fetcher)]:
-            task = asyncio.get_running_loop().create_task(self._fetchers.pop(leader).stop())
-            self._stopping[task] = None
-            task.add_done_callback(self._stopping.pop)
-
-    def on_registered(self) -> None:
-        """Reconnect all fetchers and restart their sessions, for example after a new registration."""
-        for fetcher in self._fetchers.values():
-            fetcher.restart()
-
-    async def stop(self) -> None:
-        """Stop all fetchers permanently."""
-        self._stopped = True
-        fetchers, self._fetchers = self._fetchers, {}
-        self._leaders.clear()
-        await asyncio.gather(*(fetcher.stop() for fetcher in fetchers.values()), *self._stopping)
-
-    def _address_of(self, broker_id: int) -> tuple[str, int] | None:
-        broker = self._membership.cluster.brokers.get(broker_id)
-        endpoint = None if broker is None else broker.listeners.get(self._listener)
-        return None if endpoint is None else (endpoint.host, endpoint.port)
-
-
-def _idle_wait_ms(config: Config) -> int:
-    """Return the longest fetch wait time to use while all partitions are idle.
-
-    It is replica.fetch.wait.max.ms if the user set that, and otherwise a default well below replica.lag.time.max.ms.
-    """
-    if config.is_given("replica.fetch.wait.max.ms"):
-        return config.int("replica.fetch.wait.max.ms")
-    return min(IDLE_WAIT_MS, config.int("replica.lag.time.max.ms") // 5)

@@ -56,8 +56,8 @@ async def test_a_woken_fetch_returns_new_records_without_a_thread(
 ) -> None:
     deferred = Mock(wraps=read._defer_to_thread)
     monkeypatch.setattr(read, "_defer_to_thread", deferred)
-    monkeypatch.setattr("blumfeld.env.disk._NOWAIT", None)
-    monkeypatch.setattr("blumfeld.env.disk._monotonic", lambda: 100.0)  # a slow machine must not expire the writes
+    monkeypatch.setattr("blumfeld.env.real_file._NOWAIT", None)
+    monkeypatch.setattr("blumfeld.env.real_file._monotonic", lambda: 100.0)  # a slow machine must not expire the writes
     plan = Plan.create(brokers=1, data=str(tmp_path), profile="test")
     node = Node(plan, 1, load(profile="test", planned=plan.properties(1)), lambda reason: None)
     await node.start()

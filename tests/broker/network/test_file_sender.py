@@ -12,7 +12,7 @@ import pytest
 
 from blumfeld.broker.network import file_sender
 from blumfeld.config.kafka_config import load
-from blumfeld.env.disk import RealFile
+from blumfeld.env.real_file import RealFile
 from blumfeld.node.plan import Plan
 from blumfeld.node.server import Node
 from blumfeld.protocol.frame import decode_response, encode_request

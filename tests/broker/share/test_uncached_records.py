@@ -33,7 +33,7 @@ def consume_and_reject(address: str, isolation_level: str) -> list[bytes]:
 async def test_uncached_records_are_delivered_and_copied_to_the_dead_letter_queue(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, isolation_level: str
 ) -> None:
-    monkeypatch.setattr("blumfeld.env.disk.RealFile.read_cached", lambda *_: None)
+    monkeypatch.setattr("blumfeld.env.real_file.RealFile.read_cached", lambda *_: None)
     plan = Plan.create(brokers=1, data=str(tmp_path), profile="test")
     node = Node(plan, 1, load(profile="test", planned=plan.properties(1)), lambda reason: None)
     await node.start()

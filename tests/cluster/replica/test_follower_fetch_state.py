@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from blumfeld.cluster.replica.follower_fetch_state import FetchOptions, FollowerFetchState
+from blumfeld.cluster.replica.follower_fetch_state import FollowerFetchState
+from blumfeld.cluster.replica.replica_fetcher_manager import FetchOptions
 from blumfeld.concurrency import budgets
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.fetch import FetchResponse

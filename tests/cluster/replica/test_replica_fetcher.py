@@ -13,7 +13,7 @@ import pytest
 from blumfeld.broker.api.fetch import fetch
 from blumfeld.broker.api.list_offsets import list_offsets
 from blumfeld.cluster.replica.partition import Partition
-from blumfeld.cluster.replica.replica_fetcher import ReplicaFetcherManager
+from blumfeld.cluster.replica.replica_fetcher_manager import ReplicaFetcherManager
 from blumfeld.concurrency import budgets
 from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.env.clock import SystemClock

@@ -22,11 +22,12 @@ from blumfeld.cluster.membership.broker_lifecycle import UNKNOWN_REGISTRATION_ER
 from blumfeld.cluster.metadata.delta import MetadataDelta
 from blumfeld.cluster.metadata.image import EMPTY_IMAGE, MetadataImage
 from blumfeld.cluster.replica.alter_partition_manager import AlterPartitionQueue
-from blumfeld.cluster.replica.follower_fetch_state import FetchOptions, FollowerFetchState
+from blumfeld.cluster.replica.follower_fetch_state import FollowerFetchState
 from blumfeld.cluster.replica.follower_state import Membership
 from blumfeld.cluster.replica.log_end_reporter import LogEndReporter
 from blumfeld.cluster.replica.partition import Partition
 from blumfeld.cluster.replica.partition_listeners import Signal
+from blumfeld.cluster.replica.replica_fetcher_manager import FetchOptions
 from blumfeld.cluster.replica.replica_manager import ReplicaManager
 from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.env.entropy import SeededEntropy

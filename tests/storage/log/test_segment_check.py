@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from blumfeld.env.disk import RealDisk, RealFile
+from blumfeld.env.disk import RealDisk
+from blumfeld.env.real_file import RealFile
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.errors import CorruptLog, IncompleteLog
 from tests.storage.builders import read, sized_batch
