@@ -7,7 +7,6 @@ them. `NodeContext` holds only the components that controllers also have. A `Con
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Generator
-from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Generic, TypeAlias, TypeVar
 
 from blumfeld.broker.metadata.response_cache import ResponseCache
@@ -63,59 +62,79 @@ class OrderedResponse(Generic[_Response]):
         return self.response.__await__()
 
 
-@dataclass(slots=True)
 class NodeContext:
     """The components that both brokers and controllers have, such as the configuration and the metadata.
 
     `image` is replaced whenever committed metadata is applied.
     """
 
-    env: Env
-    config: Config
-    node_id: int
-    cluster_id: str
-    image: MetadataImage
-    controller: ControllerChannel
-    worker_pool: ThreadPool = field(init=False)
-    meter: Meter | None = field(default=None, kw_only=True)
-    """The metrics recorder, or None if metrics are disabled."""
-
-    def __post_init__(self) -> None:
-        self.worker_pool = ThreadPool(self.env.threads, "worker")
+    def __init__(
+        self,
+        env: Env,
+        config: Config,
+        node_id: int,
+        cluster_id: str,
+        image: MetadataImage,
+        controller: ControllerChannel,
+        *,
+        meter: Meter | None = None,
+    ) -> None:
+        self.env = env
+        self.config = config
+        self.node_id = node_id
+        self.cluster_id = cluster_id
+        self.image = image
+        self.controller = controller
+        self.worker_pool = ThreadPool(env.threads, "worker")
+        self.meter = meter
+        """The metrics recorder, or None if metrics are disabled."""
 
 
 def _without_transactions() -> TransactionCoordinator:
     raise AssertionError("this broker was created without a transaction coordinator")
 
 
-@dataclass(slots=True)
 class Broker(NodeContext):
     """The components of one broker."""
 
-    replicas: ReplicaManager
-    groups: GroupCoordinator
-    purgatory: Purgatory
-    fetch_sessions: FetchSessionCache
-    recently_fenced: RecentlyFenced
-    response_cache: ResponseCache = field(init=False)
-    time_slicer: TimeSlicer = field(init=False)
-    """The helper that splits the work of large requests into time slices, so that other requests can run."""
-    validation: ThreadPool = field(init=False)
-    """The thread that validates large record batches."""
-    open_transactions: Callable[[], TransactionCoordinator] = _without_transactions
-    """A function that returns the transaction coordinator, creating it on first use."""
-    shares: ShareComponents | None = None
-    """The share group components, or None if share groups are not served."""
-    replica_selector: ReplicaSelector | None = None
-    """The replica selector for follower fetching, or None if consumers always read from the leader."""
-    may_accept_writes: Callable[[], bool] = lambda: True
-    """A function that returns False while another process may have taken over this broker's ID."""
-
-    def __post_init__(self) -> None:
-        NodeContext.__post_init__(self)  # super() does not work in a dataclass with slots
-        self.response_cache = ResponseCache(self.env.threads)
-        self.time_slicer = TimeSlicer(self.env.clock.monotonic)
-        self.validation = ThreadPool(self.env.threads, "validation")
+    def __init__(
+        self,
+        *,
+        env: Env,
+        config: Config,
+        node_id: int,
+        cluster_id: str,
+        image: MetadataImage,
+        controller: ControllerChannel,
+        replicas: ReplicaManager,
+        groups: GroupCoordinator,
+        purgatory: Purgatory,
+        fetch_sessions: FetchSessionCache,
+        recently_fenced: RecentlyFenced,
+        open_transactions: Callable[[], TransactionCoordinator] = _without_transactions,
+        shares: ShareComponents | None = None,
+        replica_selector: ReplicaSelector | None = None,
+        meter: Meter | None = None,
+    ) -> None:
+        super().__init__(env, config, node_id, cluster_id, image, controller, meter=meter)
+        self.replicas = replicas
+        self.groups = groups
+        self.purgatory = purgatory
+        self.fetch_sessions = fetch_sessions
+        self.recently_fenced = recently_fenced
+        self.response_cache = ResponseCache(env.threads)
+        self.time_slicer = TimeSlicer(env.clock.monotonic)
+        """The helper that splits the work of large requests into time slices, so that other requests can run."""
+        self.validation = ThreadPool(env.threads, "validation")
+        """The thread that validates large record batches."""
+        self.open_transactions = open_transactions
+        """A function that returns the transaction coordinator, creating it on first use."""
+        self.shares = shares
+        """The share group components, or None if share groups are not served."""
+        self.replica_selector = replica_selector
+        """The replica selector for follower fetching, or None if consumers always read from the leader."""
+        self.may_accept_writes: Callable[[], bool] = lambda: True
+        """A function that returns False while another process may have taken over this broker's ID."""
 
     @property
     def transactions(self) -> TransactionCoordinator:
@@ -134,18 +153,21 @@ class Broker(NodeContext):
         return self.open_transactions().verifier
 
 
-@dataclass(slots=True)
 class Context:
     """The context of one request: its header and the connection that it arrived on."""
 
-    header: RequestHeader
-    peer: Peer
-    access: Permissions | None = None
-    """The client's permissions, or None if the handler has nothing to check.
+    __slots__ = ("access", "api_version", "header", "peer")
 
-    The value is None without an authorizer, for a super user, for a follower's authorized fetch, and for the APIs that
-    a broker accepts from any client.
-    """
+    def __init__(self, header: RequestHeader, peer: Peer, access: Permissions | None = None) -> None:
+        self.header = header
+        self.api_version = header.request_api_version
+        self.peer = peer
+        self.access = access
+        """The client's permissions, or None if the handler has nothing to check.
+
+        The value is None without an authorizer, for a super user, for a follower's authorized fetch, and for the APIs
+        that a broker accepts from any client.
+        """
 
     @classmethod
     def without_header(cls, peer: Peer, key: int, version: int) -> Context:
@@ -158,10 +180,6 @@ class Context:
         return cls(
             RequestHeader(request_api_key=key, request_api_version=version, correlation_id=-1, client_id=None), peer
         )
-
-    @property
-    def api_version(self) -> int:
-        return self.header.request_api_version
 
     @property
     def client_id(self) -> str:

@@ -17,8 +17,7 @@ from __future__ import annotations
 import asyncio
 import struct
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any, ClassVar, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from blumfeld.broker.context import Context, OrderedResponse
 from blumfeld.broker.network.large_requests import LARGE_REQUEST_BYTES, is_slow_to_decode, produce_acks
@@ -36,16 +35,16 @@ if TYPE_CHECKING:
     from blumfeld.broker.middleware.chain import Layer, Middleware
 
 AnyResponse: TypeAlias = Response | EncodedResponse
-_RESPONSE_TYPES = (EncodedResponse, Response)
+_RESPONSE_TYPES: Final = (EncodedResponse, Response)
 Handler: TypeAlias = Callable[[Any, Context, Any], AnyResponse | Awaitable[AnyResponse | None] | None]
 
 Start: TypeAlias = "Callable[[Peer, bytearray, int, float], list[Buffer] | PendingResponse | None]"
 """The type of a function that starts the requests of one API: `start(peer, frame, api_version, waited_s)`."""
 
-_KEY_AND_VERSION = struct.Struct(">hh")
-PRODUCE_KEY = int(ApiKey.PRODUCE)
+_key_and_version: Final = struct.Struct(">hh").unpack_from
+PRODUCE_KEY: Final = int(ApiKey.PRODUCE)
 
-DROPPABLE_APIS = frozenset(
+DROPPABLE_APIS: Final = frozenset(
     key
     for key in ApiKey
     if key.name.startswith(("DESCRIBE_", "LIST_"))
@@ -69,40 +68,79 @@ def _no_mute(seconds: float) -> None:
     """Do nothing. This is the `mute` callback of a `Peer` that has no network connection to mute."""
 
 
-@dataclass(slots=True)
 class ClientInformation:
     """The client ID and software that a client reported in its ApiVersions request (KIP-511)."""
 
-    client_id: str = ""
-    software: str = ""
-    version: str = ""
+    __slots__ = ("client_id", "software", "version")
+
+    def __init__(self) -> None:
+        self.client_id = self.software = self.version = ""
 
 
-@dataclass(frozen=True, slots=True)
 class Peer:
     """The client at the other end of a connection, and the local address to which that client connected."""
 
-    connection_id: int
-    listener: str
-    host: str
-    local_host: str
-    local_port: int
-    principal: Principal = ANONYMOUS
-    mute: Callable[[float], None] = field(default=_no_mute, repr=False, compare=False)
-    """A callback that delays the connection's next requests by the given number of seconds."""
-    port: int = field(default=0, compare=False)
-    """The client's source port."""
-    client_information: ClientInformation = field(default_factory=ClientInformation, repr=False, compare=False)
+    __slots__ = (
+        "client_information",
+        "connection_id",
+        "host",
+        "listener",
+        "local_host",
+        "local_port",
+        "mute",
+        "port",
+        "principal",
+    )
+
+    def __init__(
+        self,
+        connection_id: int,
+        listener: str,
+        host: str,
+        local_host: str,
+        local_port: int,
+        principal: Principal = ANONYMOUS,
+        mute: Callable[[float], None] = _no_mute,
+        port: int = 0,
+    ) -> None:
+        self.connection_id = connection_id
+        self.listener = listener
+        self.host = host
+        self.local_host = local_host
+        self.local_port = local_port
+        self.principal = principal
+        self.mute = mute
+        """A callback that delays the connection's next requests by the given number of seconds."""
+        self.port = port
+        """The client's source port."""
+        self.client_information = ClientInformation()
+
+    def authenticated_as(self, principal: Principal) -> Peer:
+        """Return a copy with another principal. Requests that have already started keep the old one."""
+        peer = Peer(
+            self.connection_id,
+            self.listener,
+            self.host,
+            self.local_host,
+            self.local_port,
+            principal,
+            self.mute,
+            self.port,
+        )
+        peer.client_information = self.client_information
+        return peer
 
 
-@dataclass(frozen=True, slots=True)
 class Api:
     """An API table entry: the supported version range and a function that loads the handler."""
 
-    key: ApiKey
-    first_version: int
-    last_version: int
-    load: Callable[[], Handler]
+    __slots__ = ("first_version", "key", "last_version", "load")
+
+    def __init__(self, key: ApiKey, first_version: int, last_version: int, load: Callable[[], Handler]) -> None:
+        self.key = key
+        self.first_version = first_version
+        self.last_version = last_version
+        self.load = load
 
 
 class PendingResponse:
@@ -111,9 +149,15 @@ class PendingResponse:
     Either its handler has not finished, or the response is queued behind earlier responses.
     """
 
-    __slots__ = ("_correlation_id", "_future", "_parts", "_version", "allows_pipelining", "survives_half_close")
-    is_timed: ClassVar[bool] = False
-    """Whether the connection must call the `sent` method after it has written this response."""
+    __slots__ = (
+        "_correlation_id",
+        "_future",
+        "_parts",
+        "_version",
+        "allows_pipelining",
+        "is_timed",
+        "survives_half_close",
+    )
 
     def __init__(self, version: int, correlation_id: int, *, allows_pipelining: bool) -> None:
         self._version = version
@@ -121,6 +165,8 @@ class PendingResponse:
         self._parts: list[Buffer] | None = None
         self._future: asyncio.Future[AnyResponse | None] | None = None
         self.allows_pipelining = allows_pipelining
+        self.is_timed = False
+        """Whether the connection must call the `sent` method after it has written this response."""
         self.survives_half_close = False
         """True for a Produce request with acks=0, whose client may close the connection without waiting."""
 
@@ -229,11 +275,11 @@ class Dispatcher:
 
         Such a request may start while earlier Produce requests wait for replication.
         """
-        return bool(_KEY_AND_VERSION.unpack_from(frame)[0] == PRODUCE_KEY)
+        return frame[0] << 8 | frame[1] == PRODUCE_KEY
 
     def is_droppable(self, frame: bytearray) -> bool:
         """Return whether a request can be dropped if its client has disconnected."""
-        return _KEY_AND_VERSION.unpack_from(frame)[0] in DROPPABLE_APIS
+        return _key_and_version(frame)[0] in DROPPABLE_APIS
 
     def start(self, peer: Peer, frame: bytearray, waited_s: float = 0.0) -> list[Buffer] | PendingResponse | None:
         """Decode a request and call its handler.
@@ -241,7 +287,7 @@ class Dispatcher:
         Return the encoded response, a `PendingResponse`, or None if no response is sent. `waited_s` is the time that
         the connection spent in the scheduler's queue, for request metrics.
         """
-        key, version = _KEY_AND_VERSION.unpack_from(frame)
+        key, version = _key_and_version(frame)
         route = self._routes.get(key) or self._compose(key)
         return route(peer, frame, version, waited_s)
 
@@ -252,7 +298,7 @@ class Dispatcher:
             raise ProtocolError(f"unsupported API key {key}")
         request_type = request_class(api.key)
         # Produce advertises versions that it cannot decode (KAFKA-18659).
-        api = replace(api, first_version=max(api.first_version, request_type.VERSIONS.low))
+        api = Api(api.key, max(api.first_version, request_type.VERSIONS.low), api.last_version, api.load)
         innermost_first = [self._middleware[layer] for layer in sorted(self._middleware, reverse=True)]
         handler = api.load()
         for middleware in innermost_first:
@@ -303,7 +349,7 @@ class Dispatcher:
     def _unsupported_api_versions(self, peer: Peer, frame: bytearray, handler: Handler) -> list[Buffer]:
         """Respond to an unsupported ApiVersions version with a version 0 response (KIP-511)."""
         correlation_id = int.from_bytes(frame[4:8], "big", signed=True)
-        context = Context.without_header(peer, ApiKey.API_VERSIONS, _KEY_AND_VERSION.unpack_from(frame)[1])
+        context = Context.without_header(peer, ApiKey.API_VERSIONS, _key_and_version(frame)[1])
         request = request_class(ApiKey.API_VERSIONS)()
         response = handler(self._subject, context, request)
         assert isinstance(response, _RESPONSE_TYPES)

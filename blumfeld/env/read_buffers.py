@@ -13,12 +13,13 @@ from __future__ import annotations
 
 import sys
 import threading
+from typing import Final
 
-MIN_POOLED_SIZE = 128 << 10
+MIN_POOLED_SIZE: Final = 128 << 10
 """The smallest pooled size. Smaller buffers come from the heap, which already reuses memory."""
-STEP_BYTES = 256 << 10
+STEP_BYTES: Final = 256 << 10
 """The granularity of buffer sizes, so that one buffer fits reads of many sizes."""
-MAX_POOLED_BYTES = 16 << 20
+MAX_POOLED_BYTES: Final = 16 << 20
 
 
 class ReadBuffers:

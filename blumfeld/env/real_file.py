@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 import os
 import time
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from blumfeld.env.platform import system
 from blumfeld.env.read_buffers import ReadBuffers
@@ -15,10 +15,10 @@ if TYPE_CHECKING:
 
     from blumfeld.env.disk import Buffer
 
-_BUFFERS = (bytes, bytearray, memoryview)
+_BUFFERS: Final = (bytes, bytearray, memoryview)
 _buffers = ReadBuffers()
 _probe = bytearray(1)
-PROBE_BYTES = 256 << 10
+PROBE_BYTES: Final = 256 << 10
 """The distance between the file positions that `is_cached` checks for presence in the page cache.
 
 Sampling is enough because the kernel loads and evicts runs of adjacent pages.
@@ -28,20 +28,20 @@ _preadv: Any = getattr(os, "preadv", None)
 _pwritev: Any = getattr(os, "pwritev", None)
 _sendfile: Any = getattr(os, "sendfile", None)
 _NOWAIT: int | None = getattr(os, "RWF_NOWAIT", None) if _preadv else None
-_MAX_PARTS = 1024  # IOV_MAX on all supported platforms
-_NOWAIT_UNSUPPORTED = frozenset({errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL})
+_MAX_PARTS: Final = 1024  # IOV_MAX on all supported platforms
+_NOWAIT_UNSUPPORTED: Final = frozenset({errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL})
 _monotonic = time.monotonic
-RECENT_S = 5.0
+RECENT_S: Final = 5.0
 """The minimum time for which written bytes are assumed to stay in the page cache.
 
 The maximum is four times as long. This estimate is used only if `RWF_NOWAIT` is unavailable.
 """
-RECENT_BYTES = 16 << 20
+RECENT_BYTES: Final = 16 << 20
 """The number of most recently written bytes per file that are assumed to be in the page cache.
 
 This estimate is used only if `RWF_NOWAIT` is unavailable.
 """
-LOOK_BEHIND_BYTES = 16 << 10
+LOOK_BEHIND_BYTES: Final = 16 << 10
 """The number of bytes before a recent write that are also assumed to be in the page cache.
 
 This margin is needed because a read starts at the preceding index entry.
@@ -170,8 +170,8 @@ class RealFile:
         if _NOWAIT is not None and self._has_nowait:
             end = position + size
             try:
-                for probe_position in (*range(position, end - 1, PROBE_BYTES), end - 1):
-                    if _preadv(self._fd, (_probe,), probe_position, _NOWAIT) != 1:
+                for probe_position in range(position, end - 1 + PROBE_BYTES, PROBE_BYTES):
+                    if _preadv(self._fd, (_probe,), min(probe_position, end - 1), _NOWAIT) != 1:
                         return False
             except BlockingIOError:
                 return False

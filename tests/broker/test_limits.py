@@ -11,7 +11,7 @@ import pytest
 
 from blumfeld.broker.network.connection import MAX_QUEUED_BYTES, MIN_FRAME_BYTES
 from blumfeld.broker.network.connection_limits import ConnectionLimits
-from blumfeld.broker.network.listener import RECEIVE_BUFFER_BYTES, Listener
+from blumfeld.broker.network.listener import RECEIVE_BUFFER_BYTES
 from blumfeld.broker.network.rate_limited_log import BURST, INTERVAL_S, RateLimitedLog
 from blumfeld.config.values import ConfigError
 from blumfeld.env.clock import ManualClock
@@ -359,7 +359,7 @@ async def test_connection_with_paused_reading_counts_as_idle(scenes: list[Listen
 async def test_pipelined_produce_requests_are_limited(
     scenes: list[ListenerHarness], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(Listener, "max_pipelined", 3)
+    monkeypatch.setattr("blumfeld.broker.network.listener.MAX_PIPELINED", 3)
     scene = await opened(scenes)
     reader, writer = await scene.connect()
     writer.write(b"".join(produce(number) for number in range(1, 6)))

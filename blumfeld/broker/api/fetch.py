@@ -32,7 +32,16 @@ from blumfeld.cluster.replica.read_result import error_result
 from blumfeld.concurrency import budgets
 from blumfeld.concurrency.executor import run_in_thread
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.protocol.messages.fetch import FetchRequest, FetchResponse
+from blumfeld.protocol.messages.fetch import (
+    FetchRequest,
+    FetchResponse,
+    FetchResponseAbortedTransaction,
+    FetchResponseEpochEndOffset,
+    FetchResponseLeaderIdAndEpoch,
+    FetchResponseNodeEndpoint,
+    FetchResponsePartition,
+    FetchResponseTopic,
+)
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
@@ -44,8 +53,7 @@ if TYPE_CHECKING:
     from blumfeld.security.authorizer import Permissions
     from blumfeld.storage.log.unified_log import Log
 
-_PartitionResponse = FetchResponse.Topic.Partition
-_NONE = ErrorCode.NONE  # a global is several times faster to read than an enum member
+_NONE: Final = ErrorCode.NONE  # a global is several times faster to read than an enum member
 
 FOLLOWER_READS_VERSION: Final = 11
 TOPIC_ID_VERSION: Final = 13
@@ -185,8 +193,8 @@ class FetchResults:
     __slots__ = ("needs_leader_hint", "topics")
 
     def __init__(self) -> None:
-        self.topics: dict[str | bytes, FetchResponse.Topic] = {}
-        self.needs_leader_hint: list[tuple[FetchEntry, _PartitionResponse]] = []
+        self.topics: dict[str | bytes, FetchResponseTopic] = {}
+        self.needs_leader_hint: list[tuple[FetchEntry, FetchResponsePartition]] = []
 
 
 class FetchOperation:
@@ -540,7 +548,7 @@ class FetchOperation:
             key = entry.topic_id if self._by_id else entry.topic
             topic = topics.get(key)
             if topic is None:
-                topic = topics[key] = FetchResponse.Topic(topic=entry.topic, topic_id=entry.topic_id, partitions=[])
+                topic = topics[key] = FetchResponseTopic(topic=entry.topic, topic_id=entry.topic_id, partitions=[])
             topic.partitions.append(partition_response)
             if result.error in LEADER_HINT_ERRORS:
                 results.needs_leader_hint.append((entry, partition_response))
@@ -605,8 +613,8 @@ class FetchOperation:
             return log.log_end_offset
         return log.last_stable_offset if self._request.isolation_level == READ_COMMITTED else log.high_watermark
 
-    def _partition_response(self, entry: FetchEntry, result: PartitionReadResult) -> _PartitionResponse:
-        partition_response = _PartitionResponse(
+    def _partition_response(self, entry: FetchEntry, result: PartitionReadResult) -> FetchResponsePartition:
+        partition_response = FetchResponsePartition(
             partition_index=entry.index,
             error_code=result.error,
             high_watermark=result.high_watermark,
@@ -618,7 +626,7 @@ class FetchOperation:
         )
         if result.diverging is not None:
             epoch, end = result.diverging
-            partition_response.diverging_epoch = _PartitionResponse.EpochEndOffset(epoch=epoch, end_offset=end)
+            partition_response.diverging_epoch = FetchResponseEpochEndOffset(epoch=epoch, end_offset=end)
         if self._request.isolation_level == READ_COMMITTED and self._replica_id < 0 and not result.error:
             try:
                 partition_response.aborted_transactions = self._aborted(entry, result)
@@ -629,26 +637,24 @@ class FetchOperation:
                 return self._partition_response(entry, error_result(ErrorCode.KAFKA_STORAGE_ERROR))
         return partition_response
 
-    def _aborted(self, entry: FetchEntry, result: PartitionReadResult) -> list[_PartitionResponse.AbortedTransaction]:
+    def _aborted(self, entry: FetchEntry, result: PartitionReadResult) -> list[FetchResponseAbortedTransaction]:
         if not len(result.records) or entry.partition is None:
             return []
         return [
-            _PartitionResponse.AbortedTransaction(producer_id=aborted.producer_id, first_offset=aborted.first_offset)
+            FetchResponseAbortedTransaction(producer_id=aborted.producer_id, first_offset=aborted.first_offset)
             for aborted in entry.partition.log.aborted_transactions(entry.offset, result.next_offset)
         ]
 
     def _add_hints(
-        self, response: FetchResponse, needs_leader_hint: list[tuple[FetchEntry, _PartitionResponse]]
+        self, response: FetchResponse, needs_leader_hint: list[tuple[FetchEntry, FetchResponsePartition]]
     ) -> None:
         leaders = set()
         for entry, partition_response in needs_leader_hint:
             leader, epoch = leader_of(self._broker, entry.topic, entry.topic_id, entry.index)
-            partition_response.current_leader = _PartitionResponse.LeaderIdAndEpoch(
-                leader_id=leader, leader_epoch=epoch
-            )
+            partition_response.current_leader = FetchResponseLeaderIdAndEpoch(leader_id=leader, leader_epoch=epoch)
             leaders.add(leader)
         response.node_endpoints = [
-            FetchResponse.NodeEndpoint(node_id=n.node_id, host=n.host, port=n.port, rack=n.rack)
+            FetchResponseNodeEndpoint(node_id=n.node_id, host=n.host, port=n.port, rack=n.rack)
             for n in node_endpoints(self._broker, self._context, leaders)
         ]
 

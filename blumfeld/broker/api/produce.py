@@ -14,7 +14,8 @@ Differences from Apache Kafka:
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Hashable, Mapping
+import asyncio
+from collections.abc import Awaitable, Hashable
 from functools import partial
 from struct import Struct
 from typing import TYPE_CHECKING, Final
@@ -24,10 +25,18 @@ from blumfeld.broker.produce.record_validation import Reply, Validated, is_small
 from blumfeld.cluster.replica.purgatory import EXPIRED
 from blumfeld.protocol.batch import is_torn
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
-from blumfeld.protocol.messages.produce import ProduceRequest, ProduceResponse
+from blumfeld.protocol.messages.produce import (
+    ProduceRequest,
+    ProduceRequestTopic,
+    ProduceResponse,
+    ProduceResponseLeaderIdAndEpoch,
+    ProduceResponseNodeEndpoint,
+    ProduceResponsePartition,
+    ProduceResponseRecordError,
+    ProduceResponseTopic,
+)
 
 if TYPE_CHECKING:
-    import asyncio
     from concurrent.futures import Future
 
     from blumfeld.broker.context import Broker, Context
@@ -36,14 +45,11 @@ if TYPE_CHECKING:
     from blumfeld.protocol.primitives import Records
     from blumfeld.storage.log.results import AppendResult
 
-_Topic = ProduceResponse.Topic
-_PartitionResponse = ProduceResponse.Topic.Partition
-_NONE = ErrorCode.NONE
+_NONE: Final = ErrorCode.NONE
 _NOT_VALIDATED: Final[Validated] = {}
 
 NO_ACKS: Final = 0
 ALL_ACKS: Final = -1
-ACKS: Final = (ALL_ACKS, 1, NO_ACKS)
 TOPIC_ID_VERSION: Final = 13
 HINTS_VERSION: Final = 10
 ZSTD_VERSION: Final = 7
@@ -73,7 +79,7 @@ LENGTH_MAGIC_ATTRIBUTES: Final = Struct(">8xi4xB5xB")
 
 In the attributes, bits 0–2 hold the compression type and bit 4 is the transactional flag.
 """
-_unpack = LENGTH_MAGIC_ATTRIBUTES.unpack_from
+_unpack: Final = LENGTH_MAGIC_ATTRIBUTES.unpack_from
 ZSTD: Final = 4
 TRANSACTIONAL: Final = 0x10
 
@@ -90,9 +96,9 @@ class _ProduceOperation:
         self.verification = verification
         self.validated = validated
         self.appended: list[Partition] = []
-        self.uncommitted: dict[Hashable, list[tuple[Partition, int, _PartitionResponse]]] = {}
+        self.uncommitted: dict[Hashable, list[tuple[Partition, int, ProduceResponsePartition]]] = {}
         """The appends that wait for replication, with their end offsets, by their partition's purgatory key."""
-        self.flushes: list[tuple[Future[int], _PartitionResponse]] = []
+        self.flushes: list[tuple[Future[int], ProduceResponsePartition]] = []
         self.hints = False
 
     def try_commit(self, key: Hashable) -> ProduceResponse | None:
@@ -155,17 +161,19 @@ def _append(
     verification: VerificationResult | None = None,
 ) -> ProduceResponse | Awaitable[ProduceResponse] | None:
     replicas = broker.replicas
-    topics: list[ProduceResponse.Topic] = []
+    topics: list[ProduceResponseTopic] = []
     response = ProduceResponse(responses=topics)
     operation = _ProduceOperation(response, verification, validated)
     by_id = context.api_version >= TOPIC_ID_VERSION
-    request_error = _NONE if request.acks in ACKS else ErrorCode.INVALID_REQUIRED_ACKS
+    request_error = _NONE if request.acks in (ALL_ACKS, 1, NO_ACKS) else ErrorCode.INVALID_REQUIRED_ACKS
     if not broker.may_accept_writes():
         request_error = request_error or ErrorCode.NOT_LEADER_OR_FOLLOWER
     for topic in request.topic_data:
         local_partitions = replicas.partitions_of_id(topic.topic_id) if by_id else replicas.partitions_of(topic.name)
         partition_responses = _append_topic(broker, context, request, topic, local_partitions, request_error, operation)
-        topics.append(_Topic(name=topic.name, topic_id=topic.topic_id, partition_responses=partition_responses))
+        topics.append(
+            ProduceResponseTopic(name=topic.name, topic_id=topic.topic_id, partition_responses=partition_responses)
+        )
     for partition in operation.appended:
         replicas.notify_waiters(partition)
     if request.acks == NO_ACKS:
@@ -182,11 +190,11 @@ def _append_topic(
     broker: Broker,
     context: Context,
     request: ProduceRequest,
-    topic: ProduceRequest.Topic,
-    local_partitions: Mapping[int, Partition],
+    topic: ProduceRequestTopic,
+    local_partitions: dict[int, Partition],
     request_error: ErrorCode,
     operation: _ProduceOperation,
-) -> list[_PartitionResponse]:
+) -> list[ProduceResponsePartition]:
     clock = broker.env.clock
     now, now_ms, acks, meter = clock.monotonic(), clock.time_ms(), request.acks, broker.meter
     partition_responses = []
@@ -203,7 +211,7 @@ def _append_topic(
             error, records = _check(records, partition, context, request)
         if error or partition is None or records is None:
             operation.hints |= error is ErrorCode.NOT_LEADER_OR_FOLLOWER
-            partition_responses.append(_PartitionResponse(index=data.index, error_code=error, base_offset=-1))
+            partition_responses.append(ProduceResponsePartition(index=data.index, error_code=error, base_offset=-1))
             if meter is not None:
                 meter.rejected(topic.name or topic.topic_id, error)
             continue
@@ -212,7 +220,7 @@ def _append_topic(
             result = partition.append_as_leader(records, acks=acks, now=now, now_ms=now_ms, validated=validated)
         else:
             result = operation.verification.append(partition, records, acks, now, now_ms, validated)
-        partition_response = _PartitionResponse(
+        partition_response = ProduceResponsePartition(
             index=data.index, error_code=result.error, base_offset=result.base_offset
         )
         partition_responses.append(partition_response)
@@ -236,7 +244,7 @@ def _track_append(
     broker: Broker,
     partition: Partition,
     result: AppendResult,
-    partition_response: _PartitionResponse,
+    partition_response: ProduceResponsePartition,
     acks: int,
     operation: _ProduceOperation,
 ) -> None:
@@ -302,22 +310,22 @@ def _first_batch(records: Records) -> tuple[ErrorCode, Records]:
     return _NONE, records[:end]
 
 
-def _missing_partition_error(broker: Broker, topic: ProduceRequest.Topic, index: int, *, by_id: bool) -> ErrorCode:
+def _missing_partition_error(broker: Broker, topic: ProduceRequestTopic, index: int, *, by_id: bool) -> ErrorCode:
     if not by_id:
         return broker.replicas.missing_partition_error(topic.name, index)
     known = broker.replicas.image.topics.get_by_id(topic.topic_id)
     return ErrorCode.UNKNOWN_TOPIC_ID if known is None else broker.replicas.missing_partition_error(known.name, index)
 
 
-def _set_error(partition_response: _PartitionResponse, error: ErrorCode) -> None:
+def _set_error(partition_response: ProduceResponsePartition, error: ErrorCode) -> None:
     partition_response.error_code = error
     partition_response.base_offset = partition_response.log_append_time_ms = partition_response.log_start_offset = -1
 
 
-def _add_error_details(partition_response: _PartitionResponse, result: AppendResult) -> None:
+def _add_error_details(partition_response: ProduceResponsePartition, result: AppendResult) -> None:
     partition_response.error_message = result.message or result.error.text
     partition_response.record_errors = [
-        _PartitionResponse.RecordError(batch_index=index, batch_index_error_message=text)
+        ProduceResponseRecordError(batch_index=index, batch_index_error_message=text)
         for index, text in result.record_errors
     ]
 
@@ -340,12 +348,12 @@ def _add_hints(broker: Broker, context: Context, response: ProduceResponse) -> N
         for partition_response in topic.partition_responses:
             if partition_response.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER:
                 leader, epoch = leader_of(broker, topic.name, topic.topic_id, partition_response.index)
-                partition_response.current_leader = _PartitionResponse.LeaderIdAndEpoch(
+                partition_response.current_leader = ProduceResponseLeaderIdAndEpoch(
                     leader_id=leader, leader_epoch=epoch
                 )
                 leaders.add(leader)
     response.node_endpoints = [
-        ProduceResponse.NodeEndpoint(node_id=n.node_id, host=n.host, port=n.port, rack=n.rack)
+        ProduceResponseNodeEndpoint(node_id=n.node_id, host=n.host, port=n.port, rack=n.rack)
         for n in node_endpoints(broker, context, leaders)
     ]
 
@@ -363,8 +371,6 @@ async def _wait_for_disk(
     operation: _ProduceOperation, replicated: asyncio.Future[ProduceResponse] | None
 ) -> ProduceResponse:
     """Wait for the flushes that the flush policy requires, and for replication, then return the response."""
-    import asyncio
-
     try:
         flushes = [asyncio.wrap_future(flush) for flush, _ in operation.flushes]
         outcomes = await asyncio.gather(*flushes, return_exceptions=True)

@@ -26,7 +26,7 @@ Invariants:
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from blumfeld.cluster.replica.partition import Role
 from blumfeld.cluster.replica.partition_listeners import Signal
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from blumfeld.cluster.replica.partition import Partition
     from blumfeld.cluster.replica.replica_manager import ReplicaManager
     from blumfeld.env.entropy import Entropy
-    from blumfeld.protocol.messages.fetch import FetchRequest
+    from blumfeld.protocol.messages.fetch import FetchRequest, FetchRequestPartition
 
 NO_SESSION: Final = 0
 FIRST_EPOCH: Final = 0
@@ -48,6 +48,7 @@ DEFAULT_SLOTS: Final = 1000
 EVICTABLE_AFTER_S: Final = 120.0
 SESSIONS_VERSION: Final = 7
 TOPIC_ID_VERSION: Final = 13
+_OFFLINE: Final = Role.OFFLINE
 
 Key = tuple[str | bytes, int]
 
@@ -72,7 +73,7 @@ class FetchEntry:
         "topic_id",
     )
 
-    def __init__(self, topic: str, topic_id: bytes, requested: FetchRequest.Topic.Partition) -> None:
+    def __init__(self, topic: str, topic_id: bytes, requested: FetchRequestPartition) -> None:
         self.topic = topic
         self.topic_id = topic_id
         self.index = requested.partition
@@ -82,7 +83,7 @@ class FetchEntry:
         self.seen_bytes = 0
         self.update(requested)
 
-    def update(self, requested: FetchRequest.Topic.Partition) -> None:
+    def update(self, requested: FetchRequestPartition) -> None:
         """Update the fetch position and limits from a request."""
         self.offset = requested.fetch_offset
         self.max_bytes = max(requested.partition_max_bytes, 0)
@@ -96,7 +97,7 @@ class FetchEntry:
         If the entry belongs to a fetch session, also subscribe the entry to changes of that replica.
         """
         known = self.partition
-        if known is not None and known.role is not Role.OFFLINE:
+        if known is not None and known.role is not _OFFLINE:
             return known
         found = replicas.find(self.topic_id, self.index) if by_id else replicas.find_by_name(self.topic, self.index)
         if found is not self.partition:
@@ -132,9 +133,10 @@ class FetchEntry:
         session = self.session
         if session is None:
             return
-        if session.is_follower and (partition.high_watermark, partition.log_start_offset) == (
-            self.reported_high_watermark,
-            self.reported_log_start,
+        if (
+            session.is_follower
+            and partition.log.high_watermark == self.reported_high_watermark
+            and partition.log.log_start_offset == self.reported_log_start
         ):
             return  # ignore ISR-only changes, which hit all partitions when a broker fails
         session.ready[self] = None
@@ -258,18 +260,28 @@ class FetchSession:
         return limit
 
 
-class FetchPlan(NamedTuple):
+class FetchPlan:
     """The session and partitions to use for one fetch.
 
     `session` is None for a sessionless fetch. `epoch` is the session's epoch after this request was accepted. If the
     session's epoch changes again, a newer fetch has superseded this one.
     """
 
-    session: FetchSession | None
-    entries: Collection[FetchEntry]
-    incremental: bool
-    error: ErrorCode = ErrorCode.NONE
-    epoch: int = NO_EPOCH
+    __slots__ = ("entries", "epoch", "error", "incremental", "session")
+
+    def __init__(
+        self,
+        session: FetchSession | None,
+        entries: Collection[FetchEntry],
+        *,
+        incremental: bool,
+        error: ErrorCode = ErrorCode.NONE,
+    ) -> None:
+        self.session = session
+        self.entries = entries
+        self.incremental = incremental
+        self.error = error
+        self.epoch = NO_EPOCH if session is None else session.epoch
 
 
 class FetchSessionCache:
@@ -340,7 +352,7 @@ class FetchSessionCache:
         session.update(request, replicas)
         session.last_used = now
         self._sessions[session.id] = session
-        return FetchPlan(session, session.entries.values(), incremental=False, epoch=session.epoch)
+        return FetchPlan(session, session.entries.values(), incremental=False)
 
     def drop(self, session_id: int, replicas: ReplicaManager) -> None:
         """Close and remove a session if it exists."""
@@ -418,7 +430,7 @@ class FetchSessionCache:
             session.close()
             return FetchPlan(None, (), incremental=False)
         self._sessions[session.id] = session
-        return FetchPlan(session, session.ready, incremental=True, epoch=session.epoch)
+        return FetchPlan(session, session.ready, incremental=True)
 
     def _reserve_slot(self, is_follower: bool, replicas: ReplicaManager, now: float) -> bool:
         if len(self._sessions) < self.slots:

@@ -163,7 +163,6 @@ class _Timed(PendingResponse):
     """A pending response that records the request's latency once the response has been sent."""
 
     __slots__ = ("_began", "_done", "_names", "_requests", "_returned", "_taken", "_waited_s")
-    is_timed = True
 
     def __init__(
         self,
@@ -176,6 +175,7 @@ class _Timed(PendingResponse):
     ) -> None:
         inner = PendingResponse.completed(reply) if isinstance(reply, list) else reply
         super().__init__(inner._version, inner._correlation_id, allows_pipelining=inner.allows_pipelining)
+        self.is_timed = True
         self._parts, self._future = inner._parts, inner._future
         self.survives_half_close = inner.survives_half_close
         self._requests = requests

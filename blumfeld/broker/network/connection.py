@@ -28,7 +28,7 @@ import logging
 from collections import deque
 from collections.abc import Callable
 from struct import Struct
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from blumfeld.broker.dispatch import PRODUCE_KEY, Pause, PendingResponse
 from blumfeld.broker.network.large_requests import LARGE_REQUEST_BYTES
@@ -45,19 +45,19 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("blumfeld.broker.connection")
 
-SIZE_BYTES = 4
-_size_at = Struct(">i").unpack_from
-TLS_HANDSHAKE = 0x1603  # the first two bytes of a TLS handshake
-MIN_FRAME_BYTES = 8  # api key, api version, correlation id
-FIRST_ALLOCATION_BYTES = 1 << 20
-CLOSE_GRACE_S = 0.1
-APPEND_GRACE_S = 30.0
+SIZE_BYTES: Final = 4
+_size_at: Final = Struct(">i").unpack_from
+TLS_HANDSHAKE: Final = 0x1603  # the first two bytes of a TLS handshake
+MIN_FRAME_BYTES: Final = 8  # api key, api version, correlation id
+FIRST_ALLOCATION_BYTES: Final = 1 << 20
+CLOSE_GRACE_S: Final = 0.1
+APPEND_GRACE_S: Final = 30.0
 """How long acks=0 Produce requests that are being decoded or validated may continue after a disconnect."""
-MAX_QUEUED_REQUESTS = 100
-MANY_REQUESTS = 5
+MAX_QUEUED_REQUESTS: Final = 100
+MANY_REQUESTS: Final = 5
 """The default number of in-flight requests per connection in Apache Kafka's clients."""
-MAX_QUEUED_BYTES = 64 << 10
-_FETCH = int(ApiKey.FETCH)
+MAX_QUEUED_BYTES: Final = 64 << 10
+_FETCH: Final = int(ApiKey.FETCH)
 
 
 class Connection(asyncio.BufferedProtocol):
@@ -90,6 +90,7 @@ class Connection(asyncio.BufferedProtocol):
         "last_activity",
         "poller_descriptor",
     )
+    __deletable__ = ("_peer",)  # mypyc allows `del` only for these attributes
 
     def __init__(self, listener: Listener) -> None:
         self._listener = listener
@@ -565,7 +566,7 @@ class Connection(asyncio.BufferedProtocol):
 
     def _may_queue_more(self) -> bool:
         arrived = self._arrived
-        return len(arrived) < MAX_QUEUED_REQUESTS and sum(map(len, arrived)) < MAX_QUEUED_BYTES
+        return len(arrived) < MAX_QUEUED_REQUESTS and sum(len(frame) for frame in arrived) < MAX_QUEUED_BYTES
 
     def _update_reading(self) -> None:
         transport = self._transport

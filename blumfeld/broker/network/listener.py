@@ -34,6 +34,8 @@ if TYPE_CHECKING:
 RECEIVE_BUFFER_BYTES = 256 << 10
 """The size of the shared receive buffer. It fits several 64 KiB batches, which reduces reads and split frames."""
 WRITE_BUFFER_HIGH_BYTES = 1 << 20
+MAX_PIPELINED = 1000
+"""The maximum number of Produce requests per connection that can wait for replication at once."""
 IDLE_SWEEPS_PER_INTERVAL = 4
 DRAIN_POLL_S = 0.01
 POLLER_MIN_CONNECTIONS = 100
@@ -56,9 +58,6 @@ s.
 
 class Listener:
     """One listener of a node, which passes its connections' requests to a dispatcher."""
-
-    max_pipelined = 1000
-    """The maximum number of Produce requests per connection that can wait for replication at once."""
 
     def __init__(
         self,
@@ -89,6 +88,7 @@ class Listener:
         self.dispatcher = dispatcher
         self.warnings = RateLimitedLog(env.clock)
         self.max_frame_bytes = config.int("socket.request.max.bytes")
+        self.max_pipelined = MAX_PIPELINED
         self.receive_view = memoryview(bytearray(RECEIVE_BUFFER_BYTES))
         self.monotonic = env.clock.monotonic
         self.scheduler = Scheduler(env.clock.monotonic, env.threads.tune_for_load)

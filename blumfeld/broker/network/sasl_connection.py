@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable
-from dataclasses import replace
 from typing import TYPE_CHECKING, Final, cast
 
 from blumfeld.broker.dispatch import PendingResponse
@@ -200,7 +199,7 @@ class SaslConnection(Connection):
             return
         if authenticator.session is not None:
             self._session = authenticator.session
-            self._peer = replace(self._peer, principal=authenticator.session.principal)
+            self._peer = self._peer.authenticated_as(authenticator.session.principal)
             self._authenticator = None
             self._sasl.remove_pending(self)
         self._next_frame()

@@ -13,7 +13,7 @@ Invariants:
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from blumfeld.storage.segment.file_slice import FileSlice
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from blumfeld.broker.network.file_sender import FileSender
     from blumfeld.protocol.primitives import Buffer
 
-FLUSH_THRESHOLD_BYTES = 64 << 10
+FLUSH_THRESHOLD_BYTES: Final = 64 << 10
 
 
 def _no_op() -> None:

@@ -8,10 +8,8 @@ concurrent requests share the thread. The thread holds only one decompressed bat
 
 from __future__ import annotations
 
-import inspect
 from collections import deque
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from blumfeld.broker.context import OrderedResponse
@@ -73,7 +71,7 @@ async def _append_later(
     while pending:
         await broker.validation.do(_validate_in_thread, pending, validated, now_ms)
     reply = append(validated)
-    return await reply if inspect.isawaitable(reply) else reply
+    return await reply if isinstance(reply, Awaitable) else reply
 
 
 def _validate_in_thread(pending: _Pending, validated: Validated, now_ms: int) -> None:
@@ -83,9 +81,11 @@ def _validate_in_thread(pending: _Pending, validated: Validated, now_ms: int) ->
 
 def _validate_within_budget(pending: _Pending, validated: Validated, now_ms: int) -> None:
     budget = Budget()
-    with suppress(WouldBlock):
+    try:
         while pending:
             _validate_next(pending, validated, now_ms, budget)
+    except WouldBlock:
+        return
 
 
 def _validate_next(pending: _Pending, validated: Validated, now_ms: int, budget: Budget | None) -> None:

@@ -17,7 +17,12 @@ from blumfeld.broker.context import OrderedResponse
 from blumfeld.broker.metadata.response_cache import maybe_await
 from blumfeld.concurrency import budgets
 from blumfeld.protocol.errors import ProtocolError
-from blumfeld.protocol.messages.produce import ProduceRequest, ProduceResponse
+from blumfeld.protocol.messages.produce import (
+    ProduceRequest,
+    ProduceRequestPartition,
+    ProduceRequestTopic,
+    ProduceResponse,
+)
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker
@@ -38,7 +43,7 @@ def is_large(request: ProduceRequest) -> bool:
     return sum(_cost(data) for topic in request.topic_data for data in topic.partition_data) > MAX_INLINE_COST
 
 
-def _cost(data: ProduceRequest.Topic.Partition) -> int:
+def _cost(data: ProduceRequestPartition) -> int:
     return 1 if data.records is None else 1 + len(data.records) // BYTES_PER_COST_UNIT
 
 
@@ -74,12 +79,12 @@ def _produce_all(
     return replies
 
 
-def _parts(topics: Sequence[ProduceRequest.Topic]) -> Iterator[list[ProduceRequest.Topic]]:
+def _parts(topics: Sequence[ProduceRequestTopic]) -> Iterator[list[ProduceRequestTopic]]:
     """Split a Produce request's partitions into parts, preserving their order.
 
     Each part is small enough to be appended without yielding to the event loop.
     """
-    part_topics: list[ProduceRequest.Topic] = []
+    part_topics: list[ProduceRequestTopic] = []
     cost = 0
     for topic in topics:
         first = 0
@@ -94,10 +99,8 @@ def _parts(topics: Sequence[ProduceRequest.Topic]) -> Iterator[list[ProduceReque
     yield part_topics
 
 
-def _piece(topic: ProduceRequest.Topic, first: int, end: int | None) -> ProduceRequest.Topic:
-    return ProduceRequest.Topic(
-        name=topic.name, topic_id=topic.topic_id, partition_data=topic.partition_data[first:end]
-    )
+def _piece(topic: ProduceRequestTopic, first: int, end: int | None) -> ProduceRequestTopic:
+    return ProduceRequestTopic(name=topic.name, topic_id=topic.topic_id, partition_data=topic.partition_data[first:end])
 
 
 def _merged(responses: Sequence[ProduceResponse | None]) -> ProduceResponse | None:

@@ -12,10 +12,16 @@ Invariants:
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from blumfeld.concurrency import budgets
-from blumfeld.protocol.messages.fetch import FetchRequest
+from blumfeld.protocol.messages.fetch import (
+    FetchRequest,
+    FetchRequestForgottenTopic,
+    FetchRequestPartition,
+    FetchRequestReplicaState,
+    FetchRequestTopic,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -28,21 +34,30 @@ LAST_EPOCH: Final = 0x7FFFFFFF
 INVALID_OFFSET: Final = -1
 """A placeholder that differs from every real offset, which forces a partition to be sent again."""
 
-_PartitionRequest = FetchRequest.Topic.Partition
 
-
-class SentPosition(NamedTuple):
+class SentPosition:
     """The fetch position of one partition, as last sent to the leader."""
 
-    offset: int
-    last_fetched_epoch: int
-    leader_epoch: int
-    log_start_offset: int
-    request_number: int
-    """The sequence number of the fetch request that sent this position to the leader.
+    __slots__ = ("last_fetched_epoch", "leader_epoch", "log_start_offset", "offset", "request_number")
 
-    Responses to earlier requests refer to older positions.
-    """
+    def __init__(self, partition: Partition, request_number: int) -> None:
+        self.offset, self.last_fetched_epoch = partition.fetch_position
+        self.leader_epoch = partition.leader_epoch
+        self.log_start_offset = partition.log.log_start_offset
+        self.request_number = request_number
+        """The sequence number of the fetch request that sent this position to the leader.
+
+        Responses to earlier requests refer to older positions.
+        """
+
+    def differs_from(self, other: SentPosition) -> bool:
+        """Return whether the positions differ in more than their request numbers."""
+        return (
+            self.offset != other.offset
+            or self.last_fetched_epoch != other.last_fetched_epoch
+            or self.leader_epoch != other.leader_epoch
+            or self.log_start_offset != other.log_start_offset
+        )
 
 
 class FetchSessionHandler:
@@ -98,10 +113,8 @@ class FetchSessionHandler:
         This is needed after the partition's data in a response was discarded.
         """
         sent_position = self._sent.get(partition)
-        if (
-            sent_position is not None
-        ):  # Keep the entry, so that `remove` still knows that the leader has this partition.
-            self._sent[partition] = sent_position._replace(offset=INVALID_OFFSET)
+        if sent_position is not None:  # Keep the entry, so that `remove` knows that the leader has this partition.
+            sent_position.offset = INVALID_OFFSET
         self.add(partition)
 
     def sent_position(self, partition: Partition) -> SentPosition | None:
@@ -137,7 +150,7 @@ class FetchSessionHandler:
         """
         self.request_number += 1
         epoch = self._epoch
-        topics: dict[bytes, list[_PartitionRequest]] = {}
+        topics: dict[bytes, list[FetchRequestPartition]] = {}
         changed, self._changed = self._changed, {}
         remaining = len(changed) if self._is_sessionless else budgets.FOLLOWER_NEW_PARTITIONS
         self.added_partitions = False
@@ -149,8 +162,8 @@ class FetchSessionHandler:
                 if remaining < 0:
                     self._changed[partition] = None
                     continue
-            sent_position = _current_position(partition, self.request_number)
-            if known is None or known[:-1] != sent_position[:-1]:  # Ignore the request number.
+            sent_position = SentPosition(partition, self.request_number)
+            if known is None or sent_position.differs_from(known):
                 self._sent[partition] = sent_position
                 topics.setdefault(partition.topic_id, []).append(self._to_partition_request(partition, sent_position))
         forgotten = self._to_be_forgotten(topics) if self._forgotten else {}
@@ -160,17 +173,17 @@ class FetchSessionHandler:
         if epoch == FIRST_EPOCH:
             self._id = NO_SESSION  # This request closes the old session; the response has the new ID.
         return FetchRequest(
-            replica_state=FetchRequest.ReplicaState(replica_id=replica_id, replica_epoch=broker_epoch),
+            replica_state=FetchRequestReplicaState(replica_id=replica_id, replica_epoch=broker_epoch),
             max_wait_ms=0 if self._changed else max_wait_ms,
             min_bytes=min_bytes,
             max_bytes=max_bytes,
             session_id=session_id,
             session_epoch=epoch,
-            topics=[FetchRequest.Topic(topic_id=i, partitions=p) for i, p in topics.items()],
-            forgotten_topics_data=[FetchRequest.ForgottenTopic(topic_id=i, partitions=p) for i, p in forgotten.items()],
+            topics=[FetchRequestTopic(topic_id=i, partitions=p) for i, p in topics.items()],
+            forgotten_topics_data=[FetchRequestForgottenTopic(topic_id=i, partitions=p) for i, p in forgotten.items()],
         )
 
-    def _to_be_forgotten(self, topics: Mapping[bytes, Sequence[_PartitionRequest]]) -> dict[bytes, list[int]]:
+    def _to_be_forgotten(self, topics: Mapping[bytes, Sequence[FetchRequestPartition]]) -> dict[bytes, list[int]]:
         """Return the partitions that the leader should remove from the session, by topic ID.
 
         The leader applies removals after additions, so a partition that this request adds again is left out.
@@ -184,8 +197,8 @@ class FetchSessionHandler:
                 forgotten.setdefault(partition.topic_id, []).append(partition.index)
         return forgotten
 
-    def _to_partition_request(self, partition: Partition, sent_position: SentPosition) -> _PartitionRequest:
-        return _PartitionRequest(
+    def _to_partition_request(self, partition: Partition, sent_position: SentPosition) -> FetchRequestPartition:
+        return FetchRequestPartition(
             partition=partition.index,
             current_leader_epoch=sent_position.leader_epoch,
             fetch_offset=sent_position.offset,
@@ -193,8 +206,3 @@ class FetchSessionHandler:
             log_start_offset=sent_position.log_start_offset,
             partition_max_bytes=self._max_bytes,
         )
-
-
-def _current_position(partition: Partition, request_number: int) -> SentPosition:
-    offset, epoch = partition.fetch_position
-    return SentPosition(offset, epoch, partition.leader_epoch, partition.log.log_start_offset, request_number)

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from blumfeld.cluster.replica.partition import Partition
     from blumfeld.cluster.replica.replica_fetcher_manager import FetchOptions
     from blumfeld.cluster.replica.replication_throttle import ReplicationThrottle
-    from blumfeld.protocol.messages.fetch import FetchRequest, FetchResponse
+    from blumfeld.protocol.messages.fetch import FetchRequest, FetchResponse, FetchResponsePartition
 
 _log = logging.getLogger("blumfeld.cluster.replication")
 
@@ -222,7 +222,7 @@ class FollowerFetchState:
 
     def _current_results(
         self, request_number: int, response: FetchResponse
-    ) -> Iterator[tuple[_PartitionFetchState, SentPosition | None, FetchResponse.Topic.Partition]]:
+    ) -> Iterator[tuple[_PartitionFetchState, SentPosition | None, FetchResponsePartition]]:
         """Yield the partition results of a Fetch response that are not stale.
 
         Each item holds the partition's fetch state, its last sent position and its response data.
@@ -244,7 +244,7 @@ class FollowerFetchState:
                     yield state, sent, data
 
     def _apply_result(
-        self, state: _PartitionFetchState, sent: SentPosition | None, data: FetchResponse.Topic.Partition, now: float
+        self, state: _PartitionFetchState, sent: SentPosition | None, data: FetchResponsePartition, now: float
     ) -> bool:
         """Apply the fetch result of one partition. Return whether its log offsets changed."""
         partition = state.partition
@@ -291,7 +291,7 @@ class FollowerFetchState:
             report_on_follower(state.partition, cause)
 
     def _apply_throttle(
-        self, throttle: ReplicationThrottle, partition: Partition, data: FetchResponse.Topic.Partition, now: float
+        self, throttle: ReplicationThrottle, partition: Partition, data: FetchResponsePartition, now: float
     ) -> None:
         """Charge the fetched bytes of a throttled partition to the follower replication throttle.
 

@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from enum import Enum, auto
 from functools import lru_cache
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from blumfeld.protocol.errors import ErrorCode
 
@@ -51,18 +51,21 @@ def _interned_set(members: tuple[int, ...]) -> frozenset[int]:
     return frozenset(members)
 
 
-class IsrProposal(NamedTuple):
+class IsrProposal:
     """An ISR change that a partition leader proposes to the controller.
 
     Proposals are compared by identity in `Isr.is_current`.
     """
 
-    partition: Partition
-    leader_epoch: int
-    partition_epoch: int
-    isr: tuple[tuple[int, int], ...]
-    """The proposed members as (broker ID, broker epoch) pairs. The epoch is -1 if it is unknown."""
-    leader_recovery_state: int
+    __slots__ = ("isr", "leader_epoch", "leader_recovery_state", "partition", "partition_epoch")
+
+    def __init__(self, partition: Partition, isr: tuple[tuple[int, int], ...], leader_recovery_state: int) -> None:
+        self.partition = partition
+        self.leader_epoch = partition.leader_epoch
+        self.partition_epoch = partition.partition_epoch
+        self.isr = isr
+        """The proposed members as (broker ID, broker epoch) pairs. The epoch is -1 if it is unknown."""
+        self.leader_recovery_state = leader_recovery_state
 
 
 class ProposalOutcome(Enum):

@@ -26,7 +26,7 @@ from blumfeld.cluster.replica.isr import Isr, IsrProposal, ProposalOutcome
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Iterable
 
     from blumfeld.cluster.replica.partition import Partition
     from blumfeld.protocol.messages.alter_partition import AlterPartitionResponse
@@ -37,7 +37,8 @@ RECOVERED: Final = 0
 It is constant, because an uncleanly elected leader has no recovery work to do.
 """
 
-_NO_FOLLOWERS: Final[Mapping[int, Follower]] = {}
+_NONE: Final = ErrorCode.NONE
+_NO_FOLLOWERS: Final[dict[int, Follower]] = {}
 _NO_REGISTRATION: Final = PartitionRegistration((), (), NO_LEADER, -1, -1, ())
 
 
@@ -56,6 +57,7 @@ class LeaderState:
         "follower_log_start_changes",
         "followers",
         "isr",
+        "log",
         "max_lag_s",
         "membership",
         "min_in_sync",
@@ -64,12 +66,14 @@ class LeaderState:
     )
 
     def __init__(self, partition: Partition, membership: Membership, max_lag_s: float, min_in_sync: int) -> None:
-        self.partition = partition
+        self.partition: Partition | None = partition
+        """The partition, or None once it has been retired."""
+        self.log = partition.log
         self.membership = membership
         self.max_lag_s = max_lag_s
         self.min_in_sync = min_in_sync
         self.isr = Isr()
-        self.followers: Mapping[int, Follower] = _NO_FOLLOWERS
+        self.followers = _NO_FOLLOWERS
         self.registration = _NO_REGISTRATION
         """The partition's metadata. It is set only on the leader."""
         self.epoch_start_offset = -1
@@ -136,7 +140,7 @@ class LeaderState:
 
     def advance_high_watermark(self, now: float) -> bool:
         """Advance the high watermark as far as the followers allow, and return whether it moved."""
-        log = self.partition.log
+        log = self.log
         end_offset = lowest = log.log_end_offset
         if end_offset <= log.high_watermark or self.is_under_min_isr:
             return False
@@ -155,16 +159,16 @@ class LeaderState:
         `offset` is the offset after the append's last record. The code is NONE on success, and
         NOT_ENOUGH_REPLICAS_AFTER_APPEND if the ISR has become too small.
         """
-        if self.partition.log.high_watermark < offset:
+        if self.log.high_watermark < offset:
             return None
         if self._is_below_min_isr(len(self.isr.maximal)):
             return ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND
-        return ErrorCode.NONE
+        return _NONE
 
     @property
     def low_watermark(self) -> int:
         """The smallest log start offset of all live replicas."""
-        low = self.partition.log.log_start_offset
+        low = self.log.log_start_offset
         for follower in self.followers.values():
             if follower.log_start_offset < low and self.membership.alive_epoch(follower.broker_id) is not None:
                 low = follower.log_start_offset
@@ -233,7 +237,7 @@ class LeaderState:
     def _maybe_expand(self, follower: Follower) -> None:
         if follower.broker_id in self.isr.maximal or self.isr.proposal is not None:
             return
-        if follower.log_end_offset < max(self.partition.log.high_watermark, self.epoch_start_offset):
+        if follower.log_end_offset < max(self.log.high_watermark, self.epoch_start_offset):
             return
         if self._may_join(follower):
             self._propose({*self.isr.committed, follower.broker_id})
@@ -252,7 +256,7 @@ class LeaderState:
         """Propose removing lagging members from the ISR. Return whether a proposal was made."""
         if self.isr.proposal is not None or len(self.isr.committed) < 2:
             return False
-        end_offset = self.partition.log.log_end_offset
+        end_offset = self.log.log_end_offset
         lagging = [
             member
             for member in self.isr.committed
@@ -267,9 +271,9 @@ class LeaderState:
         return follower is not None and follower.is_caught_up(end_offset, now, self.max_lag_s)
 
     def _propose(self, members: Iterable[int]) -> None:
-        partition = self.partition
+        assert self.partition is not None, "a retired partition has no ISR to change"
         isr = tuple([(member, self._epoch_of(member)) for member in sorted(members)])
-        self.isr.propose(IsrProposal(partition, partition.leader_epoch, partition.partition_epoch, isr, RECOVERED))
+        self.isr.propose(IsrProposal(self.partition, isr, RECOVERED))
 
     def _epoch_of(self, member: int) -> int:
         """Return the broker epoch of a proposed ISR member, or -1 if it is not known yet.
@@ -291,7 +295,7 @@ class LeaderState:
         self, proposal: IsrProposal, result: AlterPartitionResponse.Topic.Partition, now: float
     ) -> ProposalOutcome:
         """Apply a successful AlterPartition result and return the outcome. A stale result is ignored."""
-        partition = self.partition
+        partition = proposal.partition
         if (
             not self.isr.is_current(proposal)
             or result.leader_epoch != partition.leader_epoch

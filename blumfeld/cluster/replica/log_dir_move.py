@@ -188,7 +188,7 @@ class LogDirMove:
                 return None
             self.stage = Stage.ASSIGNED
             return lambda: future_logs.prepare(future)
-        partition.log = self._logs.swap_future(partition.topic, partition.index)
+        partition.replace_log(self._logs.swap_future(partition.topic, partition.index))
         self.stage = Stage.SWAPPED
         return future.flush
 

@@ -17,7 +17,6 @@ Invariants:
 from __future__ import annotations
 
 import logging
-import weakref
 from enum import IntEnum
 from typing import TYPE_CHECKING, Final
 
@@ -230,7 +229,11 @@ class Partition:
         self.leader_id = NO_LEADER
         self.leader_state.resign(())
         # A reference cycle would keep the partition and its log in memory until a full garbage collection.
-        self.leader_state.partition = weakref.proxy(self)
+        self.leader_state.partition = None
+
+    def replace_log(self, log: Log) -> None:
+        """Continue with a copy of the log in another log directory."""
+        self.log = self.leader_state.log = log
 
     def set_min_in_sync(self, min_in_sync: int, now: float) -> None:
         """Update min.insync.replicas. A lower value may allow the high watermark to advance."""
@@ -282,18 +285,15 @@ class Partition:
                 ),
             )
         end = log.log_end_offset
-        if verification is None and validated is None and not transaction_version:
-            result = log.append_as_leader(records, self.leader_epoch, now_ms=now_ms, origin=origin)
-        else:
-            result = log.append_as_leader(
-                records,
-                self.leader_epoch,
-                now_ms=now_ms,
-                origin=origin,
-                verification=verification,
-                transaction_version=transaction_version,
-                validated=validated,
-            )
+        result = log.append_as_leader(
+            records,
+            self.leader_epoch,
+            now_ms=now_ms,
+            origin=origin,
+            verification=verification,
+            transaction_version=transaction_version,
+            validated=validated,
+        )
         if result.error is _NONE:
             if leader_state.followers:
                 leader_state.mark_caught_up(end)

@@ -150,7 +150,7 @@ class Purgatory:
             asyncio.get_running_loop().call_soon(self._check_due_keys)
 
     def _check_due_keys(self) -> None:
-        for key in [*islice(self._due_keys, budgets.WOKEN_FETCHES)]:
+        for key in list(islice(self._due_keys, budgets.WOKEN_FETCHES)):
             del self._due_keys[key]
             self.check(key)
         self._is_check_scheduled = False

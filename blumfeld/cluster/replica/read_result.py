@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from blumfeld.protocol.errors import ErrorCode
 
@@ -11,6 +11,8 @@ if TYPE_CHECKING:
     from blumfeld.protocol.primitives import Records
     from blumfeld.storage.log.results import ReadResult
     from blumfeld.storage.log.unified_log import Log
+
+_NONE: Final = ErrorCode.NONE
 
 
 class PartitionReadResult:
@@ -53,4 +55,4 @@ def error_result(error: ErrorCode) -> PartitionReadResult:
 
 def empty_result(log: Log) -> PartitionReadResult:
     """Return a result with the log's current offsets and no records."""
-    return PartitionReadResult(ErrorCode.NONE, log.high_watermark, log.last_stable_offset, log.log_start_offset)
+    return PartitionReadResult(_NONE, log.high_watermark, log.last_stable_offset, log.log_start_offset)

@@ -51,7 +51,7 @@ __all__ = ["FetcherControl", "LeadershipListener", "PartitionWatcher", "ReplicaM
 
 _log = logging.getLogger("blumfeld.cluster.replicas")
 _PARTITIONS_PER_YIELD: Final = 100
-_NO_PARTITIONS: Final[Mapping[int, Partition]] = {}
+_NO_PARTITIONS: Final[dict[int, Partition]] = {}
 MIN_INSYNC_REPLICAS: Final = "min.insync.replicas"
 METADATA_TOPIC: Final = "__cluster_metadata"
 
@@ -158,11 +158,11 @@ class ReplicaManager:
         partitions = self._by_name.get(topic)
         return None if partitions is None else partitions.get(index)
 
-    def partitions_of(self, topic: str) -> Mapping[int, Partition]:
+    def partitions_of(self, topic: str) -> dict[int, Partition]:
         """Return the local replicas of a topic, keyed by partition number."""
         return self._by_name.get(topic, _NO_PARTITIONS)
 
-    def partitions_of_id(self, topic_id: bytes) -> Mapping[int, Partition]:
+    def partitions_of_id(self, topic_id: bytes) -> dict[int, Partition]:
         """Return the local replicas of the topic with the given ID, keyed by partition number."""
         return self._by_id.get(topic_id, _NO_PARTITIONS)
 
@@ -528,7 +528,7 @@ class ReplicaManager:
                     recovery_advice(topic, index, registration),
                 )
             unusable[index] = str(error)
-            if directory in (UNASSIGNED_DIRECTORY, MIGRATING_DIRECTORY, *self.logs.directory_ids()):
+            if directory in (UNASSIGNED_DIRECTORY, MIGRATING_DIRECTORY) or directory in self.logs.directory_ids():
                 self._report_directory(topic_id, index, LOST_DIRECTORY)
             return None
         self._clear_unusable(topic_id, index)

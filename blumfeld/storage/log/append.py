@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import errno
 import logging
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from blumfeld.protocol.batch import (
     APPEND_TIME_FLAG,
@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from blumfeld.storage.segment.scan import HeaderFields
 
 _logger = logging.getLogger("blumfeld.storage.appending")
-_unpack_header = HEADER.unpack_from
+_unpack_header: Final = HEADER.unpack_from
 
 
 class _Staged:

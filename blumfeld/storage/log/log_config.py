@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, fields
-from typing import Any
+from typing import Any, Final
 
 from blumfeld.protocol.compression import Codec
 
-FOREVER = 2**63 - 1
-NO_RECORD_SIZE_LIMIT = 2**31 - 9
+FOREVER: Final = 2**63 - 1
+NO_RECORD_SIZE_LIMIT: Final = 2**31 - 9
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,7 +96,7 @@ class LogConfig:
         return cls(**given)
 
 
-_NAMES = tuple(field.name for field in fields(LogConfig))
+_NAMES: Final = tuple(field.name for field in fields(LogConfig))
 _OPTIONS: dict[str, str] = {
     "compression_gzip_level": "compression.gzip.level",
     "max_decompressed_bytes": "blumfeld.max.decompressed.bytes",

@@ -9,7 +9,7 @@ Invariant: validation modifies neither the buffer nor the log.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Literal, TypeAlias
+from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
 from blumfeld.kernel import kernel, let_threads_run
 from blumfeld.protocol.batch import (
@@ -41,10 +41,10 @@ if TYPE_CHECKING:
     from blumfeld.storage.segment.scan import HeaderFields
 
 Origin: TypeAlias = Literal["client", "coordinator", "raft"]
-_MAX_CODEC = 4
-_ALL_BUT_TRANSACTIONAL = ~TRANSACTIONAL_FLAG
-_unpack_header = HEADER.unpack_from
-_check_structure = kernel.check_records
+_MAX_CODEC: Final = 4
+_ALL_BUT_TRANSACTIONAL: Final = ~TRANSACTIONAL_FLAG
+_unpack_header: Final = HEADER.unpack_from
+_check_structure: Final = kernel.check_records
 
 
 class AppendRejected(Exception):

@@ -15,7 +15,7 @@ from bisect import bisect_right
 from collections.abc import Callable
 from contextlib import suppress
 from struct import Struct
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from blumfeld.protocol.batch import HEADER_SIZE, LAST_OFFSET_DELTA_AT, PREFIX_SIZE
 from blumfeld.protocol.errors import ErrorCode
@@ -33,18 +33,18 @@ if TYPE_CHECKING:
 
 _logger = logging.getLogger("blumfeld.storage.reading")
 
-_MAX_HINTS = 16
-_NO_HINT = (None, -1)
-_SLACK_BYTES = 8192
-IN_FILE_FROM_BYTES = 64 << 10
+_MAX_HINTS: Final = 16
+_NO_HINT: Final = (None, -1)
+_SLACK_BYTES: Final = 8192
+IN_FILE_FROM_BYTES: Final = 64 << 10
 """The size above which a read may return a file slice. Copying is cheaper for smaller reads."""
-_MAX_INLINE_INDEX_BYTES = 10 << 20
+_MAX_INLINE_INDEX_BYTES: Final = 10 << 20
 """The maximum size of an index that may be loaded on the event loop.
 
 The index must also be in the page cache.
 """
-_base_and_length = Struct(">qi").unpack_from
-_int32 = Struct(">i").unpack_from
+_base_and_length: Final = Struct(">qi").unpack_from
+_int32: Final = Struct(">i").unpack_from
 _Read = Callable[[int, int], "Buffer | None"]
 
 

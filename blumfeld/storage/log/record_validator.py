@@ -12,7 +12,7 @@ Invariants:
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from blumfeld.kernel import IS_COMPILED, kernel, let_threads_run
 from blumfeld.protocol.batch import APPEND_TIME_FLAG, CONTROL_FLAG, HEADER_SIZE, RecordBatch
@@ -81,15 +81,25 @@ class Budget:
         self.spend(_STEPS_PER_LZ4_BLOCK, 0)
 
 
-class ValidatedRecords(NamedTuple):
+class ValidatedRecords:
     """The result of validating the records of one batch."""
 
-    error: ErrorCode = ErrorCode.NONE
-    max_timestamp: int = NO_TIMESTAMP
-    rewritten: bytes | None = None
-    """The batch to store instead, if it had to be recompressed, reframed or renumbered."""
-    message: str = ""
-    record_errors: tuple[tuple[int, str], ...] = ()
+    __slots__ = ("error", "max_timestamp", "message", "record_errors", "rewritten")
+
+    def __init__(
+        self,
+        error: ErrorCode = ErrorCode.NONE,
+        max_timestamp: int = NO_TIMESTAMP,
+        rewritten: bytes | None = None,
+        message: str = "",
+        record_errors: tuple[tuple[int, str], ...] = (),
+    ) -> None:
+        self.error = error
+        self.max_timestamp = max_timestamp
+        self.rewritten = rewritten
+        """The batch to store instead, if it had to be recompressed, reframed or renumbered."""
+        self.message = message
+        self.record_errors = record_errors
 
 
 def target_codec(config: LogConfig, batch: RecordBatch) -> int:

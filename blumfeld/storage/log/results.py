@@ -7,12 +7,12 @@ unchanged. If an append fails with KAFKA_STORAGE_ERROR, its batches may have bee
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from blumfeld.protocol.errors import ErrorCode
 
 Buffer: TypeAlias = bytes | bytearray | memoryview
-_NONE = ErrorCode.NONE
+_NONE: Final = ErrorCode.NONE
 
 
 class AppendResult:
@@ -62,8 +62,7 @@ class AppendResult:
         self.record_errors = record_errors
 
     def __repr__(self) -> str:
-        fields = ", ".join(f"{name}={getattr(self, name)!r}" for name in self.__slots__)
-        return f"AppendResult({fields})"
+        return f"AppendResult({self.error!r}, {self.base_offset}…{self.last_offset}, {self.message!r})"
 
 
 class ReadResult:
@@ -110,8 +109,6 @@ class AbortedTransaction:
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, AbortedTransaction) and self.as_tuple() == other.as_tuple()
-
-    __hash__ = None  # type: ignore[assignment]  # Compared by value and never used as a key.
 
     def as_tuple(self) -> tuple[int, int, int, int]:
         return (self.producer_id, self.first_offset, self.last_offset, self.last_stable_offset)

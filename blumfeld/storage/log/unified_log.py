@@ -19,7 +19,7 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 from struct import Struct
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from blumfeld.protocol.batch import (
     ATTRIBUTES,
@@ -60,10 +60,10 @@ if TYPE_CHECKING:
     from blumfeld.storage.segment.log_segment import Segment
     from blumfeld.storage.segment.scan import HeaderFields
 
-_pack_offset = Struct(">q").pack_into
-_pack_epoch = Struct(">i").pack_into
-_NONE = ErrorCode.NONE
-FUTURE = "-future"
+_pack_offset: Final = Struct(">q").pack_into
+_pack_epoch: Final = Struct(">i").pack_into
+_NONE: Final = ErrorCode.NONE
+FUTURE: Final = "-future"
 """The directory name suffix of a future log, which will replace a log in another log directory."""
 
 

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from collections import deque
 from struct import Struct
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from blumfeld.protocol.batch import (
     APPEND_TIME_FLAG,
@@ -33,16 +33,16 @@ if TYPE_CHECKING:
 
     from blumfeld.storage.segment.scan import HeaderFields
 
-BATCHES_KEPT = 5
-MAX_SEQUENCE = 0x7FFFFFFF
-MAX_EPOCH = 0x7FFF
+BATCHES_KEPT: Final = 5
+MAX_SEQUENCE: Final = 0x7FFFFFFF
+MAX_EPOCH: Final = 0x7FFF
 _marker_value = Struct(">hi")
 _unpack_standard_marker = Struct(">61x5s2xhB2xiB").unpack_from
 """A function that unpacks a transaction marker batch in the usual layout without decoding its record.
 
 It returns the record's first bytes, the control type, the value length, the coordinator epoch and the header count.
 """
-STANDARD_MARKER_SIZE = 78
+STANDARD_MARKER_SIZE: Final = 78
 
 Rejection = tuple[ErrorCode, str]
 
@@ -149,8 +149,6 @@ class Producer:
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Producer) and self.as_tuple() == other.as_tuple()
-
-    __hash__ = None  # type: ignore[assignment]  # mutable, compared by value
 
     def as_tuple(self) -> tuple[int, int, int, int, int, int, int, int]:
         """Return the fields of the producer's snapshot entry, in file order."""

@@ -20,19 +20,19 @@ import threading
 from collections import deque
 from collections.abc import Callable
 from struct import Struct
-from typing import TYPE_CHECKING, Self
+from typing import TYPE_CHECKING, Final, Self
 
 from blumfeld.storage.errors import WouldBlock
 
 if TYPE_CHECKING:
     from blumfeld.env.disk import Buffer, Disk, File
 
-_OFFSET_ENTRY = Struct(">ii")
-_TIME_ENTRY = Struct(">qi")
-_unpack_int32 = Struct(">i").unpack_from
-_unpack_int64 = Struct(">q").unpack_from
-_TAIL_BYTES = 4096
-MAX_RELATIVE_OFFSET = 2**31 - 1
+_OFFSET_ENTRY: Final = Struct(">ii")
+_TIME_ENTRY: Final = Struct(">qi")
+_unpack_int32: Final = Struct(">i").unpack_from
+_unpack_int64: Final = Struct(">q").unpack_from
+_TAIL_BYTES: Final = 4096
+MAX_RELATIVE_OFFSET: Final = 2**31 - 1
 
 
 class CorruptIndex(Exception):

@@ -155,6 +155,7 @@ class World:
             manager.futures.choose("t", 0, TOPIC_ID, self.assigned)
         log = manager.create("t", 0, TOPIC_ID, directory_id=self.assigned, holds_data=bool(self.records))
         self.partition = SimpleNamespace(topic="t", topic_id=TOPIC_ID, index=0, log=log)
+        self.partition.replace_log = lambda moved: setattr(self.partition, "log", moved)
         if log.log_dir.id != self.assigned:
             self.pending_assignments.append(log.log_dir.id)
         self.epoch += 1
