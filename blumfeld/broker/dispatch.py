@@ -24,6 +24,7 @@ from blumfeld.broker.network.large_requests import LARGE_REQUEST_BYTES, is_slow_
 from blumfeld.concurrency.executor import ThreadPool
 from blumfeld.concurrency.notifying_future import NotifyingFuture
 from blumfeld.env.threads import RealThreads, Threads
+from blumfeld.kernel import mypyc_attr
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.frame import EncodedResponse, decode_request_header, encode_response
 from blumfeld.protocol.keys import ApiKey, request_class
@@ -143,6 +144,7 @@ class Api:
         self.load = load
 
 
+@mypyc_attr(allow_interpreted_subclasses=True)
 class PendingResponse:
     """A response that is waiting to be sent.
 

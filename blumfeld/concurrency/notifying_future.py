@@ -10,9 +10,12 @@ import asyncio
 from collections.abc import Callable
 from typing import Any, TypeVar
 
+from blumfeld.kernel import mypyc_attr
+
 T = TypeVar("T")
 
 
+@mypyc_attr(native_class=False)
 class NotifyingFuture(asyncio.Future[T]):
     """A future that calls `on_done` as soon as it completes. If it is cancelled, it calls `on_cancel` first.
 

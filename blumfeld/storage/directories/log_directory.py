@@ -16,6 +16,7 @@ import threading
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from blumfeld.kernel import mypyc_attr
 from blumfeld.storage.directories.strays import DISK_FULL, ExpiringStrays
 from blumfeld.storage.errors import SegmentAltered
 from blumfeld.storage.segment.files import OpenFiles
@@ -43,6 +44,7 @@ def full_disk_advice(path: str) -> str:
     )
 
 
+@mypyc_attr(allow_interpreted_subclasses=True)
 class LogDirectory:
     """The resources and failure state shared by the logs of one log directory."""
 
