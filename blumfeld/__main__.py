@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import sys
 
 
@@ -16,6 +17,8 @@ def main() -> None:
         code = health()
         if code is not None:
             sys.exit(code)
+    if sys.argv[1:2] == ["up"]:
+        gc.disable()  # before the parser is imported; see launch/node_process/interpreter.py
     from blumfeld.cli.main import main as command_line
 
     command_line()

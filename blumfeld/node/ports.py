@@ -9,10 +9,10 @@ as parallel tests, from choosing a broker's port while that broker is still star
 from __future__ import annotations
 
 import errno
-import random
 import socket
 from collections import deque
 
+from blumfeld.env.entropy import SystemEntropy
 from blumfeld.env.platform import system
 from blumfeld.env.port_overlap import check_no_overlap
 
@@ -30,9 +30,9 @@ def free_port(host: str, taken: set[int] | None = None) -> int:
 
     Ports in `taken` and ports that a Blumfeld process has reserved are skipped. Raises OSError if no port is found.
     """
-    rng = random.SystemRandom()
+    entropy = SystemEntropy()
     for _ in range(MAX_ATTEMPTS):
-        port = rng.randint(FIRST_PORT, LAST_PORT)
+        port = FIRST_PORT + entropy.randrange(LAST_PORT - FIRST_PORT + 1)
         if (taken is None or port not in taken) and is_free(host, port) and _claim(port):
             return port
     raise OSError(f"No free port found on {host} between {FIRST_PORT} and {LAST_PORT}")

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from blumfeld.cluster.controller.config_messages import validate_value
 from blumfeld.cluster.controller.decision import NO_ERROR, ApiError
 from blumfeld.cluster.controller.default_replication import TARGETS
-from blumfeld.cluster.controller.other_configs import validate_client_metrics, validate_group
 from blumfeld.cluster.controller.topic_names import invalid_topic_name
 from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType
 from blumfeld.config.describe import ConfigEntry, describe_topic
@@ -117,8 +116,12 @@ class ConfigRules:
             case ConfigResourceType.BROKER:
                 return _validate_broker_name(resource.name)
             case ConfigResourceType.CLIENT_METRICS:
+                from blumfeld.cluster.controller.other_configs import validate_client_metrics
+
                 return validate_client_metrics(resource.name, configs)
             case ConfigResourceType.GROUP:
+                from blumfeld.cluster.controller.other_configs import validate_group
+
                 return validate_group(self._effective(image).config, resource.name, configs)
             case other:
                 return ApiError(ErrorCode.INVALID_REQUEST, f"Unknown resource type {type_name(other)}")

@@ -24,12 +24,11 @@ from collections.abc import Awaitable
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from blumfeld.cluster.controller.context import ControllerContext
-from blumfeld.cluster.membership.envelope import unwrap, wrap
 from blumfeld.cluster.membership.producer_id_manager import ProducerIdManager
 from blumfeld.concurrency.backoff import Backoff
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
+from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.allocate_producer_ids import AllocateProducerIdsRequest
-from blumfeld.protocol.messages.envelope import EnvelopeResponse
 from blumfeld.rpc.node_client import NodeClient, NodeConnectionError, TimedOut, UnsupportedByPeer
 from blumfeld.security.client_security import PLAINTEXT_SECURITY
 from blumfeld.security.principal import ANONYMOUS, Principal
@@ -168,6 +167,8 @@ class ControllerChannel:
             ControllerUnavailable: no active controller responded in time.
             EnvelopeRejected: the controller rejected the Envelope request itself.
         """
+        from blumfeld.cluster.membership.envelope import wrap
+
         context = ControllerContext(
             header.request_api_version,
             principal,
@@ -214,7 +215,9 @@ class ControllerChannel:
         while True:
             try:
                 response = await self._send_once(request, wire_request, context, (deadline - clock.monotonic()) * 1000)
-                if isinstance(response, EnvelopeResponse) and response.error_code != ErrorCode.NOT_CONTROLLER:
+                if response.KEY is ApiKey.ENVELOPE and response.error_code != ErrorCode.NOT_CONTROLLER:
+                    from blumfeld.cluster.membership.envelope import unwrap
+
                     response = unwrap(response, type(request).KEY, context.api_version)
                 if not is_not_controller_error(response):
                     self.last_error = None

@@ -53,13 +53,9 @@ from blumfeld.cluster.raft.io.storage import RaftStorage
 from blumfeld.cluster.raft.io.threads import Threads
 from blumfeld.cluster.raft.listener import BatchTooLargeError, LeaderAndEpoch, OffsetAndEpoch, RaftListener
 from blumfeld.cluster.raft.quorum_state import encode
-from blumfeld.cluster.raft.rpc import apis
-from blumfeld.cluster.raft.rpc.describe_quorum import describe_quorum, state_of
 from blumfeld.concurrency.executor import run_in_thread
 from blumfeld.config.listeners import is_loopback, is_wildcard_address
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
-from blumfeld.protocol.messages.fetch import FetchRequest
 
 if TYPE_CHECKING:
     from blumfeld.cluster.raft.core import messages
@@ -322,6 +318,8 @@ class RaftDriver:
     @property
     def state(self) -> str:
         """The name of this replica's current role, as in Kafka's `current-state` metric."""
+        from blumfeld.cluster.raft.rpc.describe_quorum import state_of
+
         return "unattached" if self._core is None else state_of(self._core)
 
     @property
@@ -540,6 +538,10 @@ class RaftDriver:
             api_version: the version of the request, which limits the response's fields. Defaults to the latest version.
             listener: the listener that received the request. The response has the leader's endpoint for that listener.
         """
+        from blumfeld.cluster.raft.rpc import apis
+        from blumfeld.cluster.raft.rpc.describe_quorum import describe_quorum
+        from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
+
         future: asyncio.Future[Response] = asyncio.get_running_loop().create_future()
         version = type(request).VERSIONS.high if api_version is None else api_version
         if self._core is None and _is_anonymous_fetch(request):
@@ -558,6 +560,8 @@ class RaftDriver:
         return await self.handle(request, version, listener)
 
     def _receive(self, request: Request, version: int, listener: str | None, future: asyncio.Future[Response]) -> None:
+        from blumfeld.cluster.raft.rpc import apis
+
         def respond(response: messages.Response) -> None:
             if not future.done():
                 if listener and len(response.endpoints) > 1:
@@ -626,6 +630,8 @@ class RaftDriver:
 
 
 def _is_anonymous_fetch(request: Request) -> bool:
+    from blumfeld.protocol.messages.fetch import FetchRequest
+
     return isinstance(request, FetchRequest) and max(request.replica_id, request.replica_state.replica_id) < 0
 
 

@@ -12,6 +12,9 @@ if TYPE_CHECKING:
     from blumfeld.cluster.raft.listener import OffsetAndEpoch
     from blumfeld.env.disk import Disk
 
+TOPIC_ID = bytes(15) + b"\x01"
+"""The topic ID of the metadata log."""
+
 
 def segment_files(disk: Disk, directory: str) -> list[tuple[int, str]]:
     """Return the base offset and path of each segment, in ascending order."""

@@ -11,8 +11,6 @@ from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any, Protocol
 
 from blumfeld.cluster.raft.core.events import Event, Failure, PeerUnreachable, RequestFailed, ResponseReceived, Send
-from blumfeld.cluster.raft.rpc import apis
-from blumfeld.cluster.raft.rpc.fetches import read_fetch_response
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.schema import UnsupportedFieldError
 from blumfeld.rpc.node_client import NodeConnectionError, Refused, UnsupportedByPeer
@@ -82,11 +80,15 @@ class NetworkChannel:
 
         Raises NodeConnectionError or ProtocolError.
         """
+        from blumfeld.cluster.raft.rpc import apis, fetches
+
         wire_request = apis.write_request(request, self._cluster_id)
         wire_response = await self._links.send(endpoint.host, endpoint.port, wire_request, timeout_ms=_FETCH_TIMEOUT_MS)
-        return read_fetch_response(wire_response, self._listener)
+        return fetches.read_fetch_response(wire_response, self._listener)
 
     async def _send_request(self, effect: Send) -> None:
+        from blumfeld.cluster.raft.rpc import apis  # a quorum of one never needs the wire messages
+
         endpoint = effect.endpoint
         request = apis.write_request(effect.request, self._cluster_id)
         failure = Failure.LOST

@@ -15,9 +15,9 @@ from blumfeld.cluster.raft import quorum_state
 from blumfeld.cluster.raft.core.log_outline import BOOTSTRAP_SNAPSHOT, LogOutline
 from blumfeld.cluster.raft.core.messages import BatchInfo
 from blumfeld.cluster.raft.io import backups, batches, checkpoint, integrity, marker_files
+from blumfeld.cluster.raft.io.files import TOPIC_ID
 from blumfeld.cluster.raft.io.recovery import recover
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
-from blumfeld.cluster.raft.rpc.elections import TOPIC_ID
 from blumfeld.env import paths
 from blumfeld.env.disk import make_durable_directories
 from blumfeld.protocol.batch import CorruptBatch, RecordBatch, iterate_batches

@@ -16,7 +16,6 @@ from blumfeld.protocol.messages.vote import VoteRequest, VoteResponse
 from blumfeld.protocol.primitives import ZERO_UUID
 
 TOPIC = "__cluster_metadata"
-TOPIC_ID = bytes(15) + b"\x01"
 NO_LEADER = -1
 
 Response: TypeAlias = VoteResponse | BeginQuorumEpochResponse | EndQuorumEpochResponse

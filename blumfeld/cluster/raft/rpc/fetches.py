@@ -11,11 +11,11 @@ from typing import Any
 from blumfeld.cluster.raft.core import messages as core
 from blumfeld.cluster.raft.core.voters import Endpoint, ReplicaKey
 from blumfeld.cluster.raft.io.batches import iter_batch_infos
+from blumfeld.cluster.raft.io.files import TOPIC_ID
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.cluster.raft.rpc.elections import (
     NO_LEADER,
     TOPIC,
-    TOPIC_ID,
     leader_endpoints,
     leader_id_of,
     metadata_partition,
