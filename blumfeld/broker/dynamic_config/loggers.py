@@ -22,6 +22,15 @@ ROOT: Final = "root"
 _PACKAGE: Final = "blumfeld"
 _RETIRED: Final = ("blumfeld.coordinator.patterns",)
 """Loggers of earlier releases that no longer log anything. Scripts that set their level must not fail."""
+_IMPORTED_LATER: Final = (
+    "blumfeld.cluster.fetcher",
+    "blumfeld.cluster.replication",
+    "blumfeld.coordinator.group.rebalance",
+    "blumfeld.coordinator.internal_topic",
+    "blumfeld.coordinator.runtime",
+    "blumfeld.storage.compaction",
+)
+"""Loggers of core components that are imported on first use. Their levels can be set before that."""
 _ALIASES: Final = {
     "blumfeld.broker.connection_limits": "blumfeld.broker.admission",
     "blumfeld.broker.auto_topic_creation": "blumfeld.broker.auto_creation",
@@ -83,7 +92,7 @@ def change_levels(
 
 def _names() -> set[str]:
     """Return the names of the `blumfeld` logger and all loggers below it."""
-    known = (*logging.root.manager.loggerDict, *_RETIRED)
+    known = (*logging.root.manager.loggerDict, *_RETIRED, *_IMPORTED_LATER)
     names = {name for name in known if name == _PACKAGE or name.startswith(_PACKAGE + ".")}
     return names | {alias for alias, original in _ALIASES.items() if original in names}
 

@@ -16,11 +16,7 @@ from blumfeld.config.topics import internal_segment_bytes
 from blumfeld.coordinator.group.causes import RebalanceHistory
 from blumfeld.coordinator.group.cluster_metadata import ImageMetadata, changed_topics
 from blumfeld.coordinator.group.config import GroupConfig, GroupsResetFlag, settings_of
-from blumfeld.coordinator.group.group_metadata_manager import GroupMachine
 from blumfeld.coordinator.group.heartbeat_tracker import HeartbeatTracker
-from blumfeld.coordinator.group.offsets import commit_response
-from blumfeld.coordinator.group.overview import describe_error
-from blumfeld.coordinator.group.rebalance import join_error, sync_error
 from blumfeld.coordinator.runtime.coordinator_runtime import CoordinatorRuntime
 from blumfeld.coordinator.runtime.internal_topic import InternalTopic, replication_of
 from blumfeld.coordinator.runtime.replica_log import ReplicaLog
@@ -40,6 +36,7 @@ if TYPE_CHECKING:
     from blumfeld.cluster.replica.partition import Partition
     from blumfeld.cluster.replica.replica_manager import ReplicaManager
     from blumfeld.config.kafka_config import Config
+    from blumfeld.coordinator.group.group_metadata_manager import GroupMachine
     from blumfeld.coordinator.group.member import Client
     from blumfeld.coordinator.runtime.decision import Decision, Timers
     from blumfeld.coordinator.runtime.shard import RequestTicket
@@ -96,6 +93,8 @@ class GroupCoordinator:
         metadata = ImageMetadata(replicas)
 
         def make_machine(log: ShardLog, timers: Timers) -> GroupMachine:
+            from blumfeld.coordinator.group.group_metadata_manager import GroupMachine
+
             return GroupMachine(timers, group_config, env.entropy, lambda: log.max_batch_bytes, metadata)
 
         self.runtime: CoordinatorRuntime[GroupMachine] = CoordinatorRuntime(
@@ -201,6 +200,8 @@ class GroupCoordinator:
 
         In a classic group that is rebalancing, the response is delayed until the join phase completes.
         """
+        from blumfeld.coordinator.group.rebalance import join_error
+
         config = self.config
         config.groups_reset.stale_connections.pop(client.connection_id, None)
         if not request.group_id:
@@ -218,6 +219,8 @@ class GroupCoordinator:
 
         In a classic group, the response is delayed until the group leader has sent the assignment.
         """
+        from blumfeld.coordinator.group.rebalance import sync_error
+
         if not request.group_id:
             return sync_error(ErrorCode.INVALID_GROUP_ID)
         if self._heartbeats is not None:
@@ -282,6 +285,8 @@ class GroupCoordinator:
         The caller must have checked that the partitions exist, and must have set both the name and the ID of each
         topic.
         """
+        from blumfeld.coordinator.group.offsets import commit_response
+
         return self.submit(
             request.group_id,
             lambda machine, ticket, now_ms: machine.commit(request, version, ticket, now_ms),
@@ -320,6 +325,8 @@ class GroupCoordinator:
 
         The caller must have checked that the partitions exist, and must have verified the transaction.
         """
+        from blumfeld.coordinator.group.offsets import commit_response
+
         return self.runtime.request(
             self.partition_for(request.group_id),
             lambda machine, ticket, now_ms: machine.commit_in_transaction(request, version, ticket, now_ms),
@@ -335,6 +342,8 @@ class GroupCoordinator:
 
     def describe_group(self, group_id: str, version: int) -> DescribeGroupsResponse.Group:
         """Return the DescribeGroups result for one group."""
+        from blumfeld.coordinator.group.overview import describe_error
+
         return self.read(
             group_id,
             lambda machine: machine.describe(group_id, version),

@@ -19,21 +19,10 @@ from contextlib import suppress
 from sys import float_info
 from typing import TYPE_CHECKING
 
-from blumfeld.storage.cleaner.compaction import (
-    CompactionAborted,
-    CompactionLimits,
-    CompactionResult,
-    CompactionRound,
-    LogToClean,
-    NotEnoughSpace,
-    Step,
-    find_cleanable_range,
-    needs_compaction,
-)
-
 if TYPE_CHECKING:
     from blumfeld.config.kafka_config import Config
     from blumfeld.env.clock import Clock
+    from blumfeld.storage.cleaner.compaction import CompactionResult, LogToClean, NotEnoughSpace, Step
     from blumfeld.storage.directories.log_directory import LogDirectory
     from blumfeld.storage.log.unified_log import Log
 
@@ -67,6 +56,8 @@ class CleanerThrottle:
         if self._log_dir.appending:
             self._wait(YIELD_S)
         elif self._stopped.is_set():
+            from blumfeld.storage.cleaner.compaction import CompactionAborted
+
             raise CompactionAborted("the log cleaner is shutting down")
 
     def throttle(self, size: int) -> None:
@@ -79,6 +70,8 @@ class CleanerThrottle:
 
     def _wait(self, seconds: float) -> None:
         if self._stopped.wait(seconds):
+            from blumfeld.storage.cleaner.compaction import CompactionAborted
+
             raise CompactionAborted("the log cleaner is shutting down")
 
 
@@ -156,6 +149,8 @@ class LogCleaner:
                 continue
             if name in self._awaiting_space and self._must_wait_for_space(log):
                 continue
+            from blumfeld.storage.cleaner.compaction import find_cleanable_range, needs_compaction
+
             to_clean = find_cleanable_range(log, self.checkpoints.get(name, log.log_start_offset), now_ms)
             if to_clean is not None and needs_compaction(to_clean) and (best is None or to_clean.ratio > best.ratio):
                 best = to_clean
@@ -181,6 +176,8 @@ class LogCleaner:
         )
 
     def _start_round(self, to_clean: LogToClean, now_ms: int) -> None:
+        from blumfeld.storage.cleaner.compaction import CompactionLimits, CompactionRound
+
         _logger.debug(
             "Compacting %s from offset %d to %d", to_clean.log.topic_partition, to_clean.first_dirty, to_clean.upper
         )
@@ -193,6 +190,8 @@ class LogCleaner:
         self._steps = CompactionRound(to_clean, now_ms, limits).steps()
 
     def _advance(self, on_step: Callable[[], None] | None) -> None:
+        from blumfeld.storage.cleaner.compaction import CompactionAborted, NotEnoughSpace
+
         assert self._steps is not None
         assert self._log is not None
         log = self._log
