@@ -34,7 +34,7 @@ def seconds_to_first_ack(peer: Peer, topic: str = "first", acks: int = 1) -> flo
     started = time.perf_counter()
     peer.start()
     wait_for_listener(peer.bootstrap_servers)
-    asyncio.run(_produce_once(peer.bootstrap_servers, topic, acks))
+    asyncio.run(produce_once(peer.bootstrap_servers, topic, acks))
     return time.perf_counter() - started
 
 
@@ -71,7 +71,8 @@ async def wait_for_metadata(
         await asyncio.sleep(RETRY_BACKOFF_S)
 
 
-async def _produce_once(servers: str, topic: str, acks: int) -> None:
+async def produce_once(servers: str, topic: str, acks: int) -> None:
+    """Produce one record to the auto-created `topic`, and retry until it is acknowledged."""
     client = ClusterClient(Env.real(), servers, client_id="bench", timeout_s=1.0)
     deadline = time.monotonic() + TIMEOUT_S
     try:
