@@ -9,7 +9,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from enum import IntEnum
-from typing import NamedTuple, TypeAlias
+from typing import TypeAlias
+
+from blumfeld.named_tuple import NamedTuple
 
 Value: TypeAlias = bool | int | float | str | list[str] | None
 

@@ -10,7 +10,9 @@ import os
 import sys
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
+
+from blumfeld.named_tuple import NamedTuple
 
 if TYPE_CHECKING:
     from blumfeld.launch.processes.console import ConsoleProcess

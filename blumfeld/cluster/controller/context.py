@@ -6,8 +6,7 @@ both cases the context describes the client, not the broker.
 
 from __future__ import annotations
 
-from typing import NamedTuple
-
+from blumfeld.named_tuple import NamedTuple
 from blumfeld.security.principal import ANONYMOUS, Principal
 
 

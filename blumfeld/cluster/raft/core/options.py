@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from blumfeld.named_tuple import NamedTuple
 
 
 class RaftOptions(NamedTuple):

@@ -33,7 +33,7 @@ from blumfeld.protocol.primitives import ZERO_UUID
 NEVER = float("inf")
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class VoteTally:
     """The votes of one election or pre-vote round, counted against the voter set at the start of the round."""
 
@@ -69,7 +69,7 @@ class VoteTally:
         return voter_id not in self.granted and voter_id not in self.rejected
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class Unattached:
     """The role of a replica that has no leader to follow.
 
@@ -82,7 +82,7 @@ class Unattached:
     voted: ReplicaKey | None = None
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class Prospective:
     """The role of a replica that collects pre-votes before it bumps the epoch for an election (KIP-996)."""
 
@@ -94,7 +94,7 @@ class Prospective:
     voted: ReplicaKey | None = None
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class Candidate:
     """The role of a replica that has voted for itself in a new epoch and is requesting votes."""
 
@@ -106,7 +106,7 @@ class Candidate:
     lost: bool = False
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class SnapshotDownload:
     """The progress of a snapshot download. `position` is the number of bytes received so far."""
 
@@ -114,7 +114,7 @@ class SnapshotDownload:
     position: int = 0
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class Follower:
     """The role of a replica that fetches from the leader of its epoch.
 
@@ -137,7 +137,7 @@ class Follower:
     has_updated_leader: bool = False
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class ReplicaState:
     """The leader's view of another replica's progress. Times are on the leader's clock, and -1 means never."""
 
@@ -149,7 +149,7 @@ class ReplicaState:
     acknowledged: bool = False
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class DelayedFetch:
     """A fetch that is waiting for new records or a new high watermark."""
 
@@ -157,7 +157,7 @@ class DelayedFetch:
     deadline: float
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class VoterChange:
     """An addition or removal of a voter that is in progress.
 
@@ -174,7 +174,7 @@ class VoterChange:
     has_responded: bool = False
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class Leader:
     """The role of the elected leader. `high_watermark` is None until a record of its own epoch is committed."""
 
@@ -216,7 +216,7 @@ class Leader:
         return progress
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class Resigned:
     """The role of a resigned leader. It sends EndQuorumEpoch to the voters and grants no vote in this epoch."""
 
