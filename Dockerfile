@@ -3,14 +3,15 @@
 # See docs/guides/containers.md.
 FROM python:3.13-slim AS build
 WORKDIR /src
-# The compiler stays in this stage. Networks that mirror only PyPI cannot install it, and the kernel then runs
+# The compiler stays in this stage. Networks that mirror only PyPI cannot install it, and all code then runs
 # interpreted. Pass --build-arg BLUMFELD_KERNEL=compiled to fail the build instead.
 ARG BLUMFELD_KERNEL=auto
 RUN apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev \
     || echo "Cannot install a C compiler: Blumfeld will process records in pure Python."
 COPY pyproject.toml hatch_build.py README.md LICENSE ./
 COPY blumfeld ./blumfeld
-RUN pip install --no-cache-dir --prefix=/install '.[oauth,patterns,schemas,tls]'
+RUN if command -v gcc && [ "$BLUMFELD_KERNEL" != interpreted ]; then export BLUMFELD_REQUEST_PATH=compiled; fi \
+    && pip install --no-cache-dir --prefix=/install '.[oauth,patterns,schemas,tls]'
 
 FROM python:3.13-slim
 COPY --from=build /install /usr/local

@@ -9,7 +9,7 @@ FRAMES ?= 100000
 # Set CONSTRAINTS= to install the newest versions instead of the pinned ones.
 CONSTRAINTS ?= constraints.txt
 
-.PHONY: help constraints docs run test test-system test-interop test-full test-install test-containers test-kafka smoke check check-platforms accidents bench bench-cluster chaos churn fuzz sim sim-cluster sim-groups sim-raft sim-shares sim-storage sim-transactions clean venv
+.PHONY: help constraints docs run test test-system test-interop test-full test-install test-compiled wheel test-containers test-kafka smoke check check-platforms accidents bench bench-cluster chaos churn fuzz fuzz-compiled sim sim-cluster sim-groups sim-raft sim-shares sim-storage sim-transactions clean venv
 
 venv: $(VENV)/.installed  ## install all extras and the development tools
 
@@ -57,6 +57,15 @@ test-full: venv  ## run all tiers with their long variants and with new seeds
 test-install: venv  ## test the built wheel with the lowest dependencies, as a regular user; needs Python 3.11
 	$(BIN)/python -m tests.smoke minimal
 
+wheel: venv  ## build a wheel with the compiled request path in dist/; needs a C compiler
+	BLUMFELD_REQUEST_PATH=compiled $(BIN)/python -m pip wheel --quiet --disable-pip-version-check --no-deps --wheel-dir dist .
+
+TESTS ?= @tests/compiled.txt
+
+# `make -o wheel test-compiled` uses the newest wheel in dist/ instead of building one.
+test-compiled: wheel  ## run end-to-end tests against the compiled wheel (TESTS=tests/cli)
+	@PYTHONHASHSEED=0 $(BIN)/python -m tests.compiled pytest -n $(TEST_WORKERS) --dist worksteal -q -m "not java and not interop" $(TESTS) $(ARGS)
+
 smoke: check-platforms  ## test the built wheel in several environments; needs micromamba and Wine (ARGS="latest conda")
 	$(BIN)/python -m tests.smoke $(ARGS)
 
@@ -79,6 +88,9 @@ check: venv  ## run ruff, mypy, the import contracts and tests/style
 
 fuzz: venv  ## send corrupted frames, SASL exchanges and TLS handshakes to real nodes (FRAMES=100000 ARGS="--seed 1")
 	$(BIN)/python -m tests.sim.fuzz --frames $(FRAMES) $(ARGS)
+
+fuzz-compiled: wheel  ## the same against the compiled wheel
+	$(BIN)/python -m tests.compiled tests.sim.fuzz --frames $(FRAMES) $(ARGS)
 
 bench: venv  ## benchmark one broker beside Apache Kafka; needs Java and Maven
 	$(BIN)/python -m bench $(ARGS)

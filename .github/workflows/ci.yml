@@ -49,6 +49,18 @@ jobs:
         run: .github/allow-user-namespaces
       - run: make test-system
 
+  compiled:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v7
+      - uses: actions/setup-python@v7
+        with:
+          python-version: "3.11"
+          cache: pip
+          cache-dependency-path: constraints.txt
+      - run: make test-compiled
+
   interop:
     runs-on: ubuntu-24.04 # has Maven, Go, Node.js and Chromium
     timeout-minutes: 45
@@ -73,6 +85,7 @@ jobs:
     steps:
       - uses: actions/checkout@v7
       - run: docker build --build-arg BLUMFELD_KERNEL=compiled --tag blumfeld .
+      - run: docker run --rm --env BLUMFELD_REQUEST_PATH=compiled --entrypoint blumfeld blumfeld --version
       - name: Produce and consume a record in the container
         shell: bash
         run: |

@@ -30,8 +30,9 @@ from setuptools import setup
 
 level, group, *files = sys.argv[1:]
 options = ["--config-file=", "--no-site-packages", "--ignore-missing-imports", "--follow-imports=silent"]
-modules = mypycify([*options, *files], opt_level=level or "0", debug_level="0", group_name=group)
-if sys.platform != "win32":
+is_msvc = sys.platform == "win32"  # MSVC runs out of memory on one large file
+modules = mypycify([*options, *files], opt_level=level or "0", debug_level="0", group_name=group, multi_file=is_msvc)
+if not is_msvc:
     for module in modules:
         module.extra_compile_args = [*module.extra_compile_args, "-w"]  # overrides mypyc's -Werror
         module.extra_link_args = ["-Wl,-x"]  # strips the local symbols
@@ -44,8 +45,8 @@ _ENTRY_POINT = """
 from librt.strings import BytesWriter
 
 BytesWriter()  # fails now, and not halfway through the imports, if librt is missing or does not fit
-MODULES = frozenset({modules!r}.split())
-SOURCES = {sources!r}.splitlines()
+MODULES = frozenset({modules!r})
+SOURCES: tuple[str, ...] = {sources!r}
 SOURCES_HASH = {sources_hash!r}
 
 def load(name: str) -> object:
@@ -111,8 +112,8 @@ def compile_request_path(
     checked = package.rglob("*.py") if for_checkout else (scratch / _path(name) for name in modules)
     sources = sorted(file.relative_to(package).as_posix() for file in checked if file.exists())
     entry_point = _ENTRY_POINT.format(
-        modules=" ".join(modules),
-        sources="\n".join(sources),
+        modules=tuple(modules),
+        sources=tuple(sources),
         sources_hash=_NAMING["sources_hash"](str(package), sources),
         branches="".join(_BRANCH.format(module=name, number=number) for number, name in enumerate(modules)),
     )
@@ -138,7 +139,7 @@ def _path(module: str) -> str:
 
 def _run_python(directory: Path, script: str, *arguments: str) -> str:
     command = [sys.executable, "-c", f"import sys; sys.path.insert(0, '')\n{script}", *arguments]
-    environment = {**os.environ, "BLUMFELD_KERNEL": "compiled"}
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("BLUMFELD_")}
     result = subprocess.run(  # noqa: S603
         command, cwd=directory, env=environment, capture_output=True, text=True, errors="replace", check=False
     )

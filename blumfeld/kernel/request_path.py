@@ -55,19 +55,27 @@ class _Finder(FileFinder):
 
 
 def install() -> bool:
-    """Install the import hook if the library can be loaded and matches the sources. Return whether it does."""
+    """Install the import hook if the library can be loaded and matches the sources. Return whether it does.
+
+    Raises ImportError instead of returning False if `BLUMFELD_REQUEST_PATH` is `compiled`.
+    """
     try:
         library = import_module(REQUEST_PATH_LIBRARY)
         if sources_hash(_PACKAGE, library.SOURCES) != library.SOURCES_HASH:
+            raise ImportError("a source file has changed since it was compiled")
+    except (ImportError, OSError, ValueError) as error:  # librt raises ValueError if its version does not fit
+        if os.environ.get("BLUMFELD_REQUEST_PATH") != "compiled":
             return False
-    except (ImportError, OSError, ValueError):  # librt raises ValueError if its version does not fit
-        return False
+        raise ImportError(
+            f"BLUMFELD_REQUEST_PATH is 'compiled', but the compiled request path cannot be used: {error}. "
+            "Install Blumfeld again with this variable set, or unset it."
+        ) from error
 
     def is_ours(directory: str) -> bool:
         return f"{directory}{os.sep}".startswith(_PACKAGE + os.sep)
 
     def path_hook(directory: str) -> _Finder:
-        if not is_ours(directory):
+        if not (is_ours(directory) and os.path.isdir(directory)):
             raise ImportError("not a directory of Blumfeld")
         return _Finder(directory, library)
 

@@ -5,10 +5,12 @@ from __future__ import annotations
 import random
 from collections import Counter
 from collections.abc import Callable
+from importlib.util import module_from_spec, spec_from_file_location
+from pathlib import Path
 from types import ModuleType
 from typing import Any
 
-from blumfeld.kernel import source
+import blumfeld.kernel
 from blumfeld.protocol.batch import HEADER, HEADER_SIZE, CorruptBatch, RecordBatch
 from blumfeld.protocol.checksum import crc32c
 from blumfeld.protocol.primitives import encode_varint
@@ -17,6 +19,17 @@ from blumfeld.protocol.records import Header, Record, build_batch, read_records
 EDGES = [sign * (2**bits + step) for bits in (0, 6, 13, 30, 31, 61, 62) for sign in (1, -1) for step in (-1, 0, 1)]
 EDGES += [2**63 - 1, -(2**63)]
 """Values at which a varint grows, or at which 32-bit, 63-bit (mypyc's unboxed integers) or 64-bit arithmetic wraps."""
+
+
+def _interpreted_kernel() -> ModuleType:
+    """Run `source.py` itself. In a compiled wheel, importing it gives the compiled form."""
+    spec = spec_from_file_location("interpreted_kernel", Path(blumfeld.kernel.__file__).with_name("source.py"))
+    module = module_from_spec(spec)
+    spec.loader.exec_module(module)
+    return module
+
+
+source = _interpreted_kernel()
 
 
 def _field(rng: random.Random) -> bytes | None:

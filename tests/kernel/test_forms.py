@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import os
 import shutil
 import subprocess
@@ -11,9 +12,9 @@ from pathlib import Path
 import pytest
 
 import blumfeld
-from blumfeld.kernel import FORM, IS_COMPILED, REQUEST_PATH_FORM, kernel, source
+from blumfeld.kernel import FORM, IS_COMPILED, REQUEST_PATH_FORM, kernel
 from blumfeld.kernel.build import CompilationFailed, compile_kernel
-from tests.kernel.agreement import compare
+from tests.kernel.agreement import compare, source
 
 needs_extension = pytest.mark.skipif(not IS_COMPILED, reason="not compiled; run python -m blumfeld.kernel.build")
 
@@ -32,12 +33,14 @@ def test_the_source_agrees_with_the_record_reader() -> None:
 
 @needs_extension
 def test_both_forms_agree_on_mutated_batches() -> None:
-    assert kernel is not source
+    assert inspect.isbuiltin(kernel.find_timestamp)
+    assert inspect.isfunction(source.find_timestamp)
     tally = compare(kernel, seed=2, batches=3000)
     assert min(tally["valid"], tally["invalid"]) > 600
 
 
 @needs_extension
+@pytest.mark.skipif(REQUEST_PATH_FORM == "compiled", reason="test_request_path.py covers this form")
 def test_an_extension_is_ignored_after_its_source_changes(tmp_path: Path) -> None:
     package = shutil.copytree(Path(source.__file__).parent, tmp_path / "blumfeld" / "kernel")
     (package.parent / "__init__.py").touch()

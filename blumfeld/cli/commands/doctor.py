@@ -9,6 +9,7 @@ import re
 import click
 
 from blumfeld.cli.session import bootstrap_option, command_config_option, json_option, read_client_security
+from blumfeld.kernel import FORM, REQUEST_PATH_FORM
 
 
 @click.command("doctor")
@@ -61,5 +62,7 @@ def command(servers: str | None, bootstrap: str, command_config: str | None, tim
     )
     if as_json:
         click.echo(json.dumps([{**finding._asdict(), "ok": not finding.cure} for finding in findings], indent=2))
+    else:
+        click.echo(f"{'note':8}this installation  kernel: {FORM}, request path: {REQUEST_PATH_FORM}")
     if any(finding.cure for finding in findings):
         raise click.exceptions.Exit(1)

@@ -1,0 +1,87 @@
+"""The compiled request path is used completely or not at all. `make test-compiled` runs these tests."""
+
+from __future__ import annotations
+
+import importlib.metadata
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+import blumfeld
+from blumfeld.kernel import REQUEST_PATH_FORM
+from blumfeld.kernel.build import request_path_modules
+from blumfeld.testing import Cluster
+
+PACKAGE = Path(blumfeld.__file__).parent
+MODULES = request_path_modules()
+PRINT_FORMS = f"""
+import importlib
+modules = [importlib.import_module(name) for name in {MODULES}]
+print(*{{"interpreted" if module.__file__.endswith(".py") else "compiled" for module in modules}})
+"""
+needs_library = pytest.mark.skipif(REQUEST_PATH_FORM != "compiled", reason="not compiled; run make test-compiled")
+
+
+def run(script: str, directory: Path, **variables: str) -> str:
+    environment = {**os.environ, "BLUMFELD_REQUEST_PATH": "", **variables}
+    done = subprocess.run(
+        [sys.executable, "-c", script], cwd=directory, env=environment, capture_output=True, text=True
+    )
+    return (done.stdout + done.stderr).strip()
+
+
+def test_the_list_names_existing_modules_once() -> None:
+    assert len(set(MODULES)) == len(MODULES)
+    assert [name for name in MODULES if not (PACKAGE.parent / f"{name.replace('.', '/')}.py").exists()] == []
+
+
+def test_the_interpreted_form_needs_no_package_of_mypy(tmp_path: Path) -> None:
+    script = f"import sys; sys.modules.update(librt=None, mypy_extensions=None){PRINT_FORMS}"
+    assert run(script, tmp_path) == "interpreted"
+    assert "request path cannot be used" in run(script, tmp_path, BLUMFELD_REQUEST_PATH="compiled")
+
+
+@needs_library
+def test_the_compiled_form_needs_only_librt(tmp_path: Path) -> None:
+    assert run(f"import sys; sys.modules.update(mypy_extensions=None){PRINT_FORMS}", tmp_path) == "compiled"
+    assert any(item.startswith("librt>=") for item in importlib.metadata.requires("blumfeld"))
+    assert run(PRINT_FORMS, tmp_path, BLUMFELD_KERNEL="interpreted") == "interpreted"
+
+
+@needs_library
+def test_edited_source_runs_instead_of_the_compiled_code(tmp_path: Path) -> None:
+    shutil.copytree(PACKAGE, tmp_path / "blumfeld")
+    assert run(PRINT_FORMS, tmp_path) == "compiled"
+    file = tmp_path / f"{MODULES[-1].replace('.', '/')}.py"
+    file.write_text(f"{file.read_text()}print('edited')\n")
+    assert run(PRINT_FORMS, tmp_path).split() == ["edited", "interpreted"]
+    assert "a source file has changed" in run(PRINT_FORMS, tmp_path, BLUMFELD_REQUEST_PATH="compiled")
+
+
+@needs_library
+def test_the_hash_covers_every_compiled_module() -> None:
+    from blumfeld.kernel import _request_path as library
+
+    assert set(MODULES) <= library.MODULES
+    assert {f"{name.removeprefix('blumfeld.').replace('.', '/')}.py" for name in MODULES} <= set(library.SOURCES)
+
+
+@needs_library
+def test_pytest_does_not_load_the_sources_to_rewrite_assertions(tmp_path: Path) -> None:
+    (tmp_path / "test_forms.py").write_text(f"def test_forms():\n    exec({PRINT_FORMS!r}, {{}})\n")
+    script = "import blumfeld, pytest; pytest.main(['-qs'])"  # pytest's hook is installed after Blumfeld's
+    assert run(script, tmp_path).splitlines()[0] == "compiled"
+
+
+@needs_library
+@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
+def test_broker_processes_use_the_compiled_form() -> None:
+    from blumfeld.kernel import _request_path as library
+
+    with Cluster() as cluster:
+        [broker] = cluster.brokers.values()
+        assert library.__file__ in Path(f"/proc/{broker.pid}/maps").read_text()
