@@ -101,6 +101,17 @@ _START = (
         ),
     ),
     click.option(
+        "--control-port",
+        type=Integer(0, 65535),
+        is_flag=False,
+        flag_value="0",
+        metavar="[PORT]",
+        help=(
+            "Open the loopback control ports, which `blumfeld fault`, `clock` and `snapshot` use. The first broker "
+            "uses PORT, the second uses PORT+1, and so on; without PORT, they use free ports."
+        ),
+    ),
+    click.option(
         "--profile",
         type=profile_type,
         default=None,
@@ -136,11 +147,15 @@ _START = (
 )
 
 
-def with_options(settings: tuple[str, ...], metrics_port: str | None, as_version: str | None) -> tuple[str, ...]:
-    """Return `settings` plus the broker properties that correspond to `--metrics-port` and `--as-version`.
+def with_options(
+    settings: tuple[str, ...], metrics_port: str | None, control_port: int | None, as_version: str | None
+) -> tuple[str, ...]:
+    """Return `settings` plus the broker properties for `--metrics-port`, `--control-port` and `--as-version`.
 
     An option that was not given adds no property.
     """
+    if control_port is not None:
+        settings = (*settings, f"blumfeld.control.port={control_port}")
     if as_version is not None:
         settings = (*settings, as_version_setting(as_version))
     return settings if metrics_port is None else (*settings, f"blumfeld.metrics.port={metrics_port}")

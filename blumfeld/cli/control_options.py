@@ -91,7 +91,7 @@ def _find_control_ports(control: str | None, data: str | None, ready_files: tupl
         raise click.ClickException(
             (f"No control port found in {location}" if location else "No cluster specified")
             + (
-                ". Start the cluster with `blumfeld up --set blumfeld.control.port=0` or `--profile test`, and "
+                ". Start the cluster with `blumfeld up --control-port` or `--profile test`, and "
                 "select it with --data, --ready-file or --control."
             )
         )

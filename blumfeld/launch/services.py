@@ -32,6 +32,8 @@ class Services(NamedTuple):
     registry: RegistryProcess | None = None
     seed: Seed | None = None
     console: ConsoleProcess | None = None
+    notes: Sequence[str] = ()
+    """Additional lines for the banner."""
 
     async def start(self, ready: Ready, is_stopping: Callable[[], bool], ready_files: Sequence[str] = ()) -> Ready:
         """Start the registry, load the seed and start the console, and return `ready` with their addresses.

@@ -17,7 +17,7 @@ from blumfeld.cli.session import json_option, show
 def command() -> None:
     """Control the broker clocks, which drive session timeouts, transaction timeouts and retention.
 
-    The cluster must have control ports enabled (blumfeld.control.port).
+    The cluster must have control ports enabled (`blumfeld up --control-port`).
 
     \b
     Example:

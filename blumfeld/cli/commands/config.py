@@ -32,6 +32,7 @@ def command(
     data: str | None,
     node: int | None,
     metrics_port: str | None,
+    control_port: int | None,
     as_version: str | None,
     profile: str | None,
     config_file: str | None,
@@ -78,7 +79,7 @@ def command(
             as_json=as_json,
         )
         return
-    settings = broker_options.with_options(settings, metrics_port, as_version)
+    settings = broker_options.with_options(settings, metrics_port, control_port, as_version)
     config_file = broker_options.check_removals(config_file, settings, unset, no_config=no_config)
     request = StartOptions(brokers, port, data, profile, config_file, settings, unset=unset)
     with report_startup_errors():

@@ -19,7 +19,7 @@ FAULT_STAGE = click.Choice(["request", "reply"])
 def command() -> None:
     """Inject faults into client requests: errors, delays, lost messages and disconnects.
 
-    The cluster must have control ports enabled (blumfeld.control.port).
+    The cluster must have control ports enabled (`blumfeld up --control-port`).
 
     \b
     Example:

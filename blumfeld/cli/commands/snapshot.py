@@ -17,7 +17,7 @@ from blumfeld.launch.cluster_control import snapshots
 def command() -> None:
     """Save and restore snapshots of topics, records, group offsets, transactions, configs and ACLs.
 
-    Brokers keep snapshots in memory. The cluster must have control ports enabled (blumfeld.control.port).
+    Brokers keep snapshots in memory. The cluster must have control ports enabled (`blumfeld up --control-port`).
 
     \b
     Example:

@@ -139,6 +139,7 @@ def command(
     data: str | None,
     node: int | None,
     metrics_port: str | None,
+    control_port: int | None,
     as_version: str | None,
     profile: str | None,
     config_file: str | None,
@@ -204,7 +205,7 @@ def command(
         raise click.UsageError("--sasl requires at least one --user.")
     if plan_file is None and node is not None and (data is None or not is_cluster_directory(data)):
         raise click.UsageError("--node requires --data with the directory of an existing cluster.")
-    settings = broker_options.with_options(settings, metrics_port, as_version)
+    settings = broker_options.with_options(settings, metrics_port, control_port, as_version)
     has_total = bool(brokers or node_ids or ports)
     if grow and (not has_total or data is None or node is not None or not is_cluster_directory(data)):
         raise click.UsageError(
@@ -253,10 +254,22 @@ def command(
         if registry is not None:
             resolved = resolved._replace(config=registry.advertise(resolved.config))
         console = None if console_at is None else _console(console_at, security, registry)
-        services = Services(security, registry, seed, console)
+        notes = _new_data_notes(data, resolved) if data is not None and plan_file is None else ()
+        services = Services(security, registry, seed, console, notes)
         if len(resolved.plan.nodes) == 1 or node is not None:
             sys.exit(serve(resolved, services, ready_file, stop_with_stdin))
         sys.exit(_run_cluster(resolved, services, ready_file, stop_with_stdin, restart=restart))
+
+
+def _new_data_notes(data: str, resolved: Resolved) -> tuple[str, ...]:
+    """Return a banner line if no node has stored anything in `data`, because a mistyped path looks like lost data."""
+    from blumfeld.node.plan import is_log_directory
+
+    directories = (*resolved.config.log_dirs, *(node.directory for node in resolved.plan.nodes))
+    if any(directory and is_log_directory(directory) for directory in directories):
+        return ()
+    created = "node" if resolved.cluster_directory is None else "cluster"  # such a node may join other nodes
+    return (f"  new {created}  {os.path.abspath(data)} held no data; if you expected existing topics, check --data",)
 
 
 def _console(address: str, security: ClusterSecurity | None, registry: RegistryProcess | None) -> ConsoleProcess:
@@ -421,7 +434,7 @@ def _run_cluster(
                 ready = replace(ready, cluster_control=control_port.url)
             ready = asyncio.run(services.start(ready, supervisor.is_stopping, supervisor.ready_files))
             head = [f"blumfeld  {len(ready.brokers)} brokers ready", f"  bootstrap  {ready.bootstrap_servers}"]
-            print_banner([*head, f"  data  {data or IN_MEMORY}"], ready, resolved.saved)
+            print_banner([*head, f"  data  {data or IN_MEMORY}"], ready, resolved.saved, services.notes)
             if ready_file is not None:
                 ready.write(ready_file)
             supervisor.watch()

@@ -104,7 +104,8 @@ async def _serve(
         if saved is not None:
             saved.save()  # only now does the node hold its directory locks
         ready = await services.start(ready, stopping.is_set)
-        print_banner(_banner_head(node, config, ready, time.monotonic() - started), ready, saved, _notes(node, config))
+        notes = [*services.notes, *_notes(node, config)]
+        print_banner(_banner_head(node, config, ready, time.monotonic() - started), ready, saved, notes)
         if config.keeps_data:
             with contextlib.suppress(OSError):  # the directory may be offline, which must not fail the start
                 Ready.remove_stale(data_ready_file := os.path.join(config.log_dirs[0], DATA_READY_FILE))

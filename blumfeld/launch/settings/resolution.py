@@ -326,7 +326,10 @@ def resolve_planned(
     before.without(request.changes).check_config_file(os.path.dirname(node.directory or "") or "the cluster")
     settings = before.updated_with(request.changes)
     # The plan's control port belongs to the start that saved the plan.
-    control = () if is_new_start else tuple(text for text in plan.settings if not without_names([CONTROL_PORT], [text]))
+    port = None if is_new_start else parse_settings(plan.settings).get(CONTROL_PORT)
+    if port and port.strip().isdecimal() and int(port):
+        port = str(int(port) + plan.nodes.index(node))
+    control = () if port is None else (f"{CONTROL_PORT}={port}",)
     plan = replace(plan, profile=settings.profile or plan.profile)
     merged = request._replace(config_file=settings.config_file, settings=(*control, *settings.values))
     sources = _Sources.read(merged, environment, mounted=False)
