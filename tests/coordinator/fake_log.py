@@ -6,10 +6,16 @@ import asyncio
 from collections.abc import Callable
 from typing import Any
 
-from blumfeld.coordinator.runtime.shard_log import AppendResult
+from blumfeld.coordinator.runtime.decision import LogRecord
 from blumfeld.protocol.batch import RecordBatch, set_offset_and_epoch
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.records import Record, read_records
+from blumfeld.storage.log.results import AppendResult
+
+
+def contents(record: LogRecord) -> tuple[object, ...]:
+    """Return the decoded and encoded forms of a record, so that records can be compared."""
+    return record.key, record.value, record.key_bytes, record.value_bytes
 
 
 class FakeLog:

@@ -9,29 +9,33 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Generator
 from copy import copy
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from blumfeld.broker.metadata.response_cache import maybe_await
 from blumfeld.broker.request_slices import has_many_partitions, split_by_partitions
 from blumfeld.coordinator.group.offsets import commit_response
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
+from blumfeld.protocol.messages.offset_commit import (
+    OffsetCommitRequest,
+    OffsetCommitRequestPartition,
+    OffsetCommitRequestTopic,
+    OffsetCommitResponse,
+    OffsetCommitResponsePartition,
+    OffsetCommitResponseTopic,
+)
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context, Reply
     from blumfeld.cluster.metadata.topics import TopicsImage
 
-FIRST_VERSION_WITH_TOPIC_IDS = 10
-
-_Topic = OffsetCommitRequest.Topic
-_TopicResponse = OffsetCommitResponse.Topic
+FIRST_VERSION_WITH_TOPIC_IDS: Final = 10
 
 
 def offset_commit(broker: Broker, context: Context, request: OffsetCommitRequest) -> Reply[OffsetCommitResponse]:
     """Commit the offsets of existing partitions and respond once the records are replicated."""
     if broker.groups.is_stale_commit(request, context.connection_id):
         return commit_response(request, ErrorCode.UNKNOWN_MEMBER_ID)
-    rejected: list[_TopicResponse] = []
+    rejected: list[OffsetCommitResponseTopic] = []
     request.topics = _existing_topics(broker.image.topics, request.topics, context.api_version, rejected)
     if rejected and not request.topics:
         return OffsetCommitResponse(topics=rejected)
@@ -62,15 +66,18 @@ def _commit_in_parts(
 
 
 def _existing_topics(
-    topics: TopicsImage, requested: list[_Topic], version: int, rejected: list[_TopicResponse]
-) -> list[_Topic]:
+    topics: TopicsImage,
+    requested: list[OffsetCommitRequestTopic],
+    version: int,
+    rejected: list[OffsetCommitResponseTopic],
+) -> list[OffsetCommitRequestTopic]:
     """Return the requested topics and partitions that exist, with both topic name and topic ID set.
 
     Error results for unknown topics and partitions are appended to `rejected`.
     """
     known = []
+    by_id = version >= FIRST_VERSION_WITH_TOPIC_IDS
     for topic in requested:
-        by_id = version >= FIRST_VERSION_WITH_TOPIC_IDS
         found = topics.get_by_id(topic.topic_id) if by_id else topics.get(topic.name)
         if found is None:
             error = ErrorCode.UNKNOWN_TOPIC_ID if by_id else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
@@ -86,23 +93,27 @@ def _existing_topics(
     return known
 
 
-def _error_response(topic: _Topic, partitions: list[_Topic.Partition], error: ErrorCode) -> _TopicResponse:
-    return _TopicResponse(
+def _error_response(
+    topic: OffsetCommitRequestTopic, partitions: list[OffsetCommitRequestPartition], error: ErrorCode
+) -> OffsetCommitResponseTopic:
+    return OffsetCommitResponseTopic(
         name=topic.name,
         topic_id=topic.topic_id,
-        partitions=[_TopicResponse.Partition(partition_index=p.partition_index, error_code=error) for p in partitions],
+        partitions=[
+            OffsetCommitResponsePartition(partition_index=p.partition_index, error_code=error) for p in partitions
+        ],
     )
 
 
 async def _merge_async(
-    replies: Reply[list[Reply[OffsetCommitResponse]]], rejected: list[_TopicResponse]
+    replies: Reply[list[Reply[OffsetCommitResponse]]], rejected: list[OffsetCommitResponseTopic]
 ) -> OffsetCommitResponse:
     if isinstance(replies, Awaitable):
         replies = await asyncio.shield(replies)  # finish the commit even if the client disconnects
     return _merged([await maybe_await(reply) for reply in replies], rejected)
 
 
-def _merged(responses: list[OffsetCommitResponse], rejected: list[_TopicResponse]) -> OffsetCommitResponse:
+def _merged(responses: list[OffsetCommitResponse], rejected: list[OffsetCommitResponseTopic]) -> OffsetCommitResponse:
     """Build one OffsetCommit response from the responses to the parts of a request and the errors in `rejected`.
 
     The response has one entry per topic.

@@ -5,9 +5,8 @@ Version 2 adds the renewal of acquisition locks (KIP-1222).
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Generator
-from typing import TYPE_CHECKING, TypeAlias, cast
+from typing import TYPE_CHECKING, cast
 
 from blumfeld.broker.api.share_fetch import (
     LEADER_HINT_ERRORS,
@@ -16,17 +15,22 @@ from blumfeld.broker.api.share_fetch import (
     validate_share_member,
 )
 from blumfeld.broker.metadata.leader_hints import leader_of, node_endpoints
-from blumfeld.broker.share.acknowledgements import AcknowledgeResults, acknowledge, await_results
+from blumfeld.broker.share.acknowledgements import AcknowledgeResults, acknowledge, await_results, is_pending
 from blumfeld.broker.share.share_session_cache import FINAL_EPOCH, FIRST_EPOCH, MemberKey
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.protocol.messages.share_acknowledge import ShareAcknowledgeRequest, ShareAcknowledgeResponse
+from blumfeld.protocol.messages.share_acknowledge import (
+    ShareAcknowledgeRequest,
+    ShareAcknowledgeResponse,
+    ShareAcknowledgeResponseLeaderIdAndEpoch,
+    ShareAcknowledgeResponseNodeEndpoint,
+    ShareAcknowledgeResponsePartition,
+    ShareAcknowledgeResponseTopic,
+)
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context, Reply
     from blumfeld.broker.share.share_session_cache import TopicPartition
     from blumfeld.protocol.frame import EncodedResponse
-
-_PartitionResponse: TypeAlias = ShareAcknowledgeResponse.Topic.Partition
 
 
 def share_acknowledge(
@@ -57,7 +61,7 @@ def share_acknowledge(
     )
     results = broker.time_slicer.result_of(acknowledging)
     is_last = request.share_session_epoch == FINAL_EPOCH
-    if isinstance(results, dict) and not any(isinstance(result, asyncio.Future) for result in results.values()):
+    if isinstance(results, dict) and not is_pending(results):
         if is_last:
             sharing.end_session(member)
         return run_to_completion(_respond(broker, context, member, cast("dict[TopicPartition, ErrorCode]", results)))
@@ -84,20 +88,20 @@ async def _respond_later(
 def _respond(
     broker: Broker, context: Context, member: MemberKey, results: dict[TopicPartition, ErrorCode]
 ) -> Generator[None, None, ShareAcknowledgeResponse]:
-    topics: dict[bytes, ShareAcknowledgeResponse.Topic] = {}
+    topics: dict[bytes, ShareAcknowledgeResponseTopic] = {}
     leaders = set()
     for (topic_id, index), error in results.items():
         leader, epoch = (0, 0)
         if error in LEADER_HINT_ERRORS:
             leader, epoch = leader_of(broker, "", topic_id, index)
             leaders.add(leader)
-        topic = topics.setdefault(topic_id, ShareAcknowledgeResponse.Topic(topic_id=topic_id, partitions=[]))
+        topic = topics.setdefault(topic_id, ShareAcknowledgeResponseTopic(topic_id=topic_id, partitions=[]))
         topic.partitions.append(
-            _PartitionResponse(
+            ShareAcknowledgeResponsePartition(
                 partition_index=index,
                 error_code=error,
                 error_message=error.text or None,
-                current_leader=_PartitionResponse.LeaderIdAndEpoch(leader_id=leader, leader_epoch=epoch),
+                current_leader=ShareAcknowledgeResponseLeaderIdAndEpoch(leader_id=leader, leader_epoch=epoch),
             )
         )
         yield
@@ -106,8 +110,8 @@ def _respond(
         acquisition_lock_timeout_ms=broker.share_partitions.limits(member.group_id).lock_duration_ms,
         responses=list(topics.values()),
         node_endpoints=[
-            ShareAcknowledgeResponse.NodeEndpoint(node_id=n.node_id, host=n.host, port=n.port, rack=n.rack)
-            for n in node_endpoints(broker, context, leaders)
+            ShareAcknowledgeResponseNodeEndpoint(node_id=n.node_id, host=n.host, port=n.port, rack=n.rack)
+            for n in (node_endpoints(broker, context, leaders) if leaders else ())
         ],
     )
 

@@ -12,13 +12,11 @@ omits partitions with nothing to report.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable, Generator, Hashable, Iterable
-from functools import partial
 from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar, cast
 
 from blumfeld.broker.metadata.leader_hints import leader_of, node_endpoints
-from blumfeld.broker.share.acknowledgements import AcknowledgeResults, acknowledge, await_results
+from blumfeld.broker.share.acknowledgements import AcknowledgeResults, acknowledge, await_results, is_pending
 from blumfeld.broker.share.acquisition import Acquired, AcquireRequest, acquire
 from blumfeld.broker.share.log_reader import batches_in
 from blumfeld.broker.share.share_session_cache import (
@@ -32,18 +30,25 @@ from blumfeld.cluster.metadata.features import SHARE_VERSION
 from blumfeld.cluster.replica.purgatory import EXPIRED
 from blumfeld.cluster.replica.read_result import empty_result
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.protocol.messages.share_fetch import ShareFetchRequest, ShareFetchResponse
+from blumfeld.protocol.messages.share_fetch import (
+    ShareFetchRequest,
+    ShareFetchResponse,
+    ShareFetchResponseAcquiredRecords,
+    ShareFetchResponseLeaderIdAndEpoch,
+    ShareFetchResponseNodeEndpoint,
+    ShareFetchResponsePartition,
+    ShareFetchResponseTopic,
+)
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context, Reply
     from blumfeld.broker.share.share_partition import SharePartition
-    from blumfeld.broker.share.share_session_cache import TopicPartition
+    from blumfeld.broker.share.share_session_cache import ShareSessionCache, TopicPartition
     from blumfeld.cluster.replica.read_result import PartitionReadResult
     from blumfeld.protocol.frame import EncodedResponse
     from blumfeld.protocol.primitives import Buffer
 
-_PartitionResponse: TypeAlias = ShareFetchResponse.Topic.Partition
-FetchedPartitions: TypeAlias = "dict[TopicPartition, _PartitionResponse]"
+FetchedPartitions: TypeAlias = "dict[TopicPartition, ShareFetchResponsePartition]"
 T = TypeVar("T")
 
 PARTITION_BYTES: Final = 1 << 20
@@ -93,13 +98,14 @@ def share_fetch(
     acknowledgements = [
         ((t.topic_id, p.partition_index), p.acknowledgement_batches) for t in request.topics for p in t.partitions
     ]
-    session = _session(broker, context, request, member, [partition for partition, _ in acknowledgements])
+    sharing = broker.share_partitions
+    session = _session(sharing.sessions, context, request, member, [partition for partition, _ in acknowledgements])
     if session is ErrorCode.SHARE_SESSION_LIMIT_REACHED:
         return broker.purgatory.wait((), request.max_wait_ms, lambda _: _error_response(session))
     if isinstance(session, ErrorCode):
         return _error_response(session)
     acknowledging = acknowledge(
-        broker.share_partitions,
+        sharing,
         member,
         acknowledgements,
         version=context.api_version,
@@ -169,9 +175,12 @@ def _error_response(error: ErrorCode, message: str | None = None) -> ShareFetchR
 
 
 def _session(
-    broker: Broker, context: Context, request: ShareFetchRequest, member: MemberKey, requested: list[TopicPartition]
+    sessions: ShareSessionCache,
+    context: Context,
+    request: ShareFetchRequest,
+    member: MemberKey,
+    requested: list[TopicPartition],
 ) -> ShareSession | ErrorCode:
-    sessions = broker.share_partitions.sessions
     if request.share_session_epoch == FIRST_EPOCH:
         if any(partition.acknowledgement_batches for topic in request.topics for partition in topic.partitions):
             return ErrorCode.INVALID_REQUEST
@@ -183,11 +192,6 @@ def _session(
             session, requested, [(t.topic_id, index) for t in request.forgotten_topics_data for index in t.partitions]
         )
     return session
-
-
-def _is_pending(acknowledged: AcknowledgeResults) -> bool:
-    """Return whether any acknowledgement is still being persisted."""
-    return any(isinstance(result, asyncio.Future) for result in acknowledged.values())
 
 
 class ShareFetchOperation:
@@ -203,6 +207,7 @@ class ShareFetchOperation:
         "_request",
         "_session",
         "_share_partitions",
+        "_sharing",
     )
 
     def __init__(self, broker: Broker, context: Context, request: ShareFetchRequest, session: ShareSession) -> None:
@@ -211,7 +216,8 @@ class ShareFetchOperation:
         self._request = request
         self._session = session
         self._epoch = session.epoch
-        self._limits = broker.share_partitions.limits(session.key.group_id)
+        self._sharing = broker.share_partitions
+        self._limits = self._sharing.limits(session.key.group_id)
         self._share_partitions: list[SharePartition] = []
         self._can_read = topic_read_check(broker, context)
         self._acknowledged: dict[TopicPartition, ErrorCode] = {}
@@ -220,7 +226,7 @@ class ShareFetchOperation:
 
     def end_session(self) -> None:
         """Close the member's share session after its final request."""
-        self._broker.share_partitions.end_session(self._session.key)
+        self._sharing.end_session(self._session.key)
 
     @property
     def wants_records(self) -> bool:
@@ -242,7 +248,7 @@ class ShareFetchOperation:
         for topic_id, index in partitions[rotation:] + partitions[:rotation]:
             share_partition: SharePartition | ErrorCode = ErrorCode.TOPIC_AUTHORIZATION_FAILED
             if self._can_read is None or self._can_read(topic_id):
-                share_partition = self._broker.share_partitions.open(self._session.key.group_id, topic_id, index)
+                share_partition = self._sharing.open(self._session.key.group_id, topic_id, index)
             if isinstance(share_partition, ErrorCode):
                 fetched[topic_id, index] = self._partition_error(topic_id, index, share_partition)
             else:
@@ -272,18 +278,12 @@ class ShareFetchOperation:
 
     def _acquire_from(
         self, share_partition: SharePartition, max_bytes: int, max_records: int
-    ) -> _PartitionResponse | None:
+    ) -> ShareFetchResponsePartition | None:
         """Acquire records from one partition and return its result or error.
 
         Return None if no records are available.
         """
         topic_id, index = share_partition.key.topic_id, share_partition.key.partition
-        acquisition = AcquireRequest(
-            self._session.key.member_id,
-            max_records,
-            max(self._request.batch_size, 1),
-            is_strict=self._request.share_acquire_mode == RECORD_LIMIT_MODE,
-        )
         for _ in range(MAX_READ_ATTEMPTS):
             result = self._read(share_partition, max_bytes)
             share_partition.cold_read = None
@@ -299,6 +299,12 @@ class ShareFetchOperation:
             batches = batches_in(result.records, offset, last_wanted, aborted)
             if batches is None:
                 return None
+            acquisition = AcquireRequest(
+                self._session.key.member_id,
+                max_records,
+                max(self._request.batch_size, 1),
+                is_strict=self._request.share_acquire_mode == RECORD_LIMIT_MODE,
+            )
             acquired = acquire(deliveries, batches.found, acquisition, self._limits, share_partition.now_ms)
             share_partition.schedule_lock_expiry()
             if acquired:
@@ -348,24 +354,23 @@ class ShareFetchOperation:
 
         Each partition has one key for share-partition changes and one for high watermark changes.
         """
-        return [
-            key
-            for share_partition in self._share_partitions
-            for key in (share_partition.signal, share_partition.partition.committed)
-        ]
+        keys: list[Hashable] = []
+        for share_partition in self._share_partitions:
+            keys += share_partition.signal, share_partition.partition.committed
+        return keys
 
     @property
     def is_superseded(self) -> bool:
         """True if the member has sent a newer request or its session has closed."""
-        return self._session.epoch != self._epoch or not self._broker.share_partitions.sessions.is_open(self._session)
+        return self._session.epoch != self._epoch or not self._sharing.sessions.is_open(self._session)
 
     def wait_for_records(self, acknowledged: AcknowledgeResults) -> Reply[ShareFetchResponse]:
         """Wait in the purgatory until records can be acquired, and return the pending response."""
-        wait = partial(self._broker.purgatory.wait, self.keys(), self._request.max_wait_ms)
-        if _is_pending(acknowledged):
-            return self._respond_later(wait(self.try_complete), acknowledged)
+        purgatory, max_wait_ms = self._broker.purgatory, self._request.max_wait_ms
+        if is_pending(acknowledged):
+            return self._respond_later(purgatory.wait(self.keys(), max_wait_ms, self.try_complete), acknowledged)
         self._acknowledged = cast("dict[TopicPartition, ErrorCode]", acknowledged)
-        return wait(self._try_respond)
+        return purgatory.wait(self.keys(), max_wait_ms, self._try_respond)
 
     def _try_respond(self, key: Hashable) -> ShareFetchResponse | None:
         fetched = self.try_complete(key)
@@ -400,7 +405,7 @@ class ShareFetchOperation:
         self, fetched: FetchedPartitions | Awaitable[FetchedPartitions], acknowledged: AcknowledgeResults
     ) -> Reply[ShareFetchResponse]:
         """Build the response from the acquired records and the acknowledgement results, once both are available."""
-        if isinstance(fetched, dict) and not _is_pending(acknowledged):
+        if isinstance(fetched, dict) and not is_pending(acknowledged):
             return self._respond(fetched, cast("dict[TopicPartition, ErrorCode]", acknowledged))
         return self._respond_later(fetched, acknowledged)
 
@@ -418,11 +423,11 @@ class ShareFetchOperation:
                 result = fetched[topic_id, index] = self._partition_response(index, (), b"")
             result.acknowledge_error_code = error
             result.acknowledge_error_message = error.text or None
-        topics: dict[bytes, ShareFetchResponse.Topic] = {}
+        topics: dict[bytes, ShareFetchResponseTopic] = {}
         leaders = set()
         meter = self._broker.meter
         for (topic_id, _), result in fetched.items():
-            topic = topics.setdefault(topic_id, ShareFetchResponse.Topic(topic_id=topic_id, partitions=[]))
+            topic = topics.setdefault(topic_id, ShareFetchResponseTopic(topic_id=topic_id, partitions=[]))
             topic.partitions.append(result)
             if meter is not None:
                 meter.share_fetched(topic_id, len(result.records or b""))
@@ -433,30 +438,32 @@ class ShareFetchOperation:
             acquisition_lock_timeout_ms=self._limits.lock_duration_ms,
             responses=list(topics.values()),
             node_endpoints=[
-                ShareFetchResponse.NodeEndpoint(node_id=n.node_id, host=n.host, port=n.port, rack=n.rack)
+                ShareFetchResponseNodeEndpoint(node_id=n.node_id, host=n.host, port=n.port, rack=n.rack)
                 for n in (node_endpoints(self._broker, self._context, leaders) if leaders else ())
             ],
         )
 
-    def _partition_response(self, index: int, acquired: Iterable[Acquired], records: Buffer) -> _PartitionResponse:
-        return _PartitionResponse(
+    def _partition_response(
+        self, index: int, acquired: Iterable[Acquired], records: Buffer
+    ) -> ShareFetchResponsePartition:
+        return ShareFetchResponsePartition(
             partition_index=index,
             error_code=ErrorCode.NONE,
             acknowledge_error_code=ErrorCode.NONE,
-            current_leader=_PartitionResponse.LeaderIdAndEpoch(leader_id=0, leader_epoch=0),
+            current_leader=ShareFetchResponseLeaderIdAndEpoch(leader_id=0, leader_epoch=0),
             records=records,
             acquired_records=[
-                _PartitionResponse.AcquiredRecords(first_offset=first, last_offset=last, delivery_count=deliveries)
-                for first, last, deliveries in acquired
+                ShareFetchResponseAcquiredRecords(first_offset=a.first, last_offset=a.last, delivery_count=a.deliveries)
+                for a in acquired
             ],
         )
 
-    def _partition_error(self, topic_id: bytes, index: int, error: ErrorCode) -> _PartitionResponse:
+    def _partition_error(self, topic_id: bytes, index: int, error: ErrorCode) -> ShareFetchResponsePartition:
         result = self._partition_response(index, (), b"")
         if error not in CLIENT_HANDLED_ERRORS:
             error = ErrorCode.OFFSET_NOT_AVAILABLE if error.retriable else ErrorCode.UNKNOWN_SERVER_ERROR
         result.error_code, result.error_message = error, error.text
         if error in LEADER_HINT_ERRORS:
             leader, epoch = leader_of(self._broker, "", topic_id, index)
-            result.current_leader = _PartitionResponse.LeaderIdAndEpoch(leader_id=leader, leader_epoch=epoch)
+            result.current_leader = ShareFetchResponseLeaderIdAndEpoch(leader_id=leader, leader_epoch=epoch)
         return result

@@ -6,9 +6,8 @@ acquisition locks of the records.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Generator, Iterable, Sequence
-from typing import TYPE_CHECKING, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 from blumfeld.broker.share.delivery_state import RENEW, Acknowledgement
 from blumfeld.broker.share.share_partition import AcknowledgeResult
@@ -17,17 +16,12 @@ from blumfeld.protocol.errors import ErrorCode
 if TYPE_CHECKING:
     from blumfeld.broker.share.share_partition_manager import SharePartitionManager
     from blumfeld.broker.share.share_session_cache import MemberKey, TopicPartition
+    from blumfeld.protocol.messages.share_acknowledge import ShareAcknowledgeRequestAcknowledgementBatch
+    from blumfeld.protocol.messages.share_fetch import ShareFetchRequestAcknowledgementBatch
 
-RENEWAL_VERSION = 2
+RENEWAL_VERSION: Final = 2
+Batch: TypeAlias = "ShareFetchRequestAcknowledgementBatch | ShareAcknowledgeRequestAcknowledgementBatch"
 AcknowledgeResults: TypeAlias = "dict[TopicPartition, AcknowledgeResult]"
-
-
-class Batch(Protocol):
-    """An acknowledgement batch of a ShareFetch or ShareAcknowledge request."""
-
-    first_offset: int
-    last_offset: int
-    acknowledge_types: list[int]
 
 
 def acknowledge(
@@ -82,9 +76,14 @@ def _are_valid(batches: Iterable[Batch], highest_kind: int) -> bool:
     return True
 
 
+def is_pending(results: AcknowledgeResults) -> bool:
+    """Return whether any acknowledgement is still being persisted."""
+    return any(not isinstance(result, ErrorCode) for result in results.values())
+
+
 async def await_results(results: AcknowledgeResults) -> dict[TopicPartition, ErrorCode]:
     """Wait for all pending acknowledgement results and return their error codes."""
-    return {
-        partition: await result if isinstance(result, asyncio.Future) else result
-        for partition, result in results.items()
-    }
+    errors: dict[TopicPartition, ErrorCode] = {}
+    for partition, result in results.items():
+        errors[partition] = result if isinstance(result, ErrorCode) else await result
+    return errors

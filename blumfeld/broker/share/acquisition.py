@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from itertools import groupby
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from blumfeld.broker.share.in_flight_records import RecordState, Run
 
@@ -22,33 +22,47 @@ MIN_LIMIT_FOR_ISOLATION: Final = 3
 """The lowest delivery count limit at which a record is delivered alone on its last attempt."""
 
 
-class AcquireRequest(NamedTuple):
+class AcquireRequest:
     """The parameters with which a share group member acquires records."""
 
-    member: str
-    max_records: int
-    batch_size: int
-    """The preferred number of records per acquired batch."""
-    is_strict: bool = False
-    """True if `max_records` must be enforced even within a log batch."""
+    __slots__ = ("batch_size", "is_strict", "max_records", "member")
+
+    def __init__(self, member: str, max_records: int, batch_size: int, is_strict: bool = False) -> None:
+        self.member = member
+        self.max_records = max_records
+        self.batch_size = batch_size
+        """The preferred number of records per acquired batch."""
+        self.is_strict = is_strict
+        """True if `max_records` must be enforced even within a log batch."""
 
 
-class LogBatches(NamedTuple):
+class LogBatches:
     """The offset ranges of the record batches that were returned by reading the log from `offset`."""
 
-    offset: int
-    batches: Sequence[tuple[int, int]]
-    """The first and last offset of each batch. Never empty."""
-    aborted: Sequence[tuple[int, int]] = ()
-    """The first and last offset of each aborted batch, which `read_committed` groups must not receive."""
+    __slots__ = ("aborted", "batches", "offset")
+
+    def __init__(
+        self, offset: int, batches: Sequence[tuple[int, int]], aborted: Sequence[tuple[int, int]] = ()
+    ) -> None:
+        self.offset = offset
+        self.batches = batches
+        """The first and last offset of each batch. Never empty."""
+        self.aborted = aborted
+        """The first and last offset of each aborted batch, which `read_committed` groups must not receive."""
 
 
-class Acquired(NamedTuple):
+class Acquired:
     """A range of records that a member acquired, with its delivery count."""
 
-    first: int
-    last: int
-    deliveries: int
+    __slots__ = ("deliveries", "first", "last")
+
+    def __init__(self, first: int, last: int, deliveries: int) -> None:
+        self.first = first
+        self.last = last
+        self.deliveries = deliveries
+
+    def __repr__(self) -> str:
+        return f"Acquired({self.first}, {self.last}, {self.deliveries})"
 
 
 def acquire(
@@ -68,14 +82,15 @@ def acquire(
     if remaining <= 0 or last < deliveries.start:
         return []
     acquisition = _Acquisition(deliveries, found.batches, request, limits, now_ms, remaining)
-    acquisition.redeliver(max(first, deliveries.start), last)
+    if deliveries.in_flight:
+        acquisition.redeliver(max(first, deliveries.start), last)
     if acquisition.remaining > 0 and last >= deliveries.end:
         acquisition.acquire_new(deliveries.end, last)
     acquired = acquisition.acquired
     if found.aborted and acquired:
-        for aborted in found.aborted:
-            deliveries.archive(*aborted)
-        acquired = list(_without(acquired, found.aborted))
+        for low, high in found.aborted:
+            deliveries.archive(low, high)
+        acquired = _without(acquired, found.aborted)
     if acquired:
         deliveries.runs.merge_adjacent(acquired[0].first, acquired[-1].last)
     deliveries.advance()
@@ -156,16 +171,18 @@ class _Acquisition:
                 return last if base <= offset else offset
         return offset
 
-    def _parts(self, first: int, last: int) -> Iterable[tuple[int, int]]:
+    def _parts(self, first: int, last: int) -> list[tuple[int, int]]:
         """Split an offset range at record batch boundaries into parts of about `batch_size` records."""
+        parts: list[tuple[int, int]] = []
         if last - first + 1 > self._request.batch_size:
             for base, _ in self._batches:
                 if base > last:
                     break
                 if base - first >= self._request.batch_size:
-                    yield first, base - 1
+                    parts.append((first, base - 1))
                     first = base
-        yield first, last
+        parts.append((first, last))
+        return parts
 
     def _take_all(self, runs: Iterable[Run], first: int, last: int) -> None:
         for run in runs:
@@ -210,7 +227,7 @@ class _Acquisition:
             self._deliveries.lock(run, self._request.member, self._until_ms)
             before = self.acquired[-1] if self.acquired else None
             if before is not None and before.last + 1 == run.first and self._belong_together(before, run):
-                self.acquired[-1] = before._replace(last=run.last)
+                before.last = run.last
             else:
                 self.acquired.append(Acquired(run.first, run.last, run.deliveries))
         self.remaining -= last - first + 1
@@ -219,15 +236,17 @@ class _Acquisition:
         return before.deliveries == run.deliveries and run.batch is not None and run.batch[0] <= before.first
 
 
-def _without(acquired: Iterable[Acquired], aborted: Sequence[tuple[int, int]]) -> Iterable[Acquired]:
-    """Yield the acquired offset ranges, without the offsets that belong to aborted transactions."""
+def _without(acquired: Iterable[Acquired], aborted: Sequence[tuple[int, int]]) -> list[Acquired]:
+    """Return the acquired offset ranges, without the offsets that belong to aborted transactions."""
+    kept: list[Acquired] = []
     for part in acquired:
         first = part.first
         for low, high in aborted:
             if high < first or low > part.last:
                 continue
             if low > first:
-                yield part._replace(first=first, last=low - 1)
+                kept.append(Acquired(first, low - 1, part.deliveries))
             first = high + 1
         if first <= part.last:
-            yield part._replace(first=first)
+            kept.append(Acquired(first, part.last, part.deliveries))
+    return kept

@@ -30,13 +30,19 @@ from itertools import groupby
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld.broker.share.in_flight_records import TERMINAL, RecordState, Run, Runs
+from blumfeld.coordinator.share.batches import StateBatch
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
     from blumfeld.broker.share.limits import ShareGroupLimits
 
-GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)
-"""The acknowledge types of the protocol."""
+# The acknowledge types of the protocol.
+GAP: Final = 0
+ACCEPT: Final = 1
+RELEASE: Final = 2
+REJECT: Final = 3
+RENEW: Final = 4
+
 _STATE_BY_ACKNOWLEDGE_TYPE: Final = {
     GAP: RecordState.ARCHIVED,
     ACCEPT: RecordState.ACKNOWLEDGED,
@@ -45,29 +51,29 @@ _STATE_BY_ACKNOWLEDGE_TYPE: Final = {
 }
 
 
-class StateBatch(NamedTuple):
-    """An offset range whose records share one delivery state and count, as stored by the share coordinator."""
-
-    first: int
-    last: int
-    state: int
-    deliveries: int
-
-
-class StateUpdate(NamedTuple):
+class StateUpdate:
     """The changes to a share-partition's state that are sent to the share coordinator in one write."""
 
-    start_offset: int
-    complete_count: int
-    batches: list[StateBatch]
+    __slots__ = ("batches", "complete_count", "start_offset")
+
+    def __init__(self, start_offset: int, complete_count: int, batches: list[StateBatch]) -> None:
+        self.start_offset = start_offset
+        self.complete_count = complete_count
+        self.batches = batches
 
 
-class Acknowledgement(NamedTuple):
+class Acknowledgement:
     """An acknowledgement of the offsets from `first` to `last`, with one type for all records or one per record."""
 
-    first: int
-    last: int
-    kinds: Sequence[int]
+    __slots__ = ("first", "kinds", "last")
+
+    def __init__(self, first: int, last: int, kinds: Sequence[int]) -> None:
+        self.first = first
+        self.last = last
+        self.kinds = kinds
+
+    def __repr__(self) -> str:
+        return f"Acknowledgement({self.first}, {self.last}, {self.kinds})"
 
 
 class DeadLetters(NamedTuple):
@@ -111,14 +117,16 @@ class DeliveryState:
         self._start_writing = start
         self._must_persist_start = False
         """True if an acknowledgement is waiting for the current start offset to be persisted."""
-        for first, last, state, deliveries in saved:
-            if first > self.end:
-                self.extend(first - 1)
-            if last >= self.end:
-                run = Run(self.end, last, RecordState.AVAILABLE, deliveries, batch=(first, last))
-                run.set(RecordState(state))
+        for batch in saved:
+            if batch.first > self.end:
+                self.extend(batch.first - 1)
+            if batch.last >= self.end:
+                run = Run(
+                    self.end, batch.last, RecordState.AVAILABLE, batch.deliveries, batch=(batch.first, batch.last)
+                )
+                run.set(RecordState(batch.state))
                 self.runs.append(run)
-                self.end = last + 1
+                self.end = batch.last + 1
         self.advance()
 
     # Queries.
@@ -385,7 +393,7 @@ def _after_delivery(run: Run, state: RecordState, limits: ShareGroupLimits) -> R
     return RecordState.ARCHIVING if limits.has_dead_letter_queue else RecordState.ARCHIVED
 
 
-def _parts(acknowledgement: Acknowledgement) -> Iterable[tuple[int, int, int]]:
+def _parts(acknowledgement: Acknowledgement) -> list[tuple[int, int, int]]:
     """Split an acknowledgement into (first, last, type) ranges that each have a single type."""
     if len(acknowledgement.kinds) == 1:
         return [(acknowledgement.first, acknowledgement.last, acknowledgement.kinds[0])]

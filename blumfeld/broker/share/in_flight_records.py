@@ -153,13 +153,13 @@ class Runs:
         low = self._boundary(first)
         return self._runs[low : self._boundary(last + 1)]
 
-    def overlapping(self, first: int, last: int) -> Iterator[Run]:
-        """Yield the record ranges that overlap the given offsets, without splitting them."""
+    def overlapping(self, first: int, last: int) -> list[Run]:
+        """Return the record ranges that overlap the given offsets, without splitting them."""
         runs = self._runs
-        for index in range(self._find(first), len(runs)):
-            if runs[index].first > last:
-                break
-            yield runs[index]
+        low = high = self._find(first)
+        while high < len(runs) and runs[high].first <= last:
+            high += 1
+        return runs[low:high]
 
     def merge_adjacent(self, first: int, last: int) -> None:
         """Merge adjacent record ranges that have the same state.

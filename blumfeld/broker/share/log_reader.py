@@ -5,7 +5,7 @@ Only batch headers are parsed.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from blumfeld.broker.share.acquisition import LogBatches
 from blumfeld.protocol.batch import CONTROL_FLAG, HEADER, PREFIX_SIZE, TRANSACTIONAL_FLAG
@@ -16,15 +16,18 @@ if TYPE_CHECKING:
     from blumfeld.protocol.primitives import Buffer
     from blumfeld.storage.log.results import AbortedTransaction
 
-_header_at = HEADER.unpack_from
+_header_at: Final = HEADER.unpack_from
 
 
-class Batches(NamedTuple):
+class Batches:
     """The record batches from one log read, with the offset range and byte position of each batch."""
 
-    records: Buffer
-    found: LogBatches
-    positions: list[int]
+    __slots__ = ("found", "positions", "records")
+
+    def __init__(self, records: Buffer, found: LogBatches, positions: list[int]) -> None:
+        self.records = records
+        self.found = found
+        self.positions = positions
 
     def with_records(self, first: int, last: int) -> Buffer:
         """Return the bytes of the batches that overlap an offset range."""

@@ -18,14 +18,16 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+from functools import partial
+from typing import TYPE_CHECKING, Final, TypeAlias
 
-from blumfeld.broker.share.delivery_state import Acknowledgement, DeadLetters, DeliveryState, StateBatch
+from blumfeld.broker.share.delivery_state import Acknowledgement, DeadLetters, DeliveryState
 from blumfeld.broker.share.limits import ShareGroupLimits
 from blumfeld.cluster.replica.partition_listeners import Signal
 from blumfeld.concurrency.executor import run_in_thread
 from blumfeld.config.durations import milliseconds
 from blumfeld.coordinator.runtime.shard import RequestTicket
+from blumfeld.coordinator.share.batches import StateBatch
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.write_share_group_state import WriteShareGroupStateRequest
 
@@ -58,12 +60,15 @@ STALE_STATE_ERRORS: Final = frozenset(
 """The share coordinator errors which mean that the local share state is stale and must be reloaded."""
 
 
-class ColdRead(NamedTuple):
+class ColdRead:
     """The result of a read in a worker thread, with its start offset and isolation level."""
 
-    offset: int
-    committed_only: bool
-    result: LogReadResult
+    __slots__ = ("committed_only", "offset", "result")
+
+    def __init__(self, offset: int, committed_only: bool, result: LogReadResult) -> None:
+        self.offset = offset
+        self.committed_only = committed_only
+        self.result = result
 
 
 class SharePartition:
@@ -264,19 +269,17 @@ class SharePartition:
         if self.deliveries is None or self._archiving is not None:
             return
         letters = self.deliveries.dead_letters(self._limits())
-        if not letters:
-            return
+        if letters:
+            self._archiving = self._write_dead_letters(self.key.group_id, self.partition, letters)
+            self._when(self._archiving, partial(self._archived, letters))
 
-        def written(last_offset: int) -> None:
-            assert self.deliveries is not None
-            self._archiving = None
-            self.deliveries.archive_dead_letters(letters, last_offset)
-            self._archive()
-            self._write()
-            self._wake(self.signal)
-
-        self._archiving = self._write_dead_letters(self.key.group_id, self.partition, letters)
-        self._when(self._archiving, written)
+    def _archived(self, letters: list[DeadLetters], last_offset: int) -> None:
+        assert self.deliveries is not None
+        self._archiving = None
+        self.deliveries.archive_dead_letters(letters, last_offset)
+        self._archive()
+        self._write()
+        self._wake(self.signal)
 
     # Persistence.
 
@@ -305,7 +308,7 @@ class SharePartition:
         self._is_writing = False
         if self.deliveries is None:
             return
-        error = ErrorCode(result.error_code)
+        error = ErrorCode(result.error_code) if result.error_code else ErrorCode.NONE
         if error in STALE_STATE_ERRORS:
             self.close(_member_error(error))
             return
@@ -327,8 +330,10 @@ class SharePartition:
             start_offset=start_offset,
             delivery_complete_count=complete_count,
             state_batches=[
-                _Change.StateBatch(first_offset=first, last_offset=last, delivery_state=state, delivery_count=count)
-                for first, last, state, count in batches
+                _Change.StateBatch(
+                    first_offset=b.first, last_offset=b.last, delivery_state=b.state, delivery_count=b.deliveries
+                )
+                for b in batches
             ],
         )
 
@@ -337,20 +342,19 @@ class SharePartition:
 
         The call is skipped if the share-partition closes while the future is pending.
         """
-        if not isinstance(reply, asyncio.Future):
+        if isinstance(reply, asyncio.Future):
+            reply.add_done_callback(partial(self._done, then))
+        else:
             then(reply)
-            return
 
-        def done(future: asyncio.Future[object]) -> None:
-            if future.cancelled():
-                self.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
-            elif (failure := future.exception()) is not None:
-                self.close(ErrorCode.UNKNOWN_SERVER_ERROR)
-                raise failure
-            elif not self.error:
-                then(future.result())
-
-        reply.add_done_callback(done)
+    def _done(self, then: Callable[..., None], future: asyncio.Future[object]) -> None:
+        if future.cancelled():
+            self.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        elif (failure := future.exception()) is not None:
+            self.close(ErrorCode.UNKNOWN_SERVER_ERROR)
+            raise failure
+        elif not self.error:
+            then(future.result())
 
     @property
     def now_ms(self) -> int:
@@ -363,7 +367,7 @@ def _member_error(error: ErrorCode) -> ErrorCode:
     return _MEMBER_ERRORS.get(error, error)
 
 
-_MEMBER_ERRORS = {
+_MEMBER_ERRORS: Final = {
     ErrorCode.NOT_COORDINATOR: ErrorCode.COORDINATOR_NOT_AVAILABLE,
     ErrorCode.COORDINATOR_LOAD_IN_PROGRESS: ErrorCode.COORDINATOR_NOT_AVAILABLE,
     ErrorCode.NETWORK_EXCEPTION: ErrorCode.COORDINATOR_NOT_AVAILABLE,

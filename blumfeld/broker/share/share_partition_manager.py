@@ -28,6 +28,7 @@ from blumfeld.coordinator.share.state import ShareKey
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
+    from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.cluster.replica.partition import Partition
     from blumfeld.cluster.replica.replica_manager import ReplicaManager
     from blumfeld.config.kafka_config import Config
@@ -66,8 +67,11 @@ class SharePartitionManager:
         self._states = states
         self._write_dead_letters = write_dead_letters
         self._has_warned_of_level = False
-        self._share_partitions: dict[ShareKey, SharePartition] = {}
+        self._share_partitions: dict[tuple[str, bytes, int], SharePartition] = {}
+        """The open share-partitions. A plain tuple equals a `ShareKey` and is faster to build."""
         self._by_group: dict[str, dict[SharePartition, None]] = {}
+        self._limits: dict[str, tuple[object, object, ShareGroupLimits]] = {}
+        """The settings of the groups in `_by_group`, each after the configs and features that it was read from."""
         self._by_partition: dict[tuple[str, int], dict[SharePartition, None]] = {}
         self._locks = DeadlineQueue()
         self._time_slicer = TimeSlicer(clock.monotonic)
@@ -88,6 +92,15 @@ class SharePartitionManager:
     def limits(self, group_id: str) -> ShareGroupLimits:
         """Return a group's current settings."""
         image = self._replicas.image
+        cached = self._limits.get(group_id)
+        if cached is not None and cached[0] is image.configs and cached[1] is image.features:
+            return cached[2]
+        limits = self._read_limits(image, group_id)
+        if group_id in self._by_group:
+            self._limits[group_id] = (image.configs, image.features, limits)
+        return limits
+
+    def _read_limits(self, image: MetadataImage, group_id: str) -> ShareGroupLimits:
         configs = image.configs.of(ConfigResource(ConfigResourceType.GROUP, group_id))
         if not configs:
             return self._default_limits
@@ -112,10 +125,11 @@ class SharePartitionManager:
         """
         if self._is_stopped:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER
+        share_partition = self._share_partitions.get((group_id, topic_id, index))
+        return self._create(group_id, topic_id, index) if share_partition is None else share_partition
+
+    def _create(self, group_id: str, topic_id: bytes, index: int) -> SharePartition | ErrorCode:
         key = ShareKey(group_id, topic_id, index)
-        share_partition = self._share_partitions.get(key)
-        if share_partition is not None:
-            return share_partition
         partition = self._replicas.find(topic_id, index)
         if partition is None or not partition.is_leader:
             return self._missing_partition_error(topic_id, index)
@@ -138,7 +152,7 @@ class SharePartitionManager:
 
     def find(self, group_id: str, topic_id: bytes, index: int) -> SharePartition | ErrorCode:
         """Return a share-partition that is already open, or an error."""
-        share_partition = self._share_partitions.get(ShareKey(group_id, topic_id, index))
+        share_partition = self._share_partitions.get((group_id, topic_id, index))
         return self._missing_partition_error(topic_id, index) if share_partition is None else share_partition
 
     def acquired_count(self, key: ShareKey) -> int | None:
@@ -166,6 +180,7 @@ class SharePartitionManager:
     def _closed(self, share_partition: SharePartition) -> None:
         del self._share_partitions[share_partition.key]
         _discard(self._by_group, share_partition.key.group_id, share_partition)
+        self._limits.pop(share_partition.key.group_id, None)
         _discard(
             self._by_partition, (share_partition.partition.topic, share_partition.partition.index), share_partition
         )

@@ -8,6 +8,6 @@ I/O-free state machine per partition:
 - `join`, `sync`, `rebalance`: the classic rebalance protocol.
 - `offset_store`, `offsets`: committed offsets and the offset APIs.
 - `overview`, `expiry`: describing, listing, deleting and expiring groups.
-- `records`: Kafka's record formats.
+- `records`, `offset_records`: Kafka's record formats.
 - `consumer`, `share`, `streams`: the group types with broker-side assignment. `modern` has their shared code.
 """

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from blumfeld.concurrency import budgets
 from blumfeld.coordinator.group import records
 from blumfeld.coordinator.group.classic import ClassicGroup
+from blumfeld.coordinator.group.offset_records import offset_tombstone
 from blumfeld.coordinator.group.state import GroupState
 from blumfeld.coordinator.runtime.decision import NOTHING, Decision, LogRecord
 
@@ -22,8 +23,8 @@ if TYPE_CHECKING:
 
     from blumfeld.coordinator.group.config import GroupConfig
     from blumfeld.coordinator.group.modern.group import ModernGroup
+    from blumfeld.coordinator.group.offset_records import CommittedOffset
     from blumfeld.coordinator.group.offset_store import OffsetStore
-    from blumfeld.coordinator.group.records import CommittedOffset
     from blumfeld.coordinator.runtime.decision import Timers
 
 SWEEP_KEY = ("sweep",)
@@ -98,7 +99,7 @@ class Expiry:
         removed = dict.fromkeys(
             key for key, committed in offsets if not any(committed.topic_id) or (key[1], committed.topic_id) in topics
         )
-        return Decision([records.offset_tombstone(*key) for key in removed], atomic=False)
+        return Decision([offset_tombstone(*key) for key in removed], atomic=False)
 
     def _expire(self, group: ClassicGroup | ModernGroup[Any], now_ms: int, to_write: list[LogRecord]) -> bool:
         """Append tombstones for a group's expired offsets, and for the group itself if it has expired.
@@ -119,7 +120,7 @@ class Expiry:
                 if partition < 0:
                     has_remaining = True
                 else:
-                    to_write.append(records.offset_tombstone(group_id, topic, partition))
+                    to_write.append(offset_tombstone(group_id, topic, partition))
         if not has_remaining and not isinstance(group, ClassicGroup):
             to_write.extend(group.tombstones() if group.is_empty else ())
         elif not has_remaining and group.state is GroupState.EMPTY and not group.pending_joins:

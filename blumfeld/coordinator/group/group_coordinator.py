@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
-from typing import TYPE_CHECKING, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
 
 from blumfeld.cluster.metadata.features import GROUP_VERSION, STREAMS_VERSION
 from blumfeld.config.topics import internal_segment_bytes
@@ -56,8 +56,8 @@ R = TypeVar("R")
 T = TypeVar("T")
 Reply: TypeAlias = R | Awaitable[R]
 
-OFFSETS_TOPIC = "__consumer_offsets"
-FEATURES = {"consumer": (GROUP_VERSION, 1), "streams": (STREAMS_VERSION, 1)}
+OFFSETS_TOPIC: Final = "__consumer_offsets"
+FEATURES: Final = {"consumer": (GROUP_VERSION, 1), "streams": (STREAMS_VERSION, 1)}
 """The feature and minimum level that enable each group type."""
 
 
@@ -262,10 +262,13 @@ class GroupCoordinator:
     def note_if_reset(self, group_id: str, connection_id: int) -> None:
         """Mark a member's connection as stale if a test has removed its group, possibly from another broker."""
         reset = self.config.groups_reset
-        if reset.happened and self.read(
-            group_id, lambda machine: group_id not in machine.groups and group_id not in machine.modern, lambda _: False
-        ):
+        if reset.happened and self._is_missing(group_id):
             reset.stale_connections[connection_id] = group_id
+
+    def _is_missing(self, group_id: str) -> bool:
+        return self.read(
+            group_id, lambda machine: group_id not in machine.groups and group_id not in machine.modern, lambda _: False
+        )
 
     # --- Offsets ---
 
@@ -392,7 +395,7 @@ class GroupCoordinator:
         make_error: Callable[[ErrorCode], R],
     ) -> R | asyncio.Future[R]:
         """Run a request on the state machine of the group's `__consumer_offsets` partition."""
-        return self.runtime.request(self.partition_for(group_id), decide, make_error)
+        return self.runtime.request(self.topic.partition_for(group_id), decide, make_error)
 
     def read(self, group_id: str, query: Callable[[GroupMachine], T], make_error: Callable[[ErrorCode], T]) -> T:
         """Run a read-only query on the state machine of the group's `__consumer_offsets` partition."""

@@ -18,20 +18,19 @@ from blumfeld.coordinator.group.expiry import SWEEP_KEY, Expiry
 from blumfeld.coordinator.group.join import Join, JoinHandler
 from blumfeld.coordinator.group.modern.kind import GroupShardState, GroupTypeManager
 from blumfeld.coordinator.group.modern.metadata import Metadata, TopicHashes
+from blumfeld.coordinator.group.offset_records import CommittedOffset, committed_offset
 from blumfeld.coordinator.group.offset_store import OffsetStore
 from blumfeld.coordinator.group.offsets import Offsets
 from blumfeld.coordinator.group.overview import Overview
 from blumfeld.coordinator.group.rebalance import Rebalances
-from blumfeld.coordinator.group.records import CommittedOffset
 from blumfeld.coordinator.group.state import GroupState
 from blumfeld.coordinator.group.sync import SyncHandler
 from blumfeld.coordinator.runtime.decision import NOTHING, Completion, Decision, LogRecord, Ticket, Timers
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.offset_commit_record import OffsetCommitKey
 from blumfeld.protocol.messages.offsets_log import (
     GroupMetadataKey,
     LegacyOffsetCommitKey,
-    LegacyOffsetCommitValue,
-    OffsetCommitKey,
 )
 
 if TYPE_CHECKING:
@@ -348,18 +347,16 @@ class GroupMachine:
     def replay(self, record: LogRecord, offset: int, producer_id: int = -1) -> None:
         """Apply a record that was just written or was loaded from the log."""
         key, value = record.key, record.value
-        if isinstance(key, (OffsetCommitKey, LegacyOffsetCommitKey)):
-            if value is None:
-                self.offsets.remove(key.group, key.topic, key.partition)
-                return
-            if isinstance(value, LegacyOffsetCommitValue):
+        if isinstance(key, OffsetCommitKey):
+            committed = None if value is None else committed_offset(value, offset)
+            self._replay_offset(key.group, key.topic, key.partition, committed, producer_id)
+        elif isinstance(key, LegacyOffsetCommitKey):
+            committed = None
+            if value is not None:
                 committed = CommittedOffset(
                     value.offset, -1, value.metadata, value.commit_timestamp, record_offset=offset
                 )
-            else:
-                committed = CommittedOffset.from_record(value, offset)
-            self.offsets.put(key.group, key.topic, key.partition, committed, producer_id)
-            self._shard.ensure(key.group)
+            self._replay_offset(key.group, key.topic, key.partition, committed, producer_id)
         elif isinstance(key, GroupMetadataKey):
             if value is None:
                 self._shard.drop_classic(key.group)
@@ -369,6 +366,16 @@ class GroupMachine:
                     self._rebalances.cancel_session(group, member.member_id)
         else:
             self.kind(KIND_OF_RECORD[key.KEY]).replay(record)
+
+    def _replay_offset(
+        self, group_id: str, topic: str, partition: int, committed: CommittedOffset | None, producer_id: int
+    ) -> None:
+        if committed is None:
+            self.offsets.remove(group_id, topic, partition)
+            return
+        self.offsets.put(group_id, topic, partition, committed, producer_id)
+        if group_id not in self.groups and group_id not in self.modern:
+            self._shard.ensure(group_id)
 
     def replay_end_transaction(self, producer_id: int, *, committed: bool) -> None:
         """Commit or discard the pending offsets of a producer whose transaction has ended."""

@@ -10,13 +10,13 @@ Invariants:
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
-from blumfeld.coordinator.group.records import CommittedOffset
+from blumfeld.coordinator.group.offset_records import CommittedOffset
 
 TopicOffsets: TypeAlias = dict[str, dict[int, CommittedOffset]]
 
-_NONE: Mapping[str, Mapping[int, CommittedOffset]] = {}
+_NONE: Final[TopicOffsets] = {}
 
 
 class OffsetStore:

@@ -6,15 +6,19 @@ Requests arrive here with topic names: the API handlers have already resolved to
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
-from blumfeld.coordinator.group import records
 from blumfeld.coordinator.group.classic import ClassicGroup
-from blumfeld.coordinator.group.records import CommittedOffset
+from blumfeld.coordinator.group.offset_records import CommittedOffset, offset_commit, offset_tombstone
 from blumfeld.coordinator.group.state import GroupState
 from blumfeld.coordinator.runtime.decision import Completion, Decision, LogRecord, Ticket
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
+from blumfeld.protocol.messages.offset_commit import (
+    OffsetCommitRequest,
+    OffsetCommitResponse,
+    OffsetCommitResponsePartition,
+    OffsetCommitResponseTopic,
+)
 from blumfeld.protocol.messages.offset_delete import OffsetDeleteRequest, OffsetDeleteResponse
 from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
 from blumfeld.protocol.primitives import ZERO_UUID
@@ -28,12 +32,12 @@ if TYPE_CHECKING:
     from blumfeld.coordinator.group.offset_store import OffsetStore
     from blumfeld.coordinator.group.rebalance import Rebalances
 
-FIRST_VERSION_WITH_GROUP_ID_NOT_FOUND = 9
-FIRST_TXN_VERSION_WITH_STALE_MEMBER_EPOCH = 6
+FIRST_VERSION_WITH_GROUP_ID_NOT_FOUND: Final = 9
+FIRST_TXN_VERSION_WITH_STALE_MEMBER_EPOCH: Final = 6
 """The first TxnOffsetCommit version that returns STALE_MEMBER_EPOCH and GROUP_ID_NOT_FOUND, not ILLEGAL_GENERATION."""
-NO_OFFSET = -1
-_FOREVER = (1 << 63) - 1
-MIN_RECORD_BYTES = 40
+NO_OFFSET: Final = -1
+_FOREVER: Final = (1 << 63) - 1
+MIN_RECORD_BYTES: Final = 40
 """A lower bound on the size of an offset commit record."""
 
 _GroupResult = OffsetFetchResponse.Group
@@ -44,11 +48,11 @@ def commit_response(request: OffsetCommitRequest, error: ErrorCode) -> OffsetCom
     """Return an OffsetCommit response with the same error code for every partition."""
     return OffsetCommitResponse(
         topics=[
-            OffsetCommitResponse.Topic(
+            OffsetCommitResponseTopic(
                 name=topic.name,
                 topic_id=topic.topic_id,
                 partitions=[
-                    OffsetCommitResponse.Topic.Partition(partition_index=p.partition_index, error_code=error)
+                    OffsetCommitResponsePartition(partition_index=p.partition_index, error_code=error)
                     for p in topic.partitions
                 ],
             )
@@ -118,11 +122,11 @@ class Offsets:
     ) -> list[LogRecord]:
         """Return the records for the valid offsets, and set an error in `response` for the others."""
         to_write: list[LogRecord] = []
-        for topic, topic_result in zip(request.topics, response.topics, strict=True):
-            for partition, partition_result in zip(topic.partitions, topic_result.partitions, strict=True):
+        for topic_number, topic in enumerate(request.topics):
+            for number, partition in enumerate(topic.partitions):
                 metadata = partition.committed_metadata or ""
                 if len(metadata) > self._config.offset_metadata_max_bytes:
-                    partition_result.error_code = ErrorCode.OFFSET_METADATA_TOO_LARGE
+                    response.topics[topic_number].partitions[number].error_code = ErrorCode.OFFSET_METADATA_TOO_LARGE
                     continue
                 committed = CommittedOffset(
                     partition.committed_offset,
@@ -132,9 +136,7 @@ class Offsets:
                     expire_timestamp_ms,
                     topic.topic_id,
                 )
-                to_write.append(
-                    records.offset_commit(request.group_id, topic.name, partition.partition_index, committed)
-                )
+                to_write.append(offset_commit(request.group_id, topic.name, partition.partition_index, committed))
         return to_write
 
     def _validate_size(self, request: OffsetCommitRequest) -> ErrorCode:
@@ -143,7 +145,9 @@ class Offsets:
         Return an error code if the commit has too many partitions, and NONE otherwise. The size is estimated without
         building the records.
         """
-        count = sum(len(topic.partitions) for topic in request.topics)
+        count = 0
+        for topic in request.topics:
+            count += len(topic.partitions)
         is_too_large = count * MIN_RECORD_BYTES > self._max_record_bytes()
         return ErrorCode.UNKNOWN_SERVER_ERROR if is_too_large else ErrorCode.NONE
 
@@ -281,7 +285,7 @@ class Offsets:
                     OffsetDeleteResponse.Topic.Partition(partition_index=index, error_code=topic_error)
                 )
                 if not in_use and self._has_offset(request.group_id, topic.name, index):
-                    to_write.append(records.offset_tombstone(request.group_id, topic.name, index))
+                    to_write.append(offset_tombstone(request.group_id, topic.name, index))
         return Decision(to_write, [Completion(ticket, response)])
 
     def _has_offset(self, group_id: str, topic: str, partition: int) -> bool:

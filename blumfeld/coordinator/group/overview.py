@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from blumfeld.coordinator.group import records
+from blumfeld.coordinator.group.offset_records import offset_tombstone
 from blumfeld.coordinator.group.state import DEAD, GroupState
 from blumfeld.coordinator.runtime.decision import Completion, Decision, LogRecord, Ticket
 from blumfeld.protocol.errors import ErrorCode
@@ -124,10 +125,10 @@ class Overview:
         offsets = self._store.of_group(group_id)
         for topic, partitions in offsets.items():
             for partition in partitions:
-                yield records.offset_tombstone(group_id, topic, partition)
+                yield offset_tombstone(group_id, topic, partition)
         for topic, partition in self._store.unstable_partitions(group_id):
             if self._store.get(group_id, topic, partition) is None:
-                yield records.offset_tombstone(group_id, topic, partition)
+                yield offset_tombstone(group_id, topic, partition)
         modern = self._modern.get(group_id)
         if modern is None:
             yield records.group_tombstone(group_id)

@@ -1,13 +1,13 @@
 """Build and decode `__consumer_offsets` records in the format of Apache Kafka 4.4.
 
-Offsets are written as version 4, or as version 1 if the client set a retention time. Groups are written as version 3.
-Apache Kafka 4.x uses the same versions, so a partition can move between Kafka and Blumfeld brokers.
+Groups are written as version 3. Apache Kafka 4.x uses the same version, so a partition can move between Kafka and
+Blumfeld brokers. `offset_records` builds the records of committed offsets.
 """
 
 from __future__ import annotations
 
 from struct import Struct
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld.coordinator.runtime.decision import LogRecord
 from blumfeld.protocol.messages.coordinator_log import encode_key, encode_value
@@ -15,10 +15,7 @@ from blumfeld.protocol.messages.offsets_log import (
     RECORD_TYPES,
     GroupMetadataKey,
     GroupMetadataValue,
-    OffsetCommitKey,
-    OffsetCommitValue,
 )
-from blumfeld.protocol.primitives import ZERO_UUID
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -27,40 +24,9 @@ if TYPE_CHECKING:
     from blumfeld.coordinator.group.member import Member
     from blumfeld.protocol.schema import Record
 
-OFFSET_VERSION = 4
-EXPIRING_OFFSET_VERSION = 1
-GROUP_VERSION = 3
-_COUNT = Struct(">i")
-_TIMEOUTS_AND_COUNT = Struct(">iii")
-
-
-class CommittedOffset(NamedTuple):
-    """A committed offset with its metadata."""
-
-    offset: int
-    leader_epoch: int
-    metadata: str
-    commit_timestamp_ms: int
-    expire_timestamp_ms: int = -1
-    """The expiry time that the client requested (OffsetCommit up to version 4).
-
-    The value -1 means that the broker's offset retention applies.
-    """
-    topic_id: bytes = ZERO_UUID
-    record_offset: int = -1
-    """The log offset of the commit record. Of two commits, the one with the later record wins (KIP-447)."""
-
-    @classmethod
-    def from_record(cls, value: OffsetCommitValue, record_offset: int) -> CommittedOffset:
-        return cls(
-            value.offset,
-            value.leader_epoch,
-            value.metadata,
-            value.commit_timestamp,
-            value.expire_timestamp,
-            value.topic_id,
-            record_offset,
-        )
+GROUP_VERSION: Final = 3
+_COUNT: Final = Struct(">i")
+_TIMEOUTS_AND_COUNT: Final = Struct(">iii")
 
 
 def decode(key: bytes, value: bytes | None) -> LogRecord | None:
@@ -70,30 +36,6 @@ def decode(key: bytes, value: bytes | None) -> LogRecord | None:
         return None
     decoded_value = None if value is None else RECORD_TYPES.decode_value(decoded_key, value)
     return LogRecord(decoded_key, decoded_value, key, value)
-
-
-def offset_commit(group_id: str, topic: str, partition: int, committed: CommittedOffset) -> LogRecord:
-    """Return the record of a committed offset.
-
-    An offset with an expiry time is written as version 1, which has no leader epoch or topic ID.
-    """
-    value = OffsetCommitValue(
-        offset=committed.offset,
-        metadata=committed.metadata,
-        commit_timestamp=committed.commit_timestamp_ms,
-        expire_timestamp=committed.expire_timestamp_ms,
-    )
-    version = EXPIRING_OFFSET_VERSION
-    if committed.expire_timestamp_ms == -1:
-        version = OFFSET_VERSION
-        value.leader_epoch = committed.leader_epoch
-        value.topic_id = committed.topic_id
-    return record(OffsetCommitKey(group=group_id, topic=topic, partition=partition), value, version)
-
-
-def offset_tombstone(group_id: str, topic: str, partition: int) -> LogRecord:
-    """Return the tombstone that deletes a committed offset."""
-    return tombstone(OffsetCommitKey(group=group_id, topic=topic, partition=partition))
 
 
 def new_group(group_id: str, now_ms: int) -> LogRecord:

@@ -338,7 +338,16 @@ class ShareGroupCoordinator:
         """
 
         def decide_and_respond(machine: GroupMachine, ticket: RequestTicket[int | RequestRejected], _: int) -> Decision:
-            return decide(machine)._replace(responses=[Completion(ticket, 0)], await_commit=True)
+            decided = decide(machine)
+            responses = [Completion(ticket, 0)]
+            return Decision(
+                decided.records,
+                responses,
+                await_commit=True,
+                atomic=decided.atomic,
+                then=decided.then,
+                committed=decided.committed,
+            )
 
         return await self._submit_and_wait(group_id, decide_and_respond)
 

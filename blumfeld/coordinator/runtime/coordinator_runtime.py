@@ -18,7 +18,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING, Final, Generic, TypeVar
 
 from blumfeld.concurrency import budgets
 from blumfeld.concurrency.time_slicing import TimeSlice
@@ -42,11 +42,11 @@ R = TypeVar("R")
 T = TypeVar("T")
 M = TypeVar("M", bound=StateMachine)
 
-_STALL_MS = 500
-_GRACE_MS = 100
-_SHORT_DELAY_MS = 500
-_POSTPONED_MS = 86_400_000
-_MAX_GRACE_PERIOD_MS = 3_600_000
+_STALL_MS: Final = 500
+_GRACE_MS: Final = 100
+_SHORT_DELAY_MS: Final = 500
+_POSTPONED_MS: Final = 86_400_000
+_MAX_GRACE_PERIOD_MS: Final = 3_600_000
 
 
 class CoordinatorRuntime(Generic[M]):

@@ -14,11 +14,12 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Hashable
+from typing import Final
 
 from blumfeld.concurrency import budgets
 
-NEVER = -1
-_HEAP_SLACK = 64
+NEVER: Final = -1
+_HEAP_SLACK: Final = 64
 
 
 class Deadline:

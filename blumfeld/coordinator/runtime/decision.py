@@ -20,10 +20,7 @@ Invariants:
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
-
-if TYPE_CHECKING:
-    from blumfeld.protocol.primitives import Bytes
+from typing import Any, Final, Protocol
 
 
 class Ticket:
@@ -32,52 +29,69 @@ class Ticket:
     __slots__ = ()
 
 
-class Completion(NamedTuple):
+class Completion:
     """A response together with the handle of the request that it answers."""
 
-    ticket: Ticket
-    response: object
+    __slots__ = ("response", "ticket")
+
+    def __init__(self, ticket: Ticket, response: object) -> None:
+        self.ticket = ticket
+        self.response = response
 
 
-class LogRecord(NamedTuple):
+class LogRecord:
     """A record of an internal topic, in both decoded and encoded form.
 
     Keeping both forms lets a new record be written and replayed without decoding it.
     """
 
-    key: Any
-    value: Any
-    """The decoded value, or None for a tombstone."""
-    key_bytes: Bytes
-    value_bytes: Bytes | None
+    __slots__ = ("key", "key_bytes", "value", "value_bytes")
+
+    def __init__(self, key: Any, value: Any, key_bytes: bytes, value_bytes: bytes | None) -> None:
+        self.key = key
+        self.value = value
+        """The decoded value, or None for a tombstone."""
+        self.key_bytes = key_bytes
+        self.value_bytes = value_bytes
 
 
-class Decision(NamedTuple):
+class Decision:
     """The result of handling a request or timer: the records to write and the responses to send."""
 
-    records: Sequence[LogRecord] = ()
-    responses: Iterable[Completion] = ()
-    """The responses to send.
+    __slots__ = ("atomic", "await_commit", "committed", "records", "responses", "then")
 
-    Responses to all members of a group are given as an iterator, which is consumed in time slices.
-    """
-    await_commit: bool = False
-    """Whether the responses must wait until all earlier writes are committed.
+    def __init__(
+        self,
+        records: Sequence[LogRecord] = (),
+        responses: Iterable[Completion] = (),
+        await_commit: bool = False,
+        atomic: bool = True,
+        then: Callable[[], Decision] | None = None,
+        committed: Callable[[], None] | None = None,
+    ) -> None:
+        self.records = records
+        self.responses = responses
+        """The responses to send.
 
-    This is set for responses that reveal persisted state.
-    """
-    atomic: bool = True
-    """Whether the records must be written as one batch. If false, they are split into batches as needed."""
-    then: Callable[[], Decision] | None = None
-    """A callback that runs after the records are replayed. It returns a `Decision` that must have no records."""
-    committed: Callable[[], None] | None = None
-    """A callback that runs once all earlier writes are committed.
+        Responses to all members of a group are given as an iterator, which is consumed in time slices.
+        """
+        self.await_commit = await_commit
+        """Whether the responses must wait until all earlier writes are committed.
 
-    It has no timeout. It is dropped if leadership is lost.
-    """
+        This is set for responses that reveal persisted state.
+        """
+        self.atomic = atomic
+        """Whether the records must be written as one batch. If false, they are split into batches as needed."""
+        self.then = then
+        """A callback that runs after the records are replayed. It returns a `Decision` that must have no records."""
+        self.committed = committed
+        """A callback that runs once all earlier writes are committed.
+
+        It has no timeout. It is dropped if leadership is lost.
+        """
 
 
-NOTHING = Decision()
+NOTHING: Final = Decision()
 
 
 class Timers(Protocol):
@@ -95,7 +109,7 @@ class Timers(Protocol):
 class StateMachine(Protocol):
     """The state machine of one partition of an internal topic."""
 
-    def decode(self, key: Bytes, value: Bytes | None) -> LogRecord | None:
+    def decode(self, key: bytes, value: bytes | None) -> LogRecord | None:
         """Decode a record, or return None if its type is unknown. Raise ProtocolError if it is malformed."""
         ...
 

@@ -6,11 +6,11 @@ The partition is looked up on every use, because it may be removed during any aw
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from blumfeld.concurrency.executor import run_in_thread
-from blumfeld.coordinator.runtime.shard_log import AppendResult
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.storage.log.results import AppendResult
 
 if TYPE_CHECKING:
     from blumfeld.cluster.replica.partition import Partition
@@ -19,8 +19,8 @@ if TYPE_CHECKING:
     from blumfeld.protocol.primitives import Buffer, Bytes
     from blumfeld.storage.producer_state.state_manager import Verification
 
-_ALL_IN_SYNC = -1
-_MAX_READ_ATTEMPTS = 10
+_ALL_IN_SYNC: Final = -1
+_MAX_READ_ATTEMPTS: Final = 10
 """A read in a thread returns no records if compaction has replaced its segment or left a gap at the segment's end."""
 
 
@@ -75,7 +75,7 @@ class ReplicaLog:
                 partition.log.flush(result.last_offset + 1)
             except OSError:  # The log directory is now offline.
                 return AppendResult(ErrorCode.KAFKA_STORAGE_ERROR)
-        return AppendResult(result.error, result.base_offset)
+        return result
 
     def notify_waiters(self) -> None:
         partition = self._find()

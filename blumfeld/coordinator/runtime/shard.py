@@ -19,7 +19,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from enum import IntEnum
 from itertools import chain
-from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
 from blumfeld.concurrency.notifying_future import NotifyingFuture
 from blumfeld.concurrency.time_slicing import TimeSlicer
@@ -38,15 +38,13 @@ if TYPE_CHECKING:
 R = TypeVar("R")
 M = TypeVar("M", bound=StateMachine)
 
-COMMIT_KEY = ("commit",)
+COMMIT_KEY: Final = ("commit",)
 """The key of the timer that fails a response if its records are not committed in time."""
 
-NO_TRANSACTION = (-1, -1, None)
-
-RESPONSES_PER_SLICE = 16
+RESPONSES_PER_SLICE: Final = 16
 """The number of responses to send before checking whether the time slice is used up."""
 
-_RECORD_OVERHEAD_BYTES = 32
+_RECORD_OVERHEAD_BYTES: Final = 32
 
 
 class State(IntEnum):
@@ -60,18 +58,18 @@ class State(IntEnum):
 class RequestTicket(Ticket, Generic[R]):
     """The handle of a pending request. The handle holds the response or a future for it."""
 
-    __slots__ = ("_future", "_has_response", "_make_error", "_response")
+    __slots__ = ("_future", "_make_error", "_response", "has_response")
 
     def __init__(self, reject: Callable[[ErrorCode], R]) -> None:
         self._make_error = reject
         self._response: R | None = None
-        self._has_response = False
+        self.has_response = False
         self._future: asyncio.Future[R] | None = None
 
     def respond(self, response: R) -> None:
         """Complete the request. The response is dropped if the future was cancelled."""
-        assert not self._has_response, "a request received two responses"
-        self._has_response = True
+        assert not self.has_response, "a request received two responses"
+        self.has_response = True
         if self._future is None:
             self._response = response
         elif not self._future.done():
@@ -79,16 +77,21 @@ class RequestTicket(Ticket, Generic[R]):
 
     def reject(self, error: ErrorCode) -> None:
         """Complete the request with an error, unless it already has a response."""
-        if not self._has_response:
+        if not self.has_response:
             self.respond(self._make_error(client_error(error)))
 
     def reply(self) -> R | asyncio.Future[R]:
         """Return the response if it is ready, or else a future for it."""
-        if self._has_response:
-            assert self._response is not None
-            return self._response
-        self._future = NotifyingFuture()
-        return self._future
+        if not self.has_response:
+            return self.future()
+        assert self._response is not None
+        return self._response
+
+    def future(self) -> asyncio.Future[R]:
+        """Create the future for a response that is not ready."""
+        future: asyncio.Future[R] = NotifyingFuture()
+        self._future = future
+        return future
 
 
 def client_error(error: ErrorCode) -> ErrorCode:
@@ -96,7 +99,7 @@ def client_error(error: ErrorCode) -> ErrorCode:
     return _CLIENT_ERRORS.get(error, error)
 
 
-_CLIENT_ERRORS = {
+_CLIENT_ERRORS: Final = {
     ErrorCode.UNKNOWN_TOPIC_OR_PARTITION: ErrorCode.COORDINATOR_NOT_AVAILABLE,
     ErrorCode.NOT_ENOUGH_REPLICAS: ErrorCode.COORDINATOR_NOT_AVAILABLE,
     ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND: ErrorCode.COORDINATOR_NOT_AVAILABLE,
@@ -149,10 +152,15 @@ class ShardTimers:
         self._deadlines.pop(key, None)
 
 
-class _PendingResponses(NamedTuple):
-    end_offset: int
-    deadline: float
-    responses: Iterable[Completion]
+class _PendingResponses:
+    """The responses that wait until the high watermark reaches `end_offset`."""
+
+    __slots__ = ("deadline", "end_offset", "responses")
+
+    def __init__(self, end_offset: int, deadline: float, responses: Iterable[Completion]) -> None:
+        self.end_offset = end_offset
+        self.deadline = deadline
+        self.responses = responses
 
 
 class Shard(Generic[M]):
@@ -245,11 +253,13 @@ class Shard(Generic[M]):
         return self._reply(ticket)
 
     def _reply(self, ticket: RequestTicket[R]) -> R | asyncio.Future[R]:
-        reply = ticket.reply()
-        if isinstance(reply, asyncio.Future):
-            self._tickets[ticket] = None
-            reply.add_done_callback(lambda _: self._tickets.pop(ticket, None))
-        return reply
+        return ticket.reply() if ticket.has_response else self._reply_later(ticket)
+
+    def _reply_later(self, ticket: RequestTicket[R]) -> asyncio.Future[R]:
+        future = ticket.future()
+        self._tickets[ticket] = None
+        future.add_done_callback(lambda _: self._tickets.pop(ticket, None))
+        return future
 
     def expire(self, key: tuple[str, ...]) -> None:
         """Handle an expired timer of this shard."""
@@ -267,18 +277,18 @@ class Shard(Generic[M]):
         If there are records, the responses wait until the records are committed. If the append fails, each request gets
         an error response instead.
         """
-        records, responses, await_commit, atomic, then, committed = decision
+        records, responses, then, committed = decision.records, decision.responses, decision.then, decision.committed
         if not records:
             assert then is None
             if committed is not None:
                 self._commit_callbacks.append((self._written, committed))
                 self.release()
-            if await_commit and responses:
+            if decision.await_commit and responses:
                 self._respond_when_committed(responses)
             else:
                 self._deliver(responses)
             return
-        error = self._append(records, transaction, atomic=atomic)
+        error = self._append(records, transaction) if decision.atomic else self._append_in_batches(records, transaction)
         if error is not ErrorCode.NONE:
             for completion in responses:
                 _ticket_of(completion).reject(error)
@@ -324,23 +334,33 @@ class Shard(Generic[M]):
             ticket.reject(error)
         self._tickets.clear()
 
-    def _append(self, records: Sequence[LogRecord], transaction: Transaction | None, *, atomic: bool) -> ErrorCode:
+    def _append(self, records: Sequence[LogRecord], transaction: Transaction | None) -> ErrorCode:
+        """Append records as one batch and replay them."""
         now_ms = self._clock.time_ms()
-        producer_id, producer_epoch, verification = transaction or NO_TRANSACTION
-        for part in (records,) if atomic else _split_into_batches(records, self.log.max_batch_bytes):
-            batch = build_batch(
-                [Record(n, now_ms, record.key_bytes, record.value_bytes) for n, record in enumerate(part)],
-                codec=self._codec,
-                producer_id=producer_id,
-                producer_epoch=producer_epoch,
-                transactional=transaction is not None,
-            )
-            appended = self.log.append(batch, now_ms, verification=verification)
-            if appended.error is not ErrorCode.NONE:
-                return appended.error
-            self._written = appended.base_offset + len(part)
-            for offset, record in enumerate(part, appended.base_offset):
+        producer_id = -1 if transaction is None else transaction.producer_id
+        batch = build_batch(
+            [Record(n, now_ms, record.key_bytes, record.value_bytes) for n, record in enumerate(records)],
+            codec=self._codec,
+            producer_id=producer_id,
+            producer_epoch=-1 if transaction is None else transaction.producer_epoch,
+            transactional=transaction is not None,
+        )
+        appended = self.log.append(
+            batch, now_ms, verification=None if transaction is None else transaction.verification
+        )
+        if appended.error is ErrorCode.NONE:
+            offset = appended.base_offset
+            self._written = offset + len(records)
+            for record in records:
                 self.machine.replay(record, offset, producer_id)
+                offset += 1
+        return appended.error
+
+    def _append_in_batches(self, records: Sequence[LogRecord], transaction: Transaction | None) -> ErrorCode:
+        for part in _split_into_batches(records, self.log.max_batch_bytes):
+            error = self._append(part, transaction)
+            if error is not ErrorCode.NONE:
+                return error
         return ErrorCode.NONE
 
     def _deliver(self, responses: Iterable[Completion]) -> None:

@@ -10,16 +10,9 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from blumfeld.protocol.errors import ErrorCode
     from blumfeld.protocol.primitives import Buffer, Bytes
+    from blumfeld.storage.log.results import AppendResult
     from blumfeld.storage.producer_state.state_manager import Verification
-
-
-class AppendResult(NamedTuple):
-    """The result of an append: the batch's base offset, or an error code."""
-
-    error: ErrorCode
-    base_offset: int = -1
 
 
 class Transaction(NamedTuple):

@@ -10,19 +10,39 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
 NO_OFFSET: Final = -1
 
 
-class StateBatch(NamedTuple):
+class StateBatch:
     """The offsets from `first` to `last` (inclusive), which share a delivery state and a delivery count."""
 
-    first: int
-    last: int
-    state: int
-    """The delivery state: 0 is available, 2 is acknowledged, 3 is archiving and 4 is archived."""
-    deliveries: int
+    __slots__ = ("deliveries", "first", "last", "state")
+
+    def __init__(self, first: int, last: int, state: int, deliveries: int) -> None:
+        self.first = first
+        self.last = last
+        self.state = state
+        """The delivery state: 0 is available, 2 is acknowledged, 3 is archiving and 4 is archived."""
+        self.deliveries = deliveries
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, StateBatch) and (self.first, self.last, self.rank) == (
+            other.first,
+            other.last,
+            other.rank,
+        )
+
+    def __hash__(self) -> int:
+        return hash((self.first, self.last, self.rank))
+
+    def __repr__(self) -> str:
+        return f"StateBatch({self.first}, {self.last}, {self.state}, {self.deliveries})"
+
+    def over(self, first: int, last: int) -> StateBatch:
+        """Return a batch with this state and count for another offset range."""
+        return StateBatch(first, last, self.state, self.deliveries)
 
     @property
     def rank(self) -> tuple[int, int]:
@@ -59,30 +79,30 @@ def _merge_batch(runs: list[StateBatch], batch: StateBatch) -> None:
     next_offset = batch.first
     for run in runs[low:high]:
         if run.first > next_offset:  # Only the new batch covers this gap.
-            _join(merged, batch._replace(first=next_offset, last=min(run.first - 1, batch.last)))
+            _join(merged, batch.over(next_offset, min(run.first - 1, batch.last)))
         if run.rank >= batch.rank or run.last < batch.first or run.first > batch.last:
             _join(merged, run)
         else:
             if run.first < batch.first:
-                _join(merged, run._replace(last=batch.first - 1))
-            _join(merged, batch._replace(first=max(run.first, batch.first), last=min(run.last, batch.last)))
+                _join(merged, run.over(run.first, batch.first - 1))
+            _join(merged, batch.over(max(run.first, batch.first), min(run.last, batch.last)))
             if run.last > batch.last:
-                _join(merged, run._replace(first=batch.last + 1))
+                _join(merged, run.over(batch.last + 1, run.last))
         next_offset = max(next_offset, run.last + 1)
     if next_offset <= batch.last:
-        _join(merged, batch._replace(first=next_offset))
+        _join(merged, batch.over(next_offset, batch.last))
     runs[low:high] = merged
 
 
 def _trim_below(runs: list[StateBatch], start_offset: int) -> None:
     del runs[: bisect_left(runs, start_offset, key=_last)]
     if runs and runs[0].first < start_offset:
-        runs[0] = runs[0]._replace(first=start_offset)
+        runs[0] = runs[0].over(start_offset, runs[0].last)
 
 
 def _join(runs: list[StateBatch], run: StateBatch) -> None:
     if runs and _are_contiguous(runs[-1], run):
-        runs[-1] = runs[-1]._replace(last=run.last)
+        runs[-1] = run.over(runs[-1].first, run.last)
     else:
         runs.append(run)
 

@@ -16,7 +16,7 @@ the existing state if an initialization repeats the current state epoch and has 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 from blumfeld.concurrency import budgets
 from blumfeld.coordinator.runtime.decision import NOTHING, Completion, Decision, LogRecord, Ticket, Timers
@@ -38,7 +38,7 @@ from blumfeld.protocol.messages.write_share_group_state import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
+    from collections.abc import Callable, Collection, Sequence
 
     from blumfeld.coordinator.share.config import ShareStateConfig
 
@@ -48,7 +48,7 @@ SummaryResult = ReadShareGroupStateSummaryResponse.Topic.Partition
 InitializeResult = InitializeShareGroupStateResponse.Topic.Partition
 DeleteResult = DeleteShareGroupStateResponse.Topic.Partition
 
-R = TypeVar("R", WriteResult, ReadResult, SummaryResult, InitializeResult, DeleteResult)
+R = TypeVar("R", bound=WriteResult | ReadResult | SummaryResult | InitializeResult | DeleteResult)
 
 _ERROR_DEFAULTS: dict[type, dict[str, Any]] = {
     WriteResult: {},
@@ -58,10 +58,10 @@ _ERROR_DEFAULTS: dict[type, dict[str, Any]] = {
     DeleteResult: {},
 }
 
-PRUNE_KEY = ("prune",)
-SNAPSHOT_KEY = ("snapshot",)
-NO_EPOCH = -1
-SLICE_INTERVAL_MS = 10
+PRUNE_KEY: Final = ("prune",)
+SNAPSHOT_KEY: Final = ("snapshot",)
+NO_EPOCH: Final = -1
+SLICE_INTERVAL_MS: Final = 10
 
 
 class ShardContext(Protocol):
@@ -112,9 +112,7 @@ class ShareMachine:
         error, message = self._validate_leader(key, current, request.leader_epoch)
         if not error and current is not None and NO_EPOCH != request.state_epoch < current.state_epoch:
             error = ErrorCode.FENCED_STATE_EPOCH
-        batches = [
-            StateBatch(b.first_offset, b.last_offset, b.delivery_state, b.delivery_count) for b in request.state_batches
-        ]
+        batches = records.batches_of(request)
         if not error and any(not 0 <= batch.first <= batch.last for batch in batches):
             error, message = ErrorCode.INVALID_REQUEST, "A state batch has an invalid offset range."
         if error:
@@ -139,8 +137,10 @@ class ShareMachine:
             state_epoch=current.state_epoch,
             start_offset=current.start_offset,
             state_batches=[
-                ReadResult.StateBatch(first_offset=first, last_offset=last, delivery_state=state, delivery_count=count)
-                for first, last, state, count in current.batches
+                ReadResult.StateBatch(
+                    first_offset=b.first, last_offset=b.last, delivery_state=b.state, delivery_count=b.deliveries
+                )
+                for b in current.batches
             ],
         )
         if leader_epoch in (NO_EPOCH, self._leader_epochs.get(key)):
@@ -288,7 +288,7 @@ class ShareMachine:
                 value.delivery_complete_count,
                 value.create_timestamp,
                 value.write_timestamp,
-                records.batches_of(value),
+                tuple(records.batches_of(value)),
             )
             self._snapshot_offsets[key] = offset
             if self._updates.get(key, 0) >= self._config.updates_per_snapshot:
@@ -299,11 +299,15 @@ class ShareMachine:
         if current is None:
             current = ShareState(value.snapshot_epoch, 0)
         start = current.start_offset if value.start_offset == NO_OFFSET else value.start_offset
-        self.states[key] = current._replace(
-            leader_epoch=current.leader_epoch if value.leader_epoch == NO_EPOCH else value.leader_epoch,
-            start_offset=start,
-            complete_count=value.delivery_complete_count,
-            batches=tuple(overlay(current.batches, records.batches_of(value), start)),
+        self.states[key] = ShareState(
+            current.snapshot_epoch,
+            current.state_epoch,
+            current.leader_epoch if value.leader_epoch == NO_EPOCH else value.leader_epoch,
+            start,
+            value.delivery_complete_count,
+            current.created_ms,
+            current.written_ms,
+            tuple(overlay(current.batches, records.batches_of(value), start)),
         )
 
     def replay_end_transaction(self, producer_id: int, *, committed: bool) -> None:
@@ -373,7 +377,8 @@ class ShareMachine:
 
 def error_result(result_type: type[R], partition: int, error: ErrorCode, message: str | None = None) -> R:
     """Return the error result of the given type for one partition."""
-    return result_type(
+    create: Callable[..., R] = result_type
+    return create(
         partition=partition, error_code=error, error_message=message or error.text, **_ERROR_DEFAULTS[result_type]
     )
 

@@ -6,7 +6,7 @@ key; updates have no tombstones.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 from blumfeld.coordinator.runtime.decision import LogRecord
 from blumfeld.coordinator.share.batches import StateBatch
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     _Written: TypeAlias = WriteShareGroupStateRequest.Topic.Partition
 
-VERSION = 0
+VERSION: Final = 0
 
 
 def decode(key: bytes, value: bytes | None) -> LogRecord | None:
@@ -52,9 +52,9 @@ def snapshot(key: ShareKey, state: ShareState) -> LogRecord:
         write_timestamp=state.written_ms,
         state_batches=[
             ShareSnapshotValue.StateBatch(
-                first_offset=first, last_offset=last, delivery_state=delivered, delivery_count=count
+                first_offset=b.first, last_offset=b.last, delivery_state=b.state, delivery_count=b.deliveries
             )
-            for first, last, delivered, count in state.batches
+            for b in state.batches
         ],
     )
     return LogRecord(record_key, value, encode_key(record_key), encode_value(value, VERSION))
@@ -78,9 +78,9 @@ def update(
         delivery_complete_count=complete_count,
         state_batches=[
             ShareUpdateValue.StateBatch(
-                first_offset=first, last_offset=last, delivery_state=delivered, delivery_count=count
+                first_offset=b.first, last_offset=b.last, delivery_state=b.state, delivery_count=b.deliveries
             )
-            for first, last, delivered, count in batches
+            for b in batches
         ],
     )
     return LogRecord(record_key, value, encode_key(record_key), encode_value(value, VERSION))
@@ -92,9 +92,6 @@ def tombstone(key: ShareKey) -> LogRecord:
     return LogRecord(record_key, None, encode_key(record_key), None)
 
 
-def batches_of(value: ShareSnapshotValue | ShareUpdateValue | _Written) -> tuple[StateBatch, ...]:
+def batches_of(value: ShareSnapshotValue | ShareUpdateValue | _Written) -> list[StateBatch]:
     """Return the state batches of a record or of a WriteShareGroupState request."""
-    return tuple(
-        StateBatch(batch.first_offset, batch.last_offset, batch.delivery_state, batch.delivery_count)
-        for batch in value.state_batches
-    )
+    return [StateBatch(b.first_offset, b.last_offset, b.delivery_state, b.delivery_count) for b in value.state_batches]

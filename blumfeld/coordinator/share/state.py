@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import Final, NamedTuple
 
 from blumfeld.coordinator.share.batches import NO_OFFSET, StateBatch
 from blumfeld.protocol.primitives import uuid_to_text
 
 UNKNOWN_COUNT: Final = -1
+
+_topic_id_text: Final = lru_cache(1024)(uuid_to_text)
+"""A cached `uuid_to_text`, because every write of share state looks up its coordinator."""
 
 
 class ShareKey(NamedTuple):
@@ -23,7 +27,7 @@ class ShareKey(NamedTuple):
 
         The hash of this string selects the `__share_group_state` partition.
         """
-        return f"{self.group_id}:{uuid_to_text(self.topic_id)}:{self.partition}"
+        return f"{self.group_id}:{_topic_id_text(self.topic_id)}:{self.partition}"
 
 
 class ShareState(NamedTuple):

@@ -6,8 +6,9 @@ from collections.abc import Sequence
 from typing import Any
 
 from blumfeld.broker.share.acquisition import AcquireRequest, LogBatches, acquire
-from blumfeld.broker.share.delivery_state import Acknowledgement, DeliveryState, StateBatch
+from blumfeld.broker.share.delivery_state import Acknowledgement, DeliveryState
 from blumfeld.broker.share.limits import ShareGroupLimits
+from blumfeld.coordinator.share.batches import StateBatch
 from blumfeld.protocol.errors import ErrorCode
 
 LOCK_MS = 1_000
@@ -37,7 +38,7 @@ class SharePartitionHarness:
             return []
         wanted = AcquireRequest(member, most, size, strict)
         return [
-            tuple(part)
+            (part.first, part.last, part.deliveries)
             for part in acquire(
                 self.deliveries, LogBatches(offset, found, self.aborted), wanted, self.limits, self.now_ms
             )

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from blumfeld.broker.share.delivery_state import ACCEPT, GAP, REJECT, RELEASE, RENEW, StateBatch
+from blumfeld.broker.share.delivery_state import ACCEPT, GAP, REJECT, RELEASE, RENEW
+from blumfeld.coordinator.share.batches import StateBatch
 from blumfeld.protocol.errors import ErrorCode
 from tests.broker.share.harness import LOCK_MS, SharePartitionHarness
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from blumfeld.concurrency import budgets
-from blumfeld.coordinator.group import expiry, records
-from blumfeld.coordinator.group.records import CommittedOffset
+from blumfeld.coordinator.group import expiry
+from blumfeld.coordinator.group.offset_records import CommittedOffset, offset_commit
 from blumfeld.protocol.errors import ErrorCode
 from tests.coordinator.group.harness import SESSION_MS, START_MS, GroupHarness
 
@@ -87,7 +87,7 @@ def test_maximum_retention_time_never_expires() -> None:
 def test_offset_with_a_pending_transactional_commit_does_not_expire() -> None:
     world = world_with_retention()
     world.commit({T0: 1})
-    world.write(records.offset_commit("g", "orders", 0, CommittedOffset(9, -1, "", START_MS)), producer_id=7)
+    world.write(offset_commit("g", "orders", 0, CommittedOffset(9, -1, "", START_MS)), producer_id=7)
     world.advance(2 * RETENTION)
     assert world.offsets() == {T0: 1}
     world.machine.replay_end_transaction(7, committed=False)

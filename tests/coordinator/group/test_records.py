@@ -13,9 +13,10 @@ import pytest
 from blumfeld.coordinator.group import records
 from blumfeld.coordinator.group.classic import ClassicGroup
 from blumfeld.coordinator.group.member import Client, Member, MemberProtocol
-from blumfeld.coordinator.group.records import CommittedOffset
+from blumfeld.coordinator.group.offset_records import CommittedOffset, offset_commit, offset_tombstone
 from blumfeld.coordinator.runtime.decision import LogRecord
 from blumfeld.protocol.messages.coordinator_log import encode_value
+from tests.coordinator.fake_log import contents
 from tests.interop.java import java_command, require_java
 
 PROGRAM = Path(__file__).parent / "java" / "GroupRecords.java"
@@ -64,10 +65,10 @@ def stable(instance_id: str | None) -> LogRecord:
 
 
 RECORDS = {
-    "offset": records.offset_commit("g", "orders", 3, CommittedOffset(42, 7, "héllo", NOW, topic_id=TOPIC_ID)),
-    "offset without id": records.offset_commit("g", "orders", 3, CommittedOffset(42, -1, "", NOW)),
-    "expiring offset": records.offset_commit("g", "orders", 3, CommittedOffset(42, 7, "m", NOW, NOW + 1000, TOPIC_ID)),
-    "offset tombstone": records.offset_tombstone("g", "orders", 3),
+    "offset": offset_commit("g", "orders", 3, CommittedOffset(42, 7, "héllo", NOW, topic_id=TOPIC_ID)),
+    "offset without id": offset_commit("g", "orders", 3, CommittedOffset(42, -1, "", NOW)),
+    "expiring offset": offset_commit("g", "orders", 3, CommittedOffset(42, 7, "m", NOW, NOW + 1000, TOPIC_ID)),
+    "offset tombstone": offset_tombstone("g", "orders", 3),
     "new group": records.new_group("g", NOW),
     "emptied group": records.emptied_group(group(4), NOW),
     "stable group": stable(None),
@@ -86,7 +87,8 @@ def test_encoded_records_match_apache_kafka(name: str) -> None:
 @pytest.mark.parametrize("name", KAFKA_BYTES)
 def test_apache_kafka_records_are_decoded(name: str) -> None:
     key, value = KAFKA_BYTES[name]
-    assert records.decode(bytes.fromhex(key), None if value == "-" else bytes.fromhex(value)) == RECORDS[name]
+    decoded = records.decode(bytes.fromhex(key), None if value == "-" else bytes.fromhex(value))
+    assert contents(decoded) == contents(RECORDS[name])
 
 
 @pytest.mark.java
@@ -116,7 +118,7 @@ def test_group_record_has_each_members_latest_metadata() -> None:
         given = [(member, step.encode()) for member in created.members.values()]
         record = records.stable_group(created, given, leader="ada", timestamp_ms=NOW)
         assert record.value_bytes == encode_value(record.value, records.GROUP_VERSION)
-        assert records.decode(record.key_bytes, record.value_bytes) == record
+        assert contents(records.decode(record.key_bytes, record.value_bytes)) == contents(record)
         subscriptions.append([(each.subscription, each.session_timeout) for each in record.value.members])
     assert subscriptions == [
         [(b"old", 1), (b"old", 1)],

@@ -38,10 +38,10 @@ class WordMachine:
         self.expired: list[tuple[str, ...]] = []
         self.loaded_at = 0
 
-    def write(self, *words: str, ticket: Ticket | None = None, atomic: bool = True) -> Decision:
+    def write(self, *words: str, ticket: Ticket | None = None, **options: Any) -> Decision:
         records = [LogRecord(w, w, w.encode(), w.encode()) for w in words]
         answers = [] if ticket is None else [Completion(ticket, answer())]
-        return Decision(records, answers, atomic=atomic)
+        return Decision(records, answers, **options)
 
     def decode(self, key: bytes, value: bytes | None) -> LogRecord | None:
         if key == b"corrupt":
@@ -163,8 +163,8 @@ async def test_post_append_callback_can_complete_other_requests(setup: Setup) ->
 
     waits = setup.submit(park)
     later = setup.submit(
-        lambda machine, ticket: machine.write("go", ticket=ticket)._replace(
-            then=lambda: Decision(responses=[Completion(parked[0], answer())])
+        lambda machine, ticket: machine.write(
+            "go", ticket=ticket, then=lambda: Decision(responses=[Completion(parked[0], answer())])
         )
     )
     assert not waits.done()
@@ -224,7 +224,7 @@ async def test_commit_callback_runs_on_commit_and_never_after_resignation(setup:
     log = setup.lead(FakeLog(commits_at_once=False))
     called: list[str] = []
     for word in ("one", "two"):
-        setup.runtime.execute(0, lambda m, _, w=word: m.write(w)._replace(committed=lambda: called.append(w)))
+        setup.runtime.execute(0, lambda m, _, w=word: m.write(w, committed=lambda: called.append(w)))
     setup.runtime.execute(0, lambda m, _: Decision(committed=lambda: called.append("no record")))
     setup.runtime.execute(7, lambda m, _: m.write("led elsewhere"))
     assert not called
@@ -232,7 +232,7 @@ async def test_commit_callback_runs_on_commit_and_never_after_resignation(setup:
     assert called == ["one"]
     log.commit(2)
     assert called == ["one", "two", "no record"]
-    setup.runtime.execute(0, lambda m, _: m.write("three")._replace(committed=lambda: called.append("three")))
+    setup.runtime.execute(0, lambda m, _: m.write("three", committed=lambda: called.append("three")))
     setup.runtime.resigned(0)
     log.commit(3)
     assert "three" not in called
@@ -299,7 +299,7 @@ async def test_failed_append_changes_nothing_and_fails_the_request(setup: Setup)
         return NOTHING
 
     def decide(machine: WordMachine, ticket: Ticket) -> Decision:
-        return machine.write("x", ticket=ticket)._replace(then=go_on)
+        return machine.write("x", ticket=ticket, then=go_on)
 
     assert setup.submit(decide).error_code == ErrorCode.COORDINATOR_NOT_AVAILABLE
     assert (setup.machine().words, gone_on) == ([], [])

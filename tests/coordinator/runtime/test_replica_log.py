@@ -29,7 +29,8 @@ def log_of(brokers: Brokers) -> ReplicaLog:
 
 async def test_appended_batch_is_read_back(make_brokers: Make) -> None:
     log = log_of(make_brokers())
-    assert log.append(BATCH, 7) == (ErrorCode.NONE, 0)
+    appended = log.append(BATCH, 7)
+    assert (appended.error, appended.base_offset) == (ErrorCode.NONE, 0)
     log.notify_waiters()
     assert (log.log_start_offset, log.log_end_offset, log.high_watermark) == (0, 1, 1)
     assert RecordBatch(await log.read(0, 1_000)).record_count == 1

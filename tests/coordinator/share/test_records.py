@@ -16,6 +16,7 @@ import pytest
 from blumfeld.coordinator.share import records
 from blumfeld.coordinator.share.batches import StateBatch, overlay
 from blumfeld.coordinator.share.state import ShareKey, ShareState
+from tests.coordinator.fake_log import contents
 from tests.interop.java import java_command, require_java
 
 PROGRAM = Path(__file__).parent / "java" / "ShareRecords.java"
@@ -67,7 +68,8 @@ def test_encoded_records_match_apache_kafka(name: str) -> None:
 @pytest.mark.parametrize("name", KAFKA_BYTES)
 def test_apache_kafka_records_are_decoded(name: str) -> None:
     key, value = KAFKA_BYTES[name]
-    assert records.decode(bytes.fromhex(key), None if value == "-" else bytes.fromhex(value)) == RECORDS[name]
+    decoded = records.decode(bytes.fromhex(key), None if value == "-" else bytes.fromhex(value))
+    assert contents(decoded) == contents(RECORDS[name])
 
 
 def some_runs(random: Random, at: int, count: int) -> list[StateBatch]:
@@ -122,4 +124,4 @@ def test_records_and_merging_match_apache_kafka() -> None:
 
 
 def shown(runs: Sequence[StateBatch]) -> str:
-    return " ".join(f"{first}-{last}:{state}:{deliveries}" for first, last, state, deliveries in runs)
+    return " ".join(f"{run.first}-{run.last}:{run.state}:{run.deliveries}" for run in runs)

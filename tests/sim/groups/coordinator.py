@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING, Any, NamedTuple, cast
 from blumfeld.coordinator.group.group_metadata_manager import GroupMachine
 from blumfeld.coordinator.runtime.deadlines import NEVER, Deadline
 from blumfeld.coordinator.runtime.shard import Shard, ShardTimers, State
-from blumfeld.coordinator.runtime.shard_log import AppendResult
 from blumfeld.env.entropy import SeededEntropy
 from blumfeld.protocol.batch import RecordBatch
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.offsets_log import OffsetCommitKey
 from blumfeld.protocol.records import read_records
+from blumfeld.storage.log.results import AppendResult
 from tests.sim.transactions.checks import require
 from tests.sim.transactions.coordinator import Asked
 

@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from blumfeld.coordinator.runtime.deadlines import NEVER, Deadline
 from blumfeld.coordinator.runtime.shard import Shard, ShardTimers, State
-from blumfeld.coordinator.runtime.shard_log import AppendResult
 from blumfeld.coordinator.share import records
 from blumfeld.coordinator.share.machine import ShareMachine
 from blumfeld.protocol.batch import RecordBatch
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.records import read_records
+from blumfeld.storage.log.results import AppendResult
 from tests.sim.shares.checks import require
 from tests.sim.transactions.coordinator import Asked
 

@@ -9,8 +9,9 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.broker.share.acquisition import Acquired, AcquireRequest, acquire
-from blumfeld.broker.share.delivery_state import Acknowledgement, DeliveryState, StateBatch, StateUpdate
+from blumfeld.broker.share.delivery_state import Acknowledgement, DeliveryState, StateUpdate
 from blumfeld.broker.share.share_partition import STALE_STATE_ERRORS
+from blumfeld.coordinator.share.batches import StateBatch
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.write_share_group_state import WriteShareGroupStateRequest
 from tests.sim.shares.checks import require
@@ -90,7 +91,9 @@ class Leader:
         acquired = acquire(deliveries, found, wanted, limits, self.world.now)
         self._schedule_lock_expiry()
         count = sum(part.last - part.first + 1 for part in acquired)
-        require(not wanted.is_strict or count <= wanted.max_records, f"{count} records for {wanted}")
+        require(
+            not wanted.is_strict or count <= wanted.max_records, f"{count} records for a limit of {wanted.max_records}"
+        )
         require(all(part.deliveries <= limits.max_deliveries for part in acquired), f"too many deliveries: {acquired}")
         return acquired
 
@@ -183,8 +186,10 @@ class Leader:
             start_offset=change.start_offset,
             delivery_complete_count=change.complete_count,
             state_batches=[
-                _Asked.StateBatch(first_offset=first, last_offset=last, delivery_state=state, delivery_count=count)
-                for first, last, state, count in change.batches
+                _Asked.StateBatch(
+                    first_offset=b.first, last_offset=b.last, delivery_state=b.state, delivery_count=b.deliveries
+                )
+                for b in change.batches
             ],
         )
 

@@ -42,7 +42,8 @@ def advance_start_too_early(patch: Patcher) -> None:
         change = original(self)
         if change is None or not self.runs:
             return change
-        return change._replace(start_offset=max(change.start_offset, next(iter(self.runs)).last + 1))
+        change.start_offset = max(change.start_offset, next(iter(self.runs)).last + 1)
+        return change
 
     original = DeliveryState.take_change
     patch.setattr(DeliveryState, "take_change", take_change)
@@ -77,7 +78,9 @@ def read_state_without_fencing(patch: Patcher) -> None:
     """Return the state to a new leader without fencing the previous one."""
 
     def read(self: ShareMachine, key: Any, leader_epoch: int, ticket: Any, now_ms: int) -> Any:
-        return original(self, key, -1, ticket, now_ms)._replace(await_commit=False)
+        decision = original(self, key, -1, ticket, now_ms)
+        decision.await_commit = False
+        return decision
 
     original = ShareMachine.read
     patch.setattr(ShareMachine, "read", read)
@@ -108,7 +111,11 @@ def archive_on_load(patch: Patcher) -> None:
 
     def load(self: DeliveryState, start: int, saved: Any = ()) -> None:
         archiving, archived = RecordState.ARCHIVING, RecordState.ARCHIVED
-        original(self, start, [b._replace(state=archived) if b.state == archiving else b for b in saved])
+        original(
+            self,
+            start,
+            [StateBatch(b.first, b.last, archived, b.deliveries) if b.state == archiving else b for b in saved],
+        )
 
     original = DeliveryState.__init__
     patch.setattr(DeliveryState, "__init__", load)

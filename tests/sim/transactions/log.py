@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from blumfeld.coordinator.runtime.shard_log import AppendResult
 from blumfeld.coordinator.txn import records
 from blumfeld.protocol.batch import RecordBatch
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.records import read_records
+from blumfeld.storage.log.results import AppendResult
 
 if TYPE_CHECKING:
     from blumfeld.coordinator.runtime.decision import LogRecord

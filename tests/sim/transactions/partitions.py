@@ -10,8 +10,8 @@ from collections.abc import Callable, Mapping
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from blumfeld.coordinator.group.offset_records import CommittedOffset
 from blumfeld.coordinator.group.offset_store import OffsetStore
-from blumfeld.coordinator.group.records import CommittedOffset
 from blumfeld.protocol.batch import RecordBatch
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.records import Record, build_batch, end_transaction_batch

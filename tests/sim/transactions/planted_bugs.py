@@ -25,7 +25,8 @@ def forget_markers_when_the_coordinator_moves(patch: Patcher) -> None:
     """Do not resend the markers of prepared transactions when a new coordinator loads."""
 
     def on_loaded(self: TransactionMachine, now_ms: int) -> Decision:
-        return original(self, now_ms)._replace(committed=None)
+        decision = original(self, now_ms)
+        return Decision(decision.records, decision.responses, atomic=decision.atomic, then=decision.then)
 
     original = TransactionMachine.on_loaded
     patch.setattr(TransactionMachine, "on_loaded", on_loaded)
@@ -66,7 +67,8 @@ def send_markers_before_the_end_is_committed(patch: Patcher) -> None:
             committed()
             return then()
 
-        return decision._replace(then=send_at_once, committed=None)
+        decision.then, decision.committed = send_at_once, None
+        return decision
 
     original = TransactionMachine._prepare
     patch.setattr(TransactionMachine, "_prepare", prepare)

@@ -72,8 +72,8 @@ class GroupShardState(NamedTuple):
 
         Group IDs are unique across all group types.
         """
-        if group_id not in self.modern:
-            self.classic.setdefault(group_id, ClassicGroup(group_id))
+        if group_id not in self.modern and group_id not in self.classic:
+            self.classic[group_id] = ClassicGroup(group_id)
 
     def drop_classic(self, group_id: str) -> None:
         """Remove a classic group and cancel its members' session timers."""

@@ -17,6 +17,7 @@ from blumfeld.coordinator.group.consumer.member import ClassicMembership, Consum
 from blumfeld.coordinator.group.member import MemberProtocol
 from blumfeld.coordinator.group.modern.metadata import TopicHashes
 from blumfeld.coordinator.group.records import decode
+from tests.coordinator.fake_log import contents
 from tests.coordinator.group.harness import FakeTopics, Topic
 from tests.interop.java import java_command, require_java
 
@@ -130,7 +131,8 @@ def test_encoded_records_match_apache_kafka(name: str) -> None:
 @pytest.mark.parametrize("name", KAFKA_BYTES)
 def test_apache_kafka_records_are_decoded(name: str) -> None:
     key, value = KAFKA_BYTES[name]
-    assert decode(bytes.fromhex(key), None if value == "-" else bytes.fromhex(value)) == RECORDS[name]
+    decoded = decode(bytes.fromhex(key), None if value == "-" else bytes.fromhex(value))
+    assert contents(decoded) == contents(RECORDS[name])
 
 
 def test_topic_hashes_match_apache_kafka() -> None:

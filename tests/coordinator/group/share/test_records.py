@@ -13,6 +13,7 @@ import pytest
 from blumfeld.coordinator.group.records import decode
 from blumfeld.coordinator.group.share import records
 from blumfeld.coordinator.group.share.group import ShareMember, StatePartitionMetadata, StateTopic
+from tests.coordinator.fake_log import contents
 from tests.interop.java import java_command, require_java
 
 PROGRAM = Path(__file__).parent / "java" / "ShareGroupRecords.java"
@@ -87,7 +88,8 @@ def test_encoded_records_match_apache_kafka(name: str) -> None:
 @pytest.mark.parametrize("name", KAFKA_BYTES)
 def test_apache_kafka_records_are_decoded(name: str) -> None:
     key, value = KAFKA_BYTES[name]
-    assert decode(bytes.fromhex(key), None if value == "-" else bytes.fromhex(value)) == RECORDS[name]
+    decoded = decode(bytes.fromhex(key), None if value == "-" else bytes.fromhex(value))
+    assert contents(decoded) == contents(RECORDS[name])
 
 
 @pytest.mark.java

@@ -16,6 +16,7 @@ from blumfeld.coordinator.group.streams.member import Endpoint, MemberState, Str
 from blumfeld.coordinator.group.streams.tasks import Owned, Target
 from blumfeld.coordinator.group.streams.topology import Topology
 from blumfeld.protocol.messages.streams_group_heartbeat import KeyValue
+from tests.coordinator.fake_log import contents
 from tests.coordinator.group.streams.members import Topology as Given
 from tests.coordinator.group.streams.members import subtopology
 from tests.interop.java import java_command, require_java
@@ -121,7 +122,8 @@ def test_encoded_records_match_apache_kafka(name: str) -> None:
 @pytest.mark.parametrize("name", KAFKA_BYTES)
 def test_apache_kafka_records_are_decoded(name: str) -> None:
     key, value = KAFKA_BYTES[name]
-    assert decode(bytes.fromhex(key), None if value == "-" else bytes.fromhex(value)) == RECORDS[name]
+    decoded = decode(bytes.fromhex(key), None if value == "-" else bytes.fromhex(value))
+    assert contents(decoded) == contents(RECORDS[name])
 
 
 @pytest.mark.java

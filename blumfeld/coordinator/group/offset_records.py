@@ -1,0 +1,111 @@
+"""Committed offsets and their `__consumer_offsets` records.
+
+As in Apache Kafka 4.x, offsets are written as version 4, or as version 1 if the client set a retention time.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from blumfeld.coordinator.runtime.decision import LogRecord
+from blumfeld.protocol.messages.coordinator_log import encode_key, encode_value
+from blumfeld.protocol.messages.offset_commit_record import OffsetCommitKey, OffsetCommitValue
+from blumfeld.protocol.primitives import ZERO_UUID
+
+OFFSET_VERSION: Final = 4
+EXPIRING_OFFSET_VERSION: Final = 1
+
+
+class CommittedOffset:
+    """A committed offset with its metadata."""
+
+    __slots__ = (
+        "commit_timestamp_ms",
+        "expire_timestamp_ms",
+        "leader_epoch",
+        "metadata",
+        "offset",
+        "record_offset",
+        "topic_id",
+    )
+
+    def __init__(
+        self,
+        offset: int,
+        leader_epoch: int,
+        metadata: str,
+        commit_timestamp_ms: int,
+        expire_timestamp_ms: int = -1,
+        topic_id: bytes = ZERO_UUID,
+        record_offset: int = -1,
+    ) -> None:
+        self.offset = offset
+        self.leader_epoch = leader_epoch
+        self.metadata = metadata
+        self.commit_timestamp_ms = commit_timestamp_ms
+        self.expire_timestamp_ms = expire_timestamp_ms
+        """The expiry time that the client requested (OffsetCommit up to version 4).
+
+        The value -1 means that the broker's offset retention applies.
+        """
+        self.topic_id = topic_id
+        self.record_offset = record_offset
+        """The log offset of the commit record. Of two commits, the one with the later record wins (KIP-447)."""
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, CommittedOffset) and self._fields() == other._fields()
+
+    def __hash__(self) -> int:
+        return hash(self._fields())
+
+    def __repr__(self) -> str:
+        return f"CommittedOffset{self._fields()}"
+
+    def _fields(self) -> tuple[int, int, str, int, int, bytes, int]:
+        return (
+            self.offset,
+            self.leader_epoch,
+            self.metadata,
+            self.commit_timestamp_ms,
+            self.expire_timestamp_ms,
+            self.topic_id,
+            self.record_offset,
+        )
+
+
+def offset_commit(group_id: str, topic: str, partition: int, committed: CommittedOffset) -> LogRecord:
+    """Return the record of a committed offset.
+
+    An offset with an expiry time is written as version 1, which has no leader epoch or topic ID.
+    """
+    expires = committed.expire_timestamp_ms != -1
+    key = OffsetCommitKey(group=group_id, topic=topic, partition=partition)
+    value = OffsetCommitValue(
+        offset=committed.offset,
+        leader_epoch=-1 if expires else committed.leader_epoch,
+        metadata=committed.metadata,
+        commit_timestamp=committed.commit_timestamp_ms,
+        expire_timestamp=committed.expire_timestamp_ms,
+        topic_id=ZERO_UUID if expires else committed.topic_id,
+    )
+    version = EXPIRING_OFFSET_VERSION if expires else OFFSET_VERSION
+    return LogRecord(key, value, encode_key(key), encode_value(value, version))
+
+
+def offset_tombstone(group_id: str, topic: str, partition: int) -> LogRecord:
+    """Return the tombstone that deletes a committed offset."""
+    key = OffsetCommitKey(group=group_id, topic=topic, partition=partition)
+    return LogRecord(key, None, encode_key(key), None)
+
+
+def committed_offset(value: OffsetCommitValue, record_offset: int) -> CommittedOffset:
+    """Return the committed offset that the record at `record_offset` stores."""
+    return CommittedOffset(
+        value.offset,
+        value.leader_epoch,
+        value.metadata,
+        value.commit_timestamp,
+        value.expire_timestamp,
+        value.topic_id,
+        record_offset,
+    )
