@@ -17,17 +17,16 @@ from blumfeld.broker.dispatch import Api, Dispatcher
 from blumfeld.broker.middleware.chain import Layer
 from blumfeld.cluster.controller.api_table import CONTROLLER_APIS, ControllerApi, HandlerKind
 from blumfeld.cluster.controller.context import ControllerContext
-from blumfeld.cluster.controller.envelope import unwrap_envelope, wrap_response
 from blumfeld.cluster.controller.error_responses import adapt_to_version
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
-from blumfeld.protocol.messages.envelope import EnvelopeRequest, EnvelopeResponse
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Context, NodeContext
     from blumfeld.broker.dispatch import Handler
     from blumfeld.cluster.membership.controller_channel import LocalController
     from blumfeld.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
+    from blumfeld.protocol.messages.envelope import EnvelopeRequest, EnvelopeResponse
     from blumfeld.protocol.schema import Request, Response
     from blumfeld.security.authorizer import Authorizer
 
@@ -110,6 +109,9 @@ def _api_versions(node: ControllerNode, context: Context, request: ApiVersionsRe
 
 
 async def _envelope(node: ControllerNode, context: Context, request: EnvelopeRequest) -> EnvelopeResponse:
+    from blumfeld.cluster.controller.envelope import unwrap_envelope, wrap_response
+    from blumfeld.protocol.messages.envelope import EnvelopeResponse
+
     enclosed = unwrap_envelope(request)
     if isinstance(enclosed, ErrorCode):
         return EnvelopeResponse(response_data=None, error_code=enclosed)

@@ -5,11 +5,10 @@ If a request lists several topics or resources, the error is repeated for each o
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey, response_class
-from blumfeld.protocol.messages.elect_leaders import ElectLeadersResponse
 
 if TYPE_CHECKING:
     from blumfeld.protocol.schema import Request, Response
@@ -31,8 +30,8 @@ def adapt_to_version(response: Response, version: int) -> Response:
 
     Other responses are returned unchanged.
     """
-    if version == 0 and isinstance(response, ElectLeadersResponse):
-        response.error_code = ErrorCode.NONE
+    if version == 0 and response.KEY is ApiKey.ELECT_LEADERS:
+        cast("Any", response).error_code = ErrorCode.NONE
     return response
 
 

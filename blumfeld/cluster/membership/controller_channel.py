@@ -28,7 +28,6 @@ from blumfeld.cluster.membership.producer_id_manager import ProducerIdManager
 from blumfeld.concurrency.backoff import Backoff
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.keys import ApiKey
-from blumfeld.protocol.messages.allocate_producer_ids import AllocateProducerIdsRequest
 from blumfeld.rpc.node_client import NodeClient, NodeConnectionError, TimedOut, UnsupportedByPeer
 from blumfeld.security.client_security import PLAINTEXT_SECURITY
 from blumfeld.security.principal import ANONYMOUS, Principal
@@ -197,6 +196,8 @@ class ControllerChannel:
             self._client.close()
 
     async def _allocate_producer_ids(self) -> Any:
+        from blumfeld.protocol.messages.allocate_producer_ids import AllocateProducerIdsRequest
+
         request = AllocateProducerIdsRequest(broker_id=self._node_id, broker_epoch=self.broker_epoch)
         return await self.send(request, timeout_ms=ALLOCATE_TIMEOUT_MS)
 

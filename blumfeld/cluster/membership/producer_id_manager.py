@@ -9,9 +9,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING
 
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.protocol.messages.allocate_producer_ids import AllocateProducerIdsResponse
+
+if TYPE_CHECKING:
+    from blumfeld.protocol.messages.allocate_producer_ids import AllocateProducerIdsResponse
 
 
 class ProducerIdManager:

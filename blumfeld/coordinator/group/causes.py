@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from typing import Final, NamedTuple
+from typing import Final
+
+from blumfeld.named_tuple import NamedTuple
 
 MAX_GROUPS: Final = 1_000
 MAX_CAUSES: Final = 5

@@ -19,15 +19,9 @@ from blumfeld.coordinator.group.config import GroupConfig, GroupsResetFlag, sett
 from blumfeld.coordinator.group.heartbeat_tracker import HeartbeatTracker
 from blumfeld.coordinator.runtime.coordinator_runtime import CoordinatorRuntime
 from blumfeld.coordinator.runtime.internal_topic import InternalTopic, replication_of
-from blumfeld.coordinator.runtime.replica_log import ReplicaLog
 from blumfeld.env.clock import AdjustableClock
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.protocol.messages.delete_groups import DeleteGroupsResponse
-from blumfeld.protocol.messages.leave_group import LeaveGroupResponse
-from blumfeld.protocol.messages.list_groups import ListGroupsResponse
-from blumfeld.protocol.messages.offset_delete import OffsetDeleteResponse
-from blumfeld.protocol.messages.offset_fetch import OffsetFetchResponse
 
 if TYPE_CHECKING:
     from blumfeld.cluster.membership.controller_channel import ControllerChannel
@@ -43,13 +37,15 @@ if TYPE_CHECKING:
     from blumfeld.coordinator.runtime.shard_log import ShardLog, Transaction
     from blumfeld.coordinator.txn.markers import Markers
     from blumfeld.env.environment import Env
+    from blumfeld.protocol.messages.delete_groups import DeleteGroupsResponse
     from blumfeld.protocol.messages.describe_groups import DescribeGroupsResponse
     from blumfeld.protocol.messages.heartbeat import HeartbeatRequest
     from blumfeld.protocol.messages.join_group import JoinGroupRequest, JoinGroupResponse
-    from blumfeld.protocol.messages.leave_group import LeaveGroupRequest
+    from blumfeld.protocol.messages.leave_group import LeaveGroupRequest, LeaveGroupResponse
+    from blumfeld.protocol.messages.list_groups import ListGroupsResponse
     from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
-    from blumfeld.protocol.messages.offset_delete import OffsetDeleteRequest
-    from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
+    from blumfeld.protocol.messages.offset_delete import OffsetDeleteRequest, OffsetDeleteResponse
+    from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
     from blumfeld.protocol.messages.sync_group import SyncGroupRequest, SyncGroupResponse
 
 R = TypeVar("R")
@@ -154,6 +150,8 @@ class GroupCoordinator:
         Partitions of other topics are ignored.
         """
         if partition.topic == OFFSETS_TOPIC:
+            from blumfeld.coordinator.runtime.replica_log import ReplicaLog
+
             self.runtime.elected(partition.index, ReplicaLog(self._replicas, partition, self._clock))
 
     def on_resigned(self, topic: str, index: int, leader_epoch: int | None) -> None:
@@ -251,6 +249,8 @@ class GroupCoordinator:
 
     def leave_group(self, request: LeaveGroupRequest) -> Reply[LeaveGroupResponse]:
         """Handle LeaveGroup for one or more members."""
+        from blumfeld.protocol.messages.leave_group import LeaveGroupResponse
+
         if not request.group_id:
             return LeaveGroupResponse(error_code=ErrorCode.INVALID_GROUP_ID)
         return self.submit(
@@ -313,6 +313,8 @@ class GroupCoordinator:
 
     def delete_offsets(self, request: OffsetDeleteRequest) -> Reply[OffsetDeleteResponse]:
         """Handle an OffsetDelete request. The caller must have checked that the partitions exist."""
+        from blumfeld.protocol.messages.offset_delete import OffsetDeleteResponse
+
         if not request.group_id:
             return OffsetDeleteResponse(error_code=ErrorCode.INVALID_GROUP_ID, topics=[])
         return self.submit(
@@ -358,6 +360,8 @@ class GroupCoordinator:
 
         Return COORDINATOR_LOAD_IN_PROGRESS while this broker is loading any `__consumer_offsets` partition.
         """
+        from blumfeld.protocol.messages.list_groups import ListGroupsResponse
+
         if self.runtime.is_loading:
             return ListGroupsResponse(error_code=ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, groups=[])
         groups = [group for machine, _ in self.runtime.machines() for group in machine.list(states, types)]
@@ -379,6 +383,8 @@ class GroupCoordinator:
         return [group_id for group_id in group_ids if is_share_group(group_id)]
 
     def _delete(self, partition: int, group_ids: list[str]) -> Reply[DeleteGroupsResponse]:
+        from blumfeld.protocol.messages.delete_groups import DeleteGroupsResponse
+
         def make_error(error: ErrorCode) -> DeleteGroupsResponse:
             return DeleteGroupsResponse(
                 results=[DeleteGroupsResponse.Result(group_id=g, error_code=error) for g in group_ids]
@@ -416,6 +422,8 @@ def fetch_error(group_id: str, error: ErrorCode) -> OffsetFetchResponse:
     COORDINATOR_NOT_AVAILABLE is replaced with NOT_COORDINATOR, because consumers do not handle
     COORDINATOR_NOT_AVAILABLE in this response.
     """
+    from blumfeld.protocol.messages.offset_fetch import OffsetFetchResponse
+
     if error is ErrorCode.COORDINATOR_NOT_AVAILABLE:
         error = ErrorCode.NOT_COORDINATOR
     return OffsetFetchResponse(groups=[OffsetFetchResponse.Group(group_id=group_id, topics=[], error_code=error)])

@@ -7,7 +7,9 @@ only on brokers whose clock is adjustable.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
+
+from blumfeld.named_tuple import NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Callable

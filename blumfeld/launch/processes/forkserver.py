@@ -66,6 +66,8 @@ PRELOADED_MODULES: Final = (
     "blumfeld.cluster.replica.replica_fetcher",
     "blumfeld.coordinator.group.group_coordinator",
     "blumfeld.coordinator.group.group_metadata_manager",
+    "blumfeld.coordinator.runtime.replica_log",
+    "blumfeld.protocol.messages.allocate_producer_ids",
     "blumfeld.storage.cleaner.compaction",
     "blumfeld.control.port",
     "blumfeld.control.endpoints.requests",

@@ -54,7 +54,6 @@ from blumfeld.protocol.messages.metadata_log import (
     RegisterBrokerRecord,
     UnregisterBrokerRecord,
 )
-from blumfeld.protocol.messages.unregister_broker import UnregisterBrokerRequest, UnregisterBrokerResponse
 from blumfeld.protocol.primitives import uuid_to_text
 
 if TYPE_CHECKING:
@@ -62,6 +61,7 @@ if TYPE_CHECKING:
     from blumfeld.cluster.metadata.cluster import BrokerRegistration
     from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.cluster.metadata.topics import PartitionRegistration
+    from blumfeld.protocol.messages.unregister_broker import UnregisterBrokerRequest, UnregisterBrokerResponse
     from blumfeld.protocol.schema import Record
 
 
@@ -408,6 +408,8 @@ def unregister_broker(state: ControllerState, request: UnregisterBrokerRequest) 
 
     The broker stays in the replica lists of its partitions until they are reassigned.
     """
+    from blumfeld.protocol.messages.unregister_broker import UnregisterBrokerResponse
+
     broker = state.image.cluster.brokers.get(request.broker_id)
     if broker is None:
         return Decision(

@@ -34,12 +34,12 @@ from blumfeld.cluster.metadata.directories import MIGRATING_DIRECTORY, UNASSIGNE
 from blumfeld.cluster.metadata.topics import NO_LEADER, RECOVERING, PartitionRegistration, TopicImage
 from blumfeld.named_tuple import NamedTuple
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.protocol.messages.elect_leaders import ElectLeadersRequest, ElectLeadersResponse
 from blumfeld.protocol.messages.metadata_log import PartitionChangeRecord
 
 if TYPE_CHECKING:
     from blumfeld.cluster.metadata.cluster import ClusterImage
     from blumfeld.cluster.metadata.image import MetadataImage
+    from blumfeld.protocol.messages.elect_leaders import ElectLeadersRequest, ElectLeadersResponse
     from blumfeld.protocol.schema import Record
 
 PREFERRED, UNCLEAN = 0, 1
@@ -299,6 +299,8 @@ def elect_leaders(state: ControllerState, request: ElectLeadersRequest) -> Decis
 
     A null partition list selects all partitions.
     """
+    from blumfeld.protocol.messages.elect_leaders import ElectLeadersResponse
+
     if request.election_type not in {PREFERRED, UNCLEAN}:
         message = f"Unknown election type {request.election_type}"
         return Decision([], cast("ElectLeadersResponse", error_response(request, ErrorCode.INVALID_REQUEST, message)))
