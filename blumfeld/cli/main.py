@@ -32,7 +32,7 @@ COMMAND_GROUPS = {
         "topics": ("blumfeld.cli.commands.topics", "List, create, alter and delete topics."),
         "describe": ("blumfeld.cli.commands.describe", "Show a topic's partitions, leaders, ISR and configs."),
         "produce": ("blumfeld.cli.commands.produce", "Produce records from arguments or standard input."),
-        "consume": ("blumfeld.cli.commands.consume", "Print the records of a topic."),
+        "consume": ("blumfeld.cli.commands.consume", "Print the records of topics."),
         "groups": ("blumfeld.cli.commands.groups", "List groups, show their lag, and reset offsets."),
         "transactions": ("blumfeld.cli.commands.transactions", "List, describe and abort transactions."),
     },

@@ -1,4 +1,4 @@
-"""The confirmation that the command line asks for before it deletes an internal topic or `_schemas`."""
+"""The confirmation that the command line asks for before it deletes or purges an internal topic or `_schemas`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import click
 from blumfeld.client.admin.essential_topics import deletion_warning
 
 
-def confirm_deletion(topics: Iterable[str], *, may_ask: bool = True) -> bool:
+def confirm_deletion(topics: Iterable[str], *, may_ask: bool = True, verb: str = "Delete") -> bool:
     """Warn about the essential topics among `topics`, and return whether to delete `topics`.
 
     The question is asked only on a terminal, so that scripts never wait for an answer.
@@ -25,7 +25,7 @@ def confirm_deletion(topics: Iterable[str], *, may_ask: bool = True) -> bool:
     # asyncio's handler would only cancel the command's task, which cannot happen while the prompt blocks.
     handler = signal.signal(signal.SIGINT, signal.default_int_handler)
     try:
-        click.echo(f"Delete {', '.join(warnings)}? [y/N]: ", nl=False, err=True)
+        click.echo(f"{verb} {', '.join(warnings)}? [y/N]: ", nl=False, err=True)
         return sys.stdin.readline().strip().lower() in ("y", "yes")
     except KeyboardInterrupt:
         click.echo(err=True)

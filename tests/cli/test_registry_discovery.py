@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import json
+import sys
 import threading
+from functools import partial
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
 from blumfeld.cli.registry_discovery import UnusableRegistry, resolve_url
+from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.testing import Cluster
 from tests.cli.discovery import discover
+from tests.cli.shell import blumfeld, in_terminal
 
 
 @pytest.mark.parametrize(
@@ -72,3 +76,35 @@ def test_only_the_registry_of_this_cluster_is_used_and_it_gets_no_credentials(mo
             finally:
                 server.shutdown()
     assert authorizations == {None}
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(sys.platform == "win32", reason="needs pseudo-terminals")
+def test_commands_after_up_with_a_registry(tmp_path):
+    schema = tmp_path / "order.avsc"
+    schema.write_text('{"type": "record", "name": "Order", "fields": [{"name": "amount", "type": "int"}]}')
+    arguments = ["up", "--port", "0", "--registry", "0"]
+    process = BrokerProcess(arguments, ready_file=str(tmp_path / "ready.json"), log_file=str(tmp_path / "log"))
+    process.start()
+    try:
+        ready = process.wait_ready(120)
+        run = partial(blumfeld, bootstrap=ready.bootstrap_servers)
+        values = [json.dumps({"amount": amount}) for amount in (300, 200, *range(30))]
+        assert run("produce", "orders", "--value-schema", str(schema), *values).returncode == 0
+        search = ("consume", "orders", "--tail", "1", "--where", ".amount > 100")
+        with in_terminal(*search, bootstrap=ready.bootstrap_servers) as terminal:
+            assert (terminal.wait(), terminal.text) == (0, '{"amount": 200}\n')
+
+        done = run(*search)
+        hint, warning = done.stderr.splitlines()
+        assert (done.returncode, done.stdout) == (0, "")
+        assert hint.endswith(f"--registry {ready.registry}")
+        assert "could not decode 32 records" in warning
+
+        assert (
+            f"sent unencoded. To encode them, add --registry {ready.registry}" in run("produce", "orders", "x").stderr
+        )
+        assert run("consume", "orders", "--tail", "2").stdout == "\0\0\0\0\1:\nx\n"
+        assert run("produce", "plain", "x").stderr == "Produced 1 record to plain\n"
+    finally:
+        process.stop()

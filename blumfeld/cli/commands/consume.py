@@ -1,44 +1,76 @@
-"""`blumfeld consume`: print the records of a topic to standard output."""
+"""`blumfeld consume`: print the records of topics to standard output."""
 
 from __future__ import annotations
 
+import re
 import shlex
 import sys
-from collections.abc import AsyncGenerator, Iterator, Mapping
-from contextlib import aclosing, contextmanager, suppress
-from typing import Any
+from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
+from contextlib import ExitStack, aclosing, contextmanager, suppress
+from typing import Any, NamedTuple
 
 import click
 
 from blumfeld.cli.broker_options import Integer
 from blumfeld.cli.commands.completion import complete_groups, complete_topics
 from blumfeld.cli.progress import ProgressBar
+from blumfeld.cli.record_selection import RecordSelector
 from blumfeld.cli.registry_options import RegistryOptions, registry_options
 from blumfeld.cli.session import EMPTY_CELL, client_command, parse_escapes
 from blumfeld.client import exact_json
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consumer
-from blumfeld.client.consumer.filters import Content, Filter
+from blumfeld.client.consumer.filters import Filter
 from blumfeld.client.errors import CorruptRecords
 from blumfeld.client.record_json import text, to_fields
+from blumfeld.client.start_times import parse_time
+from blumfeld.env.clock import SystemClock
 
 FIELDS = "{topic} {partition} {offset} {timestamp} {key} {value} {headers}"
 LINE_END = b"\n"
 
 
-def parse_template(given: str) -> str:
-    """Validate a `--format` template, which is a Python format string over the fields of a record."""
+class Template(NamedTuple):
+    """A `--format` template, which is a Python format string over the fields of a record."""
+
+    text: str
+    ends_line: bool
+    """Whether the template ends with an escaped newline, which replaces the default delimiter."""
+
+
+def parse_template(given: str) -> Template:
+    r"""Validate a `--format` template, and convert `\t` and `\n`.
+
+    Backslashes are special only before these two letters, where a doubled one stands for itself.
+    """
+
+    def unescape(found: re.Match[str]) -> str:
+        pairs, is_escape = divmod(len(found[1]), 2)
+        return "\\" * pairs + ({"t": "\t", "n": "\n"}[found[2]] if is_escape else found[2])
+
+    template = re.sub(r"(\\+)([tn])", unescape, given)
     try:
-        given.format(**to_fields(Consumed("topic", 0, 0, 0, b"key", b"value", ())))
+        template.format(**to_fields(Consumed("topic", 0, 0, 0, b"key", b"value", ())))
     except (LookupError, AttributeError, ValueError, TypeError) as error:
         raise click.BadParameter(
             f"{given!r} is not a valid format: {error}. The available fields are {FIELDS}."
         ) from error
-    return given
+    return Template(template, template.endswith("\n") and not given.endswith("\n"))
+
+
+def parse_timestamp(given: str) -> int:
+    """Convert a `--timestamp` value to Unix milliseconds. A plain number is always in that unit."""
+    with suppress(ValueError):
+        if 0 <= int(given) < 1 << 63:
+            return int(given)
+    try:
+        return parse_time(given, SystemClock().time_ms())
+    except ValueError as error:
+        raise click.BadParameter(f"{error}, or Unix milliseconds") from error
 
 
 @click.command("consume")
-@click.argument("topic", shell_complete=complete_topics)
+@click.argument("topics", nargs=-1, required=True, metavar="TOPIC…", shell_complete=complete_topics)
 @click.option(
     "--from-start",
     "--from-beginning",
@@ -47,7 +79,19 @@ def parse_template(given: str) -> str:
 )
 @click.option("--offset", type=Integer(min=0), help="Start at this offset in each partition.")
 @click.option(
-    "--timestamp", type=Integer(min=0), help="Start at the first record at or after this timestamp (Unix milliseconds)."
+    "--timestamp",
+    type=parse_timestamp,
+    metavar="TIME",
+    help=(
+        "Start at the first record at or after TIME: a date such as 2026-01-31T18:00 (UTC), an age such as 90m or "
+        "PT1H30M, or Unix milliseconds."
+    ),
+)
+@click.option(
+    "--tail",
+    type=Integer(min=1),
+    metavar="N",
+    help="Start with the last N records of all partitions together, by timestamp. With --where, the last N matches.",
 )
 @click.option("-p", "--partition", type=int, help="Consume only this partition.")
 @click.option(
@@ -65,8 +109,8 @@ def parse_template(given: str) -> str:
     "--follow/--no-follow",
     default=None,
     help=(
-        "Keep waiting for new records at the end of the topic.  [default: follow, unless --from-start, --offset or "
-        "--timestamp is given]"
+        "Keep waiting for new records at the end of the topic.  [default: follow, unless --from-start, --offset, "
+        "--timestamp or --tail is given]"
     ),
 )
 @click.option(
@@ -84,7 +128,7 @@ def parse_template(given: str) -> str:
     "template",
     type=parse_template,
     metavar="TEXT",
-    help=f"Python format string for each record, with the fields {FIELDS}.",
+    help=f"Python format string for each record, with the fields {FIELDS}. \\t is a tab and \\n a newline.",
 )
 @click.option(
     "--json",
@@ -106,30 +150,34 @@ def parse_template(given: str) -> str:
 @client_command
 async def command(
     cluster: ClusterClient,
-    topic: str,
+    topics: tuple[str, ...],
     from_start: bool,
     offset: int | None,
     timestamp: int | None,
+    tail: int | None,
     partition: int | None,
     group: str | None,
     count: int | None,
     follow: bool | None,
     where: Filter | None,
     with_headers: bool,
-    template: str | None,
+    template: Template | None,
     as_json: bool,
     raw: bool,
     delimiter: bytes | None,
     read_committed: bool,
     registry: RegistryOptions | None,
 ) -> None:
-    """Print the records of TOPIC. By default, wait for new records.
+    """Print the records of each TOPIC. By default, wait for new records.
 
-    With --registry, keys and values that have a schema are printed and filtered as JSON.
+    Keys and values that have a schema are printed and filtered as JSON, with --registry or, on a terminal, with the
+    registry of `blumfeld up --registry`. With several topics, each line of the default format starts with its topic.
 
     \b
     Examples:
       blumfeld consume orders --from-start
+      blumfeld consume orders refunds --tail 10 --follow
+      blumfeld consume orders --timestamp 15m --format '{offset}\\t{value}'
       blumfeld consume orders --group billing --count 10
     """
     if raw and (as_json or template is not None or with_headers):
@@ -143,33 +191,43 @@ async def command(
         raise click.UsageError(
             "--group cannot be combined with --where, because records that are filtered out would be committed too."
         )
-    end = delimiter if delimiter is not None else b"" if raw else LINE_END
-
-    decoder = None
+    if tail is not None and (from_start or (offset, timestamp, group) != (None, None, None)):
+        raise click.UsageError("--tail cannot be combined with --from-start, --offset, --timestamp or --group.")
+    topics = tuple(dict.fromkeys(topics))
+    end = delimiter if delimiter is not None else b"" if raw or (template and template.ends_line) else LINE_END
+    reads_existing = from_start or (offset, timestamp, tail) != (None, None, None)
+    stops_at_end = reads_existing and not follow and group is None
     is_for_programs = raw or as_json or template is not None
-    if registry is not None and ((where or not raw) if registry.is_selected else not is_for_programs):
-        from blumfeld.cli.record_decoding import RecordDecoder
+    selector = RecordSelector(
+        cluster, registry, where, is_raw=raw, is_for_programs=is_for_programs, is_endless=not stops_at_end
+    )
+    printed = 0
 
-        decoder = RecordDecoder(registry)
-
-    async def show(record: Consumed) -> bool:
-        """Print the record if it matches the filter, and return whether it was printed."""
-        decoded, fields = (record, {}) if decoder is None else await decoder.decode(record)
-        if where and not where.matches(Content(decoded, fields)):
-            return False
+    async def show(record: Consumed, *, is_match: bool = False) -> None:
+        """Print the record if it matches the filter."""
+        nonlocal printed
+        selected = await (selector.decode if is_match else selector.select)(record)
+        if selected is None:
+            return
+        printed += 1
         if raw:
             click.echo((record.value or b"") + end, nl=False)
+            return
+        decoded, fields = selected
+        if as_json:
+            line = _render_json(to_fields(record) | fields)
+        elif template is not None:
+            line = template.text.format(**to_fields(decoded))
         else:
-            line = _render_json(to_fields(record) | fields) if as_json else _render(decoded, with_headers, template)
-            click.echo(line, nl=end == LINE_END)
-            if end != LINE_END:
-                click.echo(end, nl=False)
-        return True
+            line = _render(decoded, with_topic=len(topics) > 1, with_headers=with_headers)
+        click.echo(line, nl=end == LINE_END)
+        if end != LINE_END:
+            click.echo(end, nl=False)
 
     if group is not None:
         reset = EARLIEST if from_start else LATEST
         async with aclosing(
-            _consume_in_group(cluster, topic, group, reset, count, read_committed=read_committed)
+            _consume_in_group(cluster, topics, group, reset, count, read_committed=read_committed)
         ) as group_records:
             with _explain_corruption(group):
                 async for record in group_records:
@@ -177,32 +235,46 @@ async def command(
         return
     consumer = Consumer(cluster, read_committed=read_committed)
     partitions = None if partition is None else [partition]
-    reads_existing = from_start or offset is not None or timestamp is not None
-    ends = await consumer.offsets(topic, partitions, LATEST)
-    positions = dict(ends)
-    if timestamp is not None:
-        found = await consumer.offsets(topic, partitions, timestamp)
-        positions = {p: found[p] if found[p] >= 0 else ends[p] for p in ends}
-    elif reads_existing:
-        positions = await consumer.offsets(topic, partitions, EARLIEST)
-        if offset is not None:
-            positions = {p: max(offset, start) for p, start in positions.items()}
-    stops_at_end = reads_existing and not follow
-    total = _count_remaining(positions, ends)
-    if sys.stdout.isatty() and sys.stderr.isatty():
-        _print_start_hint(topic, reads_existing=reads_existing, is_empty=stops_at_end and not total)
-    remaining = count
-    with (
-        _explain_corruption(),
-        ProgressBar("consuming", total, "records", enabled=stops_at_end and not sys.stdout.isatty()) as bar,
-    ):
-        async for record in consumer.records(topic, positions, stop_at=ends if stops_at_end else None):
+    ends = {topic: await consumer.offsets(topic, partitions, LATEST) for topic in topics}
+    if from_start and offset is None:
+        offset = 0
+    positions = {topic: await _start_positions(consumer, topic, ends[topic], offset, timestamp) for topic in topics}
+    total = sum(max(ends[topic][index] - at, 0) for topic in topics for index, at in positions[topic].items())
+    with ExitStack() as stack:
+        stack.callback(selector.report)
+        if tail is not None:
+            from blumfeld.client.consumer.newest import newest_records
+
+            tests = (selector.may_match, selector.matches) if where else (None, None)
+            newest = await newest_records(cluster, ends, tail, *tests, read_committed=read_committed)
+            for record in newest.records[:count]:
+                await show(record, is_match=True)
+            if newest.damage:
+                raise click.ClickException(f"Skipped corrupt batches, such as {newest.damage[0]}.")
+            if printed and (stops_at_end or printed == count):
+                return
+        if sys.stdout.isatty() and sys.stderr.isatty():
+            _print_start_hint(", ".join(topics), reads_existing=reads_existing, is_empty=stops_at_end and not total)
+        stack.enter_context(_explain_corruption())
+        shows_progress = stops_at_end and tail is None and not sys.stdout.isatty()
+        bar = stack.enter_context(ProgressBar("consuming", total, "records", enabled=shows_progress))
+        async for record in consumer.records_of(positions, stop_at=ends if stops_at_end else None):
             bar.advance()
-            if not await show(record):
-                continue
-            remaining = None if remaining is None else remaining - 1
-            if remaining == 0:
+            await show(record)
+            if printed == count:
                 break
+
+
+async def _start_positions(
+    consumer: Consumer, topic: str, ends: Mapping[int, int], offset: int | None, timestamp: int | None
+) -> dict[int, int]:
+    """Return the first offset to read in each partition of `ends`. The default is the partition's end."""
+    if timestamp is not None:
+        found = await consumer.offsets(topic, ends, timestamp)
+        return {index: found[index] if found[index] >= 0 else end for index, end in ends.items()}
+    if offset is not None:
+        return {index: max(offset, start) for index, start in (await consumer.offsets(topic, ends, EARLIEST)).items()}
+    return dict(ends)
 
 
 @contextmanager
@@ -222,9 +294,9 @@ def _explain_corruption(group: str | None = None) -> Iterator[None]:
 
 
 async def _consume_in_group(
-    cluster: ClusterClient, topic: str, group: str, reset: int, count: int | None, *, read_committed: bool
+    cluster: ClusterClient, topics: Sequence[str], group: str, reset: int, count: int | None, *, read_committed: bool
 ) -> AsyncGenerator[Consumed, None]:
-    """Consume `topic` as a member of `group` and yield its records.
+    """Consume `topics` as a member of `group` and yield their records.
 
     Stop after `count` records, or continue indefinitely if `count` is None. Offsets are committed after the caller has
     processed each batch.
@@ -232,11 +304,12 @@ async def _consume_in_group(
     from blumfeld.client.consumer.group_consumer import MAX_RECORDS, GroupConsumer
     from blumfeld.client.errors import Rebalanced
 
-    await cluster.topic(topic, leading=())
+    for topic in topics:
+        await cluster.topic(topic, leading=())
     if sys.stdout.isatty() and sys.stderr.isatty():
         click.echo(f"Waiting for records in group {group}. Press Ctrl-C to stop.", err=True)
     remaining, committed = count, dict[tuple[str, int], int]()
-    async with GroupConsumer(cluster, group, [topic], reset=reset, read_committed=read_committed) as consumer:
+    async with GroupConsumer(cluster, group, topics, reset=reset, read_committed=read_committed) as consumer:
         while remaining is None or remaining > 0:
             records = await consumer.poll(max_records=MAX_RECORDS if remaining is None else min(remaining, MAX_RECORDS))
             for record in records:
@@ -247,10 +320,6 @@ async def _consume_in_group(
                 with suppress(Rebalanced):  # the partition's new owner receives these records again
                     await consumer.commit()
             remaining = None if remaining is None else remaining - len(records)
-
-
-def _count_remaining(positions: Mapping[int, int], ends: Mapping[int, int]) -> int:
-    return sum(max(ends[partition] - position, 0) for partition, position in positions.items())
 
 
 def _print_start_hint(topic: str, *, reads_existing: bool, is_empty: bool) -> None:
@@ -267,12 +336,10 @@ def _render_json(fields: Mapping[str, Any]) -> str:
     return line.encode(errors="backslashreplace").decode()  # a decoded JSON value can contain a lone surrogate
 
 
-def _render(record: Consumed, with_headers: bool, template: str | None) -> str:
-    if template is not None:
-        return template.format(**to_fields(record))
+def _render(record: Consumed, *, with_topic: bool, with_headers: bool) -> str:
     value = text(record.value) if record.value is not None else "(null)"
     line = f"{value}" if record.key is None else f"{text(record.key)}\t{value}"
     if with_headers:
         headers = " ".join(f"{name}={text(content)}" for name, content in record.headers)
         line = f"{headers or EMPTY_CELL}\t{line}"
-    return line
+    return f"{record.topic}\t{line}" if with_topic else line

@@ -8,6 +8,8 @@ import os
 import stat
 import sys
 from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
 from difflib import get_close_matches
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -20,7 +22,9 @@ from blumfeld.cli.input_lines import BYTES as AS_BYTES
 from blumfeld.cli.input_lines import InputLines, InvalidLine, Line, is_legacy_text
 from blumfeld.cli.line_sender import LineSender, NumberedMessage, Stopped
 from blumfeld.cli.progress import BYTES, ProgressBar
-from blumfeld.cli.registry_options import RegistryOptions, registry_options
+from blumfeld.cli.registry_discovery import find_registry
+from blumfeld.cli.registry_options import RegistryOptions, is_registry_disabled, registry_options
+from blumfeld.cli.schema_hint import SchemaHint
 from blumfeld.cli.session import client_command, parse_escapes, parse_pair
 from blumfeld.client import record_json
 from blumfeld.client.cluster import ClusterClient
@@ -90,6 +94,14 @@ def parse_encoding(name: str) -> str:
     "from_json",
     is_flag=True,
     help="Read each line as a JSON object in the format that `blumfeld consume --json` prints.",
+)
+@click.option(
+    "--tombstone",
+    is_flag=True,
+    help=(
+        "Produce a null value for --key, which deletes that key from a compacted topic. Without --key, each VALUE or "
+        "line is a key to delete."
+    ),
 )
 @click.option("--raw", is_flag=True, help="Send all of standard input unchanged as one record.")
 @click.option(
@@ -170,6 +182,7 @@ async def command(
     headers: tuple[tuple[str, str], ...],
     partition: int | None,
     from_json: bool,
+    tombstone: bool,
     raw: bool,
     delimiter: bytes | None,
     encoding: str | None,
@@ -193,6 +206,7 @@ async def command(
     Examples:
       blumfeld produce orders first second
       blumfeld produce orders --key customer-1 '{"amount": 10}'
+      blumfeld produce customers --key customer-1 --tombstone
       blumfeld produce orders --value-schema order.avsc '{"amount": 10}'
     """
     if from_json and (key is not None or key_separator or headers or raw):
@@ -200,6 +214,13 @@ async def command(
             "--json cannot be combined with --key, --key-separator, --header or --raw, because each line "
             "has its own key and headers."
         )
+    if tombstone and (from_json or raw or key_separator or value_schema or (values and key is not None)):
+        raise click.UsageError(
+            "A tombstone has no value, so --tombstone cannot be combined with --json, --raw, --key-separator, "
+            "--value-schema, or both --key and VALUES."
+        )
+    if tombstone and key is not None:
+        values = (key,)
     if values and (raw or delimiter is not None or encoding is not None):
         raise click.UsageError(
             "--raw, --delimiter and --encoding apply to standard input and cannot be combined with VALUES."
@@ -208,6 +229,10 @@ async def command(
         raise click.UsageError("--raw sends the input unchanged and cannot be combined with --delimiter or --encoding.")
     schemas, messages = {"key": key_schema, "value": value_schema}, {"key": key_message, "value": value_message}
     has_schema_options = schema_header or any((*schemas.values(), *messages.values()))
+    may_discover = not is_registry_disabled()
+    if registry is None and has_schema_options and may_discover:
+        with suppress(ClientError, NodeConnectionError):
+            registry = await find_registry(cluster)
     if registry is None and has_schema_options:
         raise click.UsageError("The schema options need a schema registry. Use --registry or set $SCHEMA_REGISTRY_URL.")
     encoder = None
@@ -226,8 +251,13 @@ async def command(
         to_message = _from_json(partition, partitions, quiet, (encoder or record_json).from_fields)
     else:
         to_message = _from_line(key, key_separator, headers, partition, has_warned=quiet or encoding is not None)
+        if tombstone:
+            to_message = _as_tombstone(to_message, skips_blank_lines=not values)
         if encoder is not None:
-            to_message = _with_encoder(to_message, encoder, skips_blank_lines=not (values or raw))
+            to_message = _with_encoder(to_message, encoder, skips_blank_lines=not (values or raw or tombstone))
+    hint = SchemaHint(cluster, topic)
+    if encoder is None and may_discover and not (quiet or raw):
+        to_message = _with_hint(to_message, hint)
     input_kind = "value" if values else "line"
     failures = 0
 
@@ -268,13 +298,16 @@ async def command(
             click.echo(f"The first {input_kind} that was not sent is {min(sender.unsent)}", err=True)
         raise
     finally:
+        await hint.close(waits=not sys.exc_info()[0])
         if not quiet and (sender.sent or not (failures or sys.exc_info()[0])):
-            records = f"{sender.sent} record{'' if sender.sent == 1 else 's'}"
+            records = f"{sender.sent} {'tombstone' if tombstone else 'record'}{'' if sender.sent == 1 else 's'}"
             schema = f" with {encoder.encoders['value'].title}" if encoder and "value" in encoder.encoders else ""
             source = f" (converted from {lines.encoding})" if lines.encoding not in (None, AS_BYTES, encoding) else ""
             blank = encoder.skipped_lines if encoder else 0
             skipped = f"; skipped {blank} blank line{'' if blank == 1 else 's'}" if blank else ""
-            click.echo(f"Produced {records} to {topic}{'' if from_json else schema}{source}{skipped}", err=True)
+            click.echo(
+                f"Produced {records} to {topic}{'' if from_json or tombstone else schema}{source}{skipped}", err=True
+            )
     if failures:
         raise click.exceptions.Exit(1)
 
@@ -320,6 +353,23 @@ def _from_line(
             line_key, _, value = line.partition(separator)
             return Message(value, line_key, pairs, None, partition)
         return Message(line, default_key, pairs, None, partition)
+
+    return message
+
+
+def _as_tombstone(to_message: LineConverter, *, skips_blank_lines: bool) -> LineConverter:
+    def message(line: bytes) -> Message | None:
+        plain = None if skips_blank_lines and not line else to_message(line)
+        return None if plain is None else replace(plain, key=line, value=None)
+
+    return message
+
+
+def _with_hint(to_message: LineConverter, hint: SchemaHint) -> LineConverter:
+    def message(line: bytes) -> Message | None:
+        if (converted := to_message(line)) is not None:
+            hint.observe(converted)
+        return converted
 
     return message
 

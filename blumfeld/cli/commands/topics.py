@@ -1,8 +1,10 @@
-"""`blumfeld topics`: list, create, alter and delete topics."""
+"""`blumfeld topics`: list, create, alter, purge and delete topics."""
 
 from __future__ import annotations
 
 import json
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 
 import click
 
@@ -45,7 +47,7 @@ internal_option = click.option("--internal", is_flag=True, help="Include interna
 @command_config_option
 @click.pass_context
 def command(context: click.Context, as_json: bool, internal: bool, bootstrap: str, command_config: str | None) -> None:
-    """List, create, alter and delete topics. Without a subcommand, list the topics.
+    """List, create, alter, purge and delete topics. Without a subcommand, list the topics.
 
     Options can be given before or after the subcommand. If an option is given in both places, the later value is used.
 
@@ -204,19 +206,48 @@ async def delete(cluster: ClusterClient, name: tuple[str, ...], yes: bool, as_js
     """
     if not confirm_deletion(name, may_ask=not yes):
         raise click.ClickException("No topic was deleted.")
-    deleted = []
+    await _for_each(cluster, name, cluster.delete_topic, "Deleted topic", as_json=as_json)
+
+
+@command.command("purge")
+@click.argument("name", nargs=-1, required=True, metavar="NAME…", shell_complete=topics_like)
+@click.option("-y", "--yes", is_flag=True, help="Do not ask before purging an internal topic or _schemas.")
+@json_option
+@client_command
+async def purge(cluster: ClusterClient, name: tuple[str, ...], yes: bool, as_json: bool) -> None:
+    """Delete all records of topics, but keep the topics, their configs and the offsets of their groups.
+
+    The topic's cleanup.policy must include delete. Purging an internal topic or _schemas prints a warning, and asks for
+    confirmation on a terminal.
+
+    \b
+    Example:
+      blumfeld topics purge orders
+    """
+    from blumfeld.client.admin.purge import purge_topic
+
+    if not confirm_deletion(name, may_ask=not yes, verb="Purge"):
+        raise click.ClickException("No records were deleted.")
+    await _for_each(cluster, name, partial(purge_topic, cluster), "Deleted all records of", as_json=as_json)
+
+
+async def _for_each(
+    cluster: ClusterClient, topics: Sequence[str], action: Callable[[str], Awaitable[None]], done: str, *, as_json: bool
+) -> None:
+    """Apply `action` to each topic and print the results. If any topic fails, exit with code 1 after the others."""
+    succeeded = []
     failed = False
-    for topic in dict.fromkeys(name):
+    for topic in dict.fromkeys(topics):
         try:
-            await cluster.delete_topic(topic)
+            await action(topic)
         except RequestFailed as error:
             failed = True
             click.echo(f"Error: {await explain_client_error(cluster, error)}", err=True)
             continue
-        deleted.append(topic)
+        succeeded.append(topic)
         if not as_json:
-            click.echo(f"Deleted topic {topic}")
+            click.echo(f"{done} {topic}")
     if as_json:
-        show([(topic,) for topic in deleted], ("topic",), as_json=True)
+        show([(topic,) for topic in succeeded], ("topic",), as_json=True)
     if failed:
         raise click.exceptions.Exit(1)

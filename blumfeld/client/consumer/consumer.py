@@ -102,62 +102,72 @@ class Consumer:
 
         return await self._cluster.retry(attempt)
 
-    async def records(
+    def records(
         self, topic: str, positions: dict[int, int], *, stop_at: dict[int, int] | None = None
     ) -> AsyncGenerator[Consumed, None]:
         """Yield records starting at `positions` (offsets by partition), forever or up to `stop_at` (exclusive).
 
         `positions` is updated in place as records are read.
         """
-        while not _reached(positions, stop_at):
-            wanted = [p for p in positions if stop_at is None or positions[p] < stop_at.get(p, 0)]
-            results = await self._cluster.retry(partial(self._fetch_from_leaders, topic, wanted, positions))
-            progressed = False
-            for consumed, next_positions in results:
-                for record in consumed:
-                    if stop_at is None or record.offset < stop_at[record.partition]:
+        return self.records_of({topic: positions}, stop_at=None if stop_at is None else {topic: stop_at})
+
+    async def records_of(
+        self, positions: Mapping[str, dict[int, int]], *, stop_at: Mapping[str, Mapping[int, int]] | None = None
+    ) -> AsyncGenerator[Consumed, None]:
+        """Yield records as `records` does, from several topics. Offsets are given by topic and partition."""
+        while True:
+            wanted = {
+                (topic, partition): offset
+                for topic, offsets in positions.items()
+                for partition, offset in offsets.items()
+                if stop_at is None or offset < stop_at[topic].get(partition, 0)
+            }
+            if not wanted and stop_at is not None:
+                return
+            results = await self._cluster.retry(partial(self._fetch_from_leaders, wanted))
+            for topic, partition, _, records, next_offset in results:
+                end = next_offset if stop_at is None else min(next_offset, stop_at[topic][partition])
+                for record in records:
+                    if record.offset < end:
                         yield record
-                progressed = progressed or bool(next_positions)
-                for partition, offset in next_positions.items():
-                    positions[partition] = offset if stop_at is None else min(offset, stop_at[partition])
-            if not progressed and stop_at is None:
+                positions[topic][partition] = end
+            if not results and stop_at is None:
                 await yield_to_loop()
 
-    async def _fetch_from_leaders(
-        self, topic: str, wanted: Sequence[int], positions: Mapping[int, int]
-    ) -> list[tuple[list[Consumed], dict[int, int]]]:
-        """Fetch once from each leader and return the records with the new positions.
+    async def _fetch_from_leaders(self, positions: Mapping[tuple[str, int], int]) -> list[FetchResult]:
+        """Fetch once from each leader and return the results of the partitions that have advanced.
 
         Raises:
-            ValueError: The topic does not have one of the partitions.
+            ValueError: A topic does not have one of the partitions.
         """
-        metadata = await self._cluster.topic(topic, leading=positions)
-        leaders = {p.partition_index: p.leader_id for p in metadata.partitions}
-        _check_partitions(topic, wanted, leaders)
-        fetches = [
-            self._fetch(topic, metadata.topic_id, leader, {p: positions[p] for p in wanted if leaders.get(p) == leader})
-            for leader in {leaders[p] for p in wanted}
-        ]
-        return await asyncio.gather(*fetches)
+        by_topic: dict[str, dict[int, int]] = {}
+        for (topic, partition), offset in positions.items():
+            by_topic.setdefault(topic, {})[partition] = offset
+        topic_ids: dict[str, bytes] = {}
+        by_leader: dict[int, dict[tuple[str, int], int]] = {}
+        for topic, offsets in by_topic.items():
+            metadata = await self._cluster.topic(topic, leading=offsets)
+            leaders = {p.partition_index: p.leader_id for p in metadata.partitions}
+            _check_partitions(topic, offsets, leaders)
+            topic_ids[topic] = metadata.topic_id
+            for partition, offset in offsets.items():
+                by_leader.setdefault(leaders[partition], {})[topic, partition] = offset
+        fetches = [self._fetch(leader, topic_ids, by_leader[leader]) for leader in sorted(by_leader)]
+        return [result for results in await asyncio.gather(*fetches) for result in results]
 
     async def _fetch(
-        self, topic: str, topic_id: bytes, leader: int, positions: dict[int, int]
-    ) -> tuple[list[Consumed], dict[int, int]]:
-        consumed: list[Consumed] = []
-        next_offsets: dict[int, int] = {}
-        for fetch_result in await self.fetch(
-            leader, {topic: topic_id}, {(topic, p): at for p, at in positions.items()}
-        ):
-            if fetch_result.code.retriable and fetch_result.code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+        self, leader: int, topic_ids: Mapping[str, bytes], positions: Mapping[tuple[str, int], int]
+    ) -> list[FetchResult]:
+        advanced = []
+        for result in await self.fetch(leader, topic_ids, positions):
+            if result.code.retriable and result.code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
                 await asyncio.sleep(RETRY_S)
                 continue
-            check(
-                fetch_result.code, f"fetching {topic}-{fetch_result.partition} at {positions[fetch_result.partition]}"
-            )
-            consumed += fetch_result.records
-            if fetch_result.next_offset > positions[fetch_result.partition]:
-                next_offsets[fetch_result.partition] = fetch_result.next_offset
-        return consumed, next_offsets
+            position = positions[result.topic, result.partition]
+            check(result.code, f"fetching {result.topic}-{result.partition} at {position}")
+            if result.next_offset > position:
+                advanced.append(result)
+        return advanced
 
     async def fetch(
         self,
@@ -257,10 +267,6 @@ def _check_partitions(topic: str, requested: Iterable[int], known: Collection[in
     for partition in requested:
         if partition not in known:
             raise no_such_partition(topic, partition, known)
-
-
-def _reached(positions: dict[int, int], stop_at: dict[int, int] | None) -> bool:
-    return stop_at is not None and all(offset >= stop_at.get(p, 0) for p, offset in positions.items())
 
 
 def _decode_records(

@@ -37,7 +37,7 @@ from blumfeld.client.consumer.transaction_outcomes import Outcome, stable_outcom
 from blumfeld.client.errors import ClientError, check
 from blumfeld.concurrency import budgets
 from blumfeld.concurrency.time_slicing import TimeSlice
-from blumfeld.protocol.batch import RecordBatch, iterate_batches
+from blumfeld.protocol.batch import CorruptBatch, RecordBatch, iterate_batches
 from blumfeld.protocol.compression import decompress
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.records import Record, read_records
@@ -235,6 +235,7 @@ class Scan(Generic[T]):
         is_wanted: Returns whether a record matches.
         may_match: Returns False if a batch payload cannot contain a match, so that decoding can be skipped.
         only: Return only records with this transaction outcome.
+        verifies_crc: Report a batch with a wrong CRC as damage instead of reading it.
         fetch_slots: A semaphore shared between scans to limit how many rounds of fetch responses are in memory at once.
     """
 
@@ -248,6 +249,7 @@ class Scan(Generic[T]):
         *,
         is_backward: bool = False,
         only: Outcome | None = None,
+        verifies_crc: bool = False,
         fetch_slots: asyncio.Semaphore | None = None,
     ) -> None:
         self._cluster = cluster
@@ -258,6 +260,7 @@ class Scan(Generic[T]):
         self._may_match = may_match
         self._is_backward = is_backward
         self._only = only
+        self._verifies_crc = verifies_crc
         self._fetch_slots = fetch_slots or asyncio.Semaphore()
         self._connections: dict[int, NodeClient] = {}
         self._next_fetch_at: dict[int, float] = {}
@@ -446,6 +449,8 @@ class Scan(Generic[T]):
 
     async def _search_batch(self, batch: RecordBatch, outcome: Outcome, wanted: range, step: _Step) -> None:
         """Add a batch's matching records to `step.found`. Raise ProtocolError if the batch cannot be decoded."""
+        if self._verifies_crc and not batch.is_valid_crc():
+            raise CorruptBatch("its CRC does not match its contents")
         max_bytes = max(MAX_DECOMPRESSED_BYTES, batch.length)
         if self._time_slice.is_over:
             await self._time_slice.yield_to_loop()

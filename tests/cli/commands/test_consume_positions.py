@@ -1,0 +1,121 @@
+"""Tests `blumfeld consume` with --tail, --timestamp, --format and several topics."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from blumfeld.cli.commands.consume import parse_template
+from blumfeld.client.consumer.consumer import LATEST, Consumer
+from blumfeld.client.consumer.newest import newest_records
+from blumfeld.client.producing import Message
+from blumfeld.client.start_times import parse_time
+from blumfeld.testing import Kafka, unique_name
+from tests.cli.shell import Shell, in_terminal
+
+NOW_MS = 1_800_000_000_000
+
+
+@pytest.mark.parametrize(
+    ("given", "text", "ends_line"),
+    [
+        (r"{key}\t{value}", "{key}\t{value}", False),
+        (r"{value}\n", "{value}\n", True),
+        ("{value}\n", "{value}\n", False),
+        (r"a\b \\ \0 \x41 \r\{key} \\", r"a\b \\ \0 \x41 \r\{key} \\", False),
+        (r"C:\\temp\\\t\\n", "C:\\temp\\\t\\n", False),
+    ],
+)
+def test_format_converts_only_tabs_and_newlines(given, text, ends_line):
+    assert parse_template(given) == (text, ends_line)
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        *((age, NOW_MS - 5_400_000) for age in ("90m", "1h30m", "PT1H30M", "90 min ago")),
+        ("2027-01-15T09:00+01:00", NOW_MS),
+        ("2027-01-15 08:00", NOW_MS),
+        ("99999d", 0),
+    ],
+)
+def test_times(text, expected):
+    assert parse_time(text, NOW_MS) == expected
+
+
+@pytest.mark.parametrize("text", ["", "soon", "-5m", "2mo", "P"])
+def test_invalid_times(text):
+    with pytest.raises(ValueError, match="Invalid time"):
+        parse_time(text, NOW_MS)
+
+
+def newest(kafka: Kafka, topics, count, *tests, read_committed=False):
+    async def find():
+        consumer = Consumer(kafka._cluster, read_committed=read_committed)
+        ends = {topic: await consumer.offsets(topic, None, LATEST) for topic in topics}
+        return await newest_records(kafka._cluster, ends, count, *tests, read_committed=read_committed)
+
+    return [record.value for record in kafka._run(find()).records]
+
+
+def test_newest_records_of_many_partitions_and_topics(kafka: Kafka):
+    topics = [kafka.topic(partitions=12), kafka.topic(), kafka.topic()]
+    for parity, partitions in enumerate((11, 1)):
+        messages = [Message(b"%d" % n, None, (), 1000 + n, n % partitions) for n in range(parity, 3000, 2)]
+        kafka.produce_messages(topics[parity], messages)
+
+    async def is_rare(record):
+        return int(record.value) % 701 == 0
+
+    for count in (1, 25, 2500, 5000):
+        assert newest(kafka, topics, count) == [b"%d" % n for n in range(3000)][-count:]
+    assert newest(kafka, topics, 3, None, is_rare) == [b"1402", b"2103", b"2804"]
+
+
+def test_newest_records_are_counted_without_markers_and_aborted_records(kafka: Kafka):
+    topic = kafka.topic()
+    for value in ("a", "b", "aborted"):
+        transaction = kafka.transaction()
+        transaction.produce(topic, value)
+        transaction.abort() if value == "aborted" else transaction.commit()
+    kafka.wait_until(lambda: kafka.offsets(topic) == {0: 6})
+    with kafka.transaction() as transaction:
+        transaction.produce(topic, "open")
+        assert newest(kafka, [topic], 3) == [b"b", b"aborted", b"open"]
+        assert newest(kafka, [topic], 2, read_committed=True) == [b"a", b"b"]
+
+
+def test_tail_and_several_topics(shell: Shell, kafka: Kafka):
+    first, second = kafka.topic(), kafka.topic()
+    kafka.produce_messages(first, [Message(b"tea 1", None, (), 1000), Message(b"coffee", b"k", (), 3000)])
+    kafka.produce_messages(second, [Message(b"tea 2", None, (), 2000)])
+    assert shell("consume", first, second, "--tail", "2") == f"{second}\ttea 2\n{first}\tk\tcoffee\n"
+    assert shell("consume", first, first, "--tail", "1", "--where", "tea") == "tea 1\n"
+    assert shell(
+        "consume", first, second, "--timestamp", "1970-01-01T00:00:02", "--format", r"{offset}\t{value}\n"
+    ) == ("1\tcoffee\n0\ttea 2\n")
+    assert "--tail cannot be combined" in shell.fails("consume", first, "--tail", "1", "--from-start")
+
+
+@pytest.mark.full
+def test_following_and_joining_a_group_with_several_topics(shell: Shell, kafka: Kafka):
+    first, second = kafka.topic(), kafka.topic()
+    kafka.produce(first, "old", "last")
+    arguments = ("consume", first, second, "--tail", "1", "--follow", "-n", "2", "--format", "{value}")
+    with in_terminal(*arguments, bootstrap=shell.servers) as terminal:
+        terminal.read_until(lambda: "last" in terminal.text)
+        kafka.produce(second, "new")
+        assert (terminal.wait(), terminal.text) == (0, "last\nnew\n")
+    lines = shell("consume", first, second, "-g", unique_name("group"), "--from-start", "-n", "3", "--json")
+    assert sorted(json.loads(line)["topic"] for line in lines.splitlines()) == sorted([first, first, second])
+
+
+def test_tombstones_and_purging(shell: Shell, kafka: Kafka):
+    topic, compacted = kafka.topic(), kafka.topic(config={"cleanup.policy": "compact"})
+    shell("produce", topic, "--tombstone", "--key", "a")
+    shell("produce", topic, "--tombstone", stdin="b\n\nc\n")
+    assert [(record.key, record.value) for record in kafka.consume(topic)] == [(b"a", None), (b"b", None), (b"c", None)]
+    assert "has no value" in shell.fails("produce", topic, "--tombstone", "--key", "a", "value")
+    assert "cleanup.policy does not include delete" in shell.fails("topics", "purge", compacted, topic)
+    assert (kafka.consume(topic), kafka.offsets(topic), newest(kafka, [topic], 5)) == ([], {0: 3}, [])
