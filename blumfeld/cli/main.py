@@ -29,11 +29,11 @@ COMMAND_GROUPS = {
         "format": ("blumfeld.cli.commands.format", "Format log directories before the first start."),
     },
     "Topics and records": {
-        "topics": ("blumfeld.cli.commands.topics", "List, create, alter and delete topics."),
-        "describe": ("blumfeld.cli.commands.describe", "Show a topic's partitions, leaders, ISR and configs."),
+        "topics": ("blumfeld.cli.commands.topics", "List, create, alter, purge and delete topics."),
+        "describe": ("blumfeld.cli.commands.describe", "Show a topic's partitions, offsets, ISR and configs."),
         "produce": ("blumfeld.cli.commands.produce", "Produce records from arguments or standard input."),
         "consume": ("blumfeld.cli.commands.consume", "Print the records of topics."),
-        "groups": ("blumfeld.cli.commands.groups", "List groups, show their lag, and reset offsets."),
+        "groups": ("blumfeld.cli.commands.groups", "List groups, show their lag and members, and reset offsets."),
         "transactions": ("blumfeld.cli.commands.transactions", "List, describe and abort transactions."),
     },
     "Cluster administration": {

@@ -48,13 +48,13 @@ def test_a_topic_and_a_group_are_described_in_tables(shell: Shell, kafka: Kafka)
     topic = kafka.topic(partitions=2)
     lines = terminal_lines(shell, "describe", topic)
     assert lines[0].startswith(f"{topic}  id ")
-    assert [line.split() for line in lines[-2:]] == [["0", "1", "0", "1", "1"], ["1", "1", "0", "1", "1"]]
+    assert [line.split() for line in lines[-2:]] == [[p, "1", "0", "1", "1", "0", "0"] for p in "01"]
     group = f"group-of-{topic}"
     kafka.produce(topic, b"1", partition=0)
     commit(shell.servers, group, topic, 0)
     lines = terminal_lines(shell, "groups", group)
     assert lines[0] == f"{group}  Empty"
-    assert lines[-1].split() == [topic, "0", "0", "1", "1"]
+    assert [line.split() for line in lines[-2:]] == [[topic, "0", "0", "1", "1", "-"], [topic, "1", "-", "0", "-", "0"]]
 
 
 def test_a_property_is_explained(shell: Shell) -> None:

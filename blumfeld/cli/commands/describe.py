@@ -1,13 +1,16 @@
-"""`blumfeld describe`: show the partitions and configs of a topic."""
+"""`blumfeld describe`: show the partitions, offsets and configs of a topic."""
 
 from __future__ import annotations
 
 import json
+import sys
+from typing import Any
 
 import click
 
 from blumfeld.cli.commands.completion import complete_topics
 from blumfeld.cli.session import client_command, json_option, show
+from blumfeld.client.admin.backlog import topic_offsets
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import check
 from blumfeld.protocol.messages.describe_configs import DescribeConfigsRequest
@@ -23,9 +26,12 @@ DYNAMIC_TOPIC_CONFIG = 1
 @click.option(
     "--all-configs", is_flag=True, help="Also show the configs that the topic inherits from the broker or the defaults."
 )
+@click.option("-v", "--verbose", is_flag=True, help="Include the offsets in tab-separated output too.")
 @client_command
-async def command(cluster: ClusterClient, topic: str, as_json: bool, all_configs: bool) -> None:
-    """Show the ID and configs of TOPIC, and the leader, replicas and ISR of each partition.
+async def command(cluster: ClusterClient, topic: str, as_json: bool, all_configs: bool, verbose: bool) -> None:
+    """Show the ID and configs of TOPIC, and the leader, replicas, ISR and offsets of each partition.
+
+    The end offset is the high watermark. Offsets that no leader reports are shown as unknown, or as null in JSON.
 
     \b
     Example:
@@ -38,44 +44,36 @@ async def command(cluster: ClusterClient, topic: str, as_json: bool, all_configs
         ]
     )
     result = (await cluster.any_broker(request)).results[0]
-    check(result.error_code, f"configs of {topic}", result.error_message)
+    if as_json or not sys.stdout.isatty():  # a program must not mistake unreadable configs for none
+        check(result.error_code, f"configs of {topic}", result.error_message)
     configs = {c.name: c.value for c in result.configs if all_configs or c.config_source == DYNAMIC_TOPIC_CONFIG}
-    partitions = sorted(found.partitions, key=lambda p: p.partition_index)
-    titles = ("partition", "leader", "epoch", "replicas", "isr")
+    has_offsets = as_json or verbose or sys.stdout.isatty()
+    offsets = await topic_offsets(cluster, topic) if has_offsets else None
+    titles = ("partition", "leader", "epoch", "replicas", "isr", *(("start", "end") if has_offsets else ()))
+    rows: list[tuple[Any, ...]] = []
+    for p in sorted(found.partitions, key=lambda p: p.partition_index):
+        extent = None if offsets is None else offsets.extents.get(p.partition_index)
+        start, end = (None, None) if extent is None else (extent.start, extent.end)
+        row = (p.partition_index, p.leader_id, p.leader_epoch, p.replica_nodes, p.isr_nodes, start, end)
+        rows.append(row[: len(titles)])
     if as_json:
-        rows = [
-            dict(
-                zip(
-                    titles,
-                    (p.partition_index, p.leader_id, p.leader_epoch, p.replica_nodes, p.isr_nodes),
-                    strict=True,
-                )
-            )
-            for p in partitions
-        ]
         description = {
             "topic": topic,
             "id": uuid_to_text(found.topic_id),
             "configs": configs,
-            "partitions": rows,
+            "partitions": [dict(zip(titles, row, strict=True)) for row in rows],
         }
         click.echo(json.dumps(description, indent=2))
         return
     click.echo(f"{topic}  id {uuid_to_text(found.topic_id)}")
     for name, value in sorted(configs.items()):
         click.echo(f"  {name}={value}")
-    show(
-        [
-            (
-                p.partition_index,
-                p.leader_id,
-                p.leader_epoch,
-                ",".join(map(str, p.replica_nodes)),
-                ",".join(map(str, p.isr_nodes)),
-            )
-            for p in partitions
-        ],
-        titles,
-        as_json=False,
-        headings={"epoch": "leader epoch", "isr": "ISR"},
-    )
+    headings = {"epoch": "leader epoch", "isr": "ISR", "start": "start offset", "end": "end offset"}
+    show([[_cell(value) for value in row] for row in rows], titles, as_json=False, headings=headings)
+    check(result.error_code, f"configs of {topic}", result.error_message)
+
+
+def _cell(value: object) -> object:
+    if isinstance(value, list | tuple):
+        return ",".join(map(str, value))
+    return "unknown" if value is None else value

@@ -1,8 +1,7 @@
-"""`blumfeld groups`: list groups, show the lag of a group, or reset its offsets."""
+"""`blumfeld groups`: list groups, show the lag and members of a group, or reset its offsets."""
 
 from __future__ import annotations
 
-import sys
 from collections import deque
 from difflib import get_close_matches
 from typing import Any
@@ -11,24 +10,14 @@ import click
 
 from blumfeld.cli.commands.completion import complete_groups as groups_like
 from blumfeld.cli.group_changes import change_group, change_options, check_options, given_options
-from blumfeld.cli.session import EMPTY_CELL, client_command, json_option, show
-from blumfeld.client.admin.dead_letters import dead_letters, queue_topic, visible_queue_topic
-from blumfeld.client.admin.share_groups import positions
-from blumfeld.client.admin.streams_groups import NO_TASK, tasks
+from blumfeld.cli.group_details import show_group, show_groups, show_members
+from blumfeld.cli.session import client_command, json_option, show
+from blumfeld.client.admin.dead_letters import dead_letters, queue_topic
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.groups import CLASSIC, SHARE, STREAMS, Groups
+from blumfeld.client.groups import CLASSIC, Groups
 from blumfeld.config.group_options import DEAD_LETTER_TOPIC
 
 MAX_DEAD_LETTERS = 10_000
-
-_HEADINGS = {
-    "protocol": "protocol type",
-    "kind": "group type",
-    "committed": "committed offset",
-    "end": "end offset",
-    "start": "start offset",
-    "delivering": "acquired",
-}
 
 
 @click.command("groups")
@@ -39,13 +28,29 @@ _HEADINGS = {
     is_flag=True,
     help="List the source and cause of each record in a share group's dead letter queue.",
 )
+@click.option("--members", is_flag=True, help="List only the members of GROUP and their partitions.")
+@click.option(
+    "-v",
+    "--verbose",
+    is_flag=True,
+    help="Include partitions without a committed offset, and their backlog, in redirected output and JSON too.",
+)
 @change_options
 @json_option
 @client_command
 async def command(
-    cluster: ClusterClient, group: str | None, lists_dead_letters: bool, as_json: bool, **changes: Any
+    cluster: ClusterClient,
+    group: str | None,
+    lists_dead_letters: bool,
+    members: bool,
+    verbose: bool,
+    as_json: bool,
+    **changes: Any,
 ) -> None:
-    """List groups, or show the offsets and lag of GROUP.
+    """List groups, or show the offsets, lag and members of GROUP.
+
+    A partition without a committed offset has no lag; its backlog is the number of offsets that it holds. `blumfeld
+    groups list` also lists the groups, unless a group has that name.
 
     With --reset, reset the offsets of an inactive group. The reset is a dry run unless --execute is given.
 
@@ -53,9 +58,12 @@ async def command(
     Examples:
       blumfeld groups
       blumfeld groups billing
+      blumfeld groups billing --members
       blumfeld groups billing --reset --to-earliest --execute
       blumfeld groups workers --dead-letters
     """
+    if members and (group is None or lists_dead_letters or given_options(changes)):
+        raise click.UsageError("--members needs a GROUP and cannot be combined with --dead-letters or with changes.")
     if lists_dead_letters:
         if group is None or given_options(changes):
             raise click.UsageError("--dead-letters needs a GROUP and cannot be combined with options that change it.")
@@ -65,13 +73,10 @@ async def command(
         if group is None:
             raise click.UsageError("Missing GROUP: specify the group to change.")
         check_options(changes)
-    groups = Groups(cluster)
-    if group is None:
-        rows = sorted((g.group_id, g.state, g.protocol, g.kind, g.members, g.lag) for g in await groups.summaries())
-        columns = ("group", "state", "protocol", "kind", "members", "lag")
-        show(rows, columns, as_json=as_json, headings=_HEADINGS, empty_message="No groups found.")
+    listed = {} if group is None else {g.group_id: g for g in await Groups(cluster).listed()}
+    if group is None or (group == "list" and not (group in listed or names or members)):
+        await show_groups(cluster, as_json=as_json, verbose=verbose)
         return
-    listed = {g.group_id: g for g in await groups.listed()}
     if names and (group in listed or (changes["topics"] and not changes["delete"])):
         kind = (listed[group].group_type or CLASSIC) if group in listed else ""
         await change_group(cluster, group, kind, changes, as_json=as_json)
@@ -84,52 +89,10 @@ async def command(
             else "Use `blumfeld groups` to list the groups."
         )
         raise click.ClickException(f"Group {group} does not exist.\n{hint}")
-    if sys.stdout.isatty() and not as_json:
-        queue = await visible_queue_topic(cluster, group) if listed[group].group_type == SHARE else ""
-        click.echo(f"{group}  {listed[group].group_state}{queue and f'  dead letter queue: {queue!r}'}\n")
-    if listed[group].group_type == SHARE:
-        show(
-            [
-                tuple(EMPTY_CELL if part == -1 else part for part in position)
-                for position in await positions(cluster, group)
-            ],
-            ("topic", "partition", "start", "lag", "delivering"),
-            headings=_HEADINGS,
-            as_json=as_json,
-            empty_message="The share group has not consumed any partition yet.",
-        )
-        return
-    if listed[group].group_type == STREAMS:
-        task_by_partition = await tasks(cluster, group)
-        show(
-            [
-                (
-                    *(part or EMPTY_CELL for part in task_by_partition.get((lag.topic, lag.partition), NO_TASK)[:2]),
-                    task_by_partition.get((lag.topic, lag.partition), NO_TASK).standbys,
-                    lag.topic,
-                    lag.partition,
-                    lag.committed if lag.committed >= 0 else EMPTY_CELL,
-                    lag.end,
-                    EMPTY_CELL if lag.lag is None else lag.lag,
-                )
-                for lag in await groups.lags(group, task_by_partition)
-            ],
-            ("task", "thread", "standbys", "topic", "partition", "committed", "end", "lag"),
-            headings=_HEADINGS,
-            as_json=as_json,
-            empty_message="The streams group has no tasks or committed offsets yet.",
-        )
-        return
-    show(
-        [
-            (lag.topic, lag.partition, lag.committed if lag.committed >= 0 else EMPTY_CELL, lag.end, lag.lag)
-            for lag in await groups.lags(group)
-        ],
-        ("topic", "partition", "committed", "end", "lag"),
-        headings=_HEADINGS,
-        as_json=as_json,
-        empty_message="The group has no committed offsets.",
-    )
+    if members:
+        await show_members(cluster, group, as_json=as_json)
+    else:
+        await show_group(cluster, listed[group], as_json=as_json, verbose=verbose)
 
 
 async def _show_dead_letters(cluster: ClusterClient, group: str, *, as_json: bool) -> None:
