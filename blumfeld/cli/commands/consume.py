@@ -70,7 +70,7 @@ def parse_timestamp(given: str) -> int:
 
 
 @click.command("consume")
-@click.argument("topics", nargs=-1, required=True, metavar="TOPIC…", shell_complete=complete_topics)
+@click.argument("topic", nargs=-1, required=True, metavar="TOPIC…", shell_complete=complete_topics)
 @click.option(
     "--from-start",
     "--from-beginning",
@@ -150,7 +150,7 @@ def parse_timestamp(given: str) -> int:
 @client_command
 async def command(
     cluster: ClusterClient,
-    topics: tuple[str, ...],
+    topic: tuple[str, ...],
     from_start: bool,
     offset: int | None,
     timestamp: int | None,
@@ -193,7 +193,7 @@ async def command(
         )
     if tail is not None and (from_start or (offset, timestamp, group) != (None, None, None)):
         raise click.UsageError("--tail cannot be combined with --from-start, --offset, --timestamp or --group.")
-    topics = tuple(dict.fromkeys(topics))
+    topics = tuple(dict.fromkeys(topic))
     end = delimiter if delimiter is not None else b"" if raw or (template and template.ends_line) else LINE_END
     reads_existing = from_start or (offset, timestamp, tail) != (None, None, None)
     stops_at_end = reads_existing and not follow and group is None
@@ -235,11 +235,11 @@ async def command(
         return
     consumer = Consumer(cluster, read_committed=read_committed)
     partitions = None if partition is None else [partition]
-    ends = {topic: await consumer.offsets(topic, partitions, LATEST) for topic in topics}
+    ends = {name: await consumer.offsets(name, partitions, LATEST) for name in topics}
     if from_start and offset is None:
         offset = 0
-    positions = {topic: await _start_positions(consumer, topic, ends[topic], offset, timestamp) for topic in topics}
-    total = sum(max(ends[topic][index] - at, 0) for topic in topics for index, at in positions[topic].items())
+    positions = {name: await _start_positions(consumer, name, ends[name], offset, timestamp) for name in topics}
+    total = sum(max(ends[name][index] - at, 0) for name in topics for index, at in positions[name].items())
     with ExitStack() as stack:
         stack.callback(selector.report)
         if tail is not None:
