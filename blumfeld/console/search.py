@@ -8,10 +8,8 @@ page shows more.
 from __future__ import annotations
 
 import asyncio
-import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from blumfeld.client.consumer.consumer import LATEST, Consumed
@@ -20,12 +18,14 @@ from blumfeld.client.consumer.scan import Extent, Scan, Scanned, ScanPage, Topic
 from blumfeld.client.consumer.transaction_outcomes import Outcome
 from blumfeld.client.errors import no_such_partition
 from blumfeld.client.record_json import text
+from blumfeld.client.start_times import parse_time
 from blumfeld.concurrency.time_slicing import yield_to_loop
 from blumfeld.console import texts
 from blumfeld.console.contents import VIEWS, DecodeResult, RenderedContent, render_content, to_json_text, to_searchable
 from blumfeld.console.field_columns import cells, parse_columns
 from blumfeld.console.internal_records import INTERNAL_TOPICS, decode_internal
 from blumfeld.console.templating import url
+from blumfeld.env.clock import SystemClock
 from blumfeld.protocol.dead_letters import Origin
 
 if TYPE_CHECKING:
@@ -57,8 +57,6 @@ START_MODES: Final = {
 """The values of the `from` query parameter, which selects where a search starts, and their labels."""
 OUTCOMES: Final = {"": "all", "committed": "committed", "aborted": "aborted", "pending": "pending"}
 """The values of the `only` query parameter, which selects records by transaction outcome, and their labels."""
-_AGO: Final = re.compile(r"(\d{1,6}) ?(s|sec|min|m|h|hours?|d|days?)(?: ago)?")
-_UNITS: Final = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days"}
 
 
 class Search:
@@ -81,7 +79,7 @@ class Search:
         self.columns = parse_columns(self.query.get("columns", ""))
         self.partition = self._number("partition")
         self.offset = self._number("at") or 0 if self.start_mode == "offset" else 0
-        self.time_ms = parse_time(self.at) if self.start_mode == "time" else 0
+        self.time_ms = parse_time(self.at, SystemClock().time_ms()) if self.start_mode == "time" else 0
         self.on = parse_positions(self.query.get("on", ""))
         """The offsets at which the previous page ended. Empty on the first page."""
         self.read = self._number("read") or 0
@@ -177,28 +175,6 @@ class Search:
         if self.filter:
             words += ["--where", self.words]
         return [*words, "--read-committed"] if self.only else words
-
-
-def parse_time(text: str) -> int:
-    """Parse a time and return it in Unix milliseconds.
-
-    The text is a date and time such as `2026-12-24 18:00` (UTC by default), an age such as `15 min`, or a Unix time in
-    milliseconds. Raises ValueError if it is invalid.
-    """
-    if text.isascii() and text.isdecimal() and 8 < len(text) < 16:
-        return int(text)
-    ago = _AGO.fullmatch(text.lower())
-    try:
-        if ago:
-            found = datetime.now(UTC) - timedelta(**{_UNITS[ago[2][0]]: int(ago[1])})
-        else:
-            found = datetime.fromisoformat(text)
-            found = found.replace(tzinfo=found.tzinfo or UTC)
-        return max(round(found.timestamp() * 1000), 0)
-    except (ValueError, OverflowError):
-        raise ValueError(
-            f"Invalid time {text!r}: use a format such as 15 min, 2 h, 3 days or 2026-12-24 18:00"
-        ) from None
 
 
 def parse_positions(token: str) -> dict[int, int]:
