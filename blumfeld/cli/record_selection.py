@@ -50,13 +50,8 @@ class RecordSelector:
         self._undecoded = 0
         is_needed = bool(where) or not is_raw
         if registry is not None and (is_needed if registry.is_selected else not is_for_programs):
-            self._use(registry)
+            self._decoder = _create_decoder(registry)
         self._may_discover = is_needed and self._decoder is None and not is_registry_disabled()
-
-    def _use(self, registry: RegistryOptions) -> None:
-        from blumfeld.cli.record_decoding import RecordDecoder
-
-        self._decoder = RecordDecoder(registry)
 
     async def decode(self, record: Consumed) -> tuple[Consumed, dict[str, Any]]:
         """Return the decoded record and its additional fields for `--json`."""
@@ -76,7 +71,7 @@ class RecordSelector:
         except (ClientError, NodeConnectionError):  # the next fetch retries or reports this
             return
         if registry is not None and sys.stdout.isatty():
-            self._use(registry)
+            self._decoder = _create_decoder(registry)
         elif registry is not None:
             click.echo(f"Hint: redirected output is not decoded. To decode it, add --registry {registry.url}", err=True)
 
@@ -101,7 +96,7 @@ class RecordSelector:
         if not _parts_with_schema(record):
             return self._where.matches(Content(record))
         consumed = Consumed("", 0, record.offset, record.timestamp, record.key, record.value, record.headers)
-        decoded = self._decoder and self._decoder.decode_cached(consumed)
+        decoded = None if self._decoder is None else self._decoder.decode_cached(consumed)
         return decoded is None or self._where.matches(Content(*decoded))
 
     def report(self) -> None:
@@ -112,6 +107,12 @@ class RecordSelector:
     def _warn(self, records: str) -> None:
         fix = "" if self._decoder else " Use --registry to decode records that have a schema ID."
         click.echo(f"Warning: --where could not decode {records} and searched the raw bytes instead.{fix}", err=True)
+
+
+def _create_decoder(registry: RegistryOptions) -> RecordDecoder:
+    from blumfeld.cli.record_decoding import RecordDecoder
+
+    return RecordDecoder(registry)
 
 
 def _parts_with_schema(record: Consumed | Record) -> list[str]:

@@ -83,7 +83,8 @@ def registry_options(function: Callable[..., None]) -> Callable[..., None]:
             "Encode and decode records with the schema registry at this URL. For basic authentication, put "
             f"USER:PASSWORD in the URL or in ${USER_INFO}. If this option is not set, the registry at ${SHARED_URL} "
             "is used in two cases only: to decode records for human-readable output, and to encode records when a "
-            "schema option such as --value-schema is given."
+            "schema option such as --value-schema is given. Failing that, the registry of `blumfeld up --registry` "
+            "is used for those options and for output to a terminal."
         ),
     )
     @click.option("--no-registry", is_flag=True, help="Do not use a schema registry, even if one is configured.")

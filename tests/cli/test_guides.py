@@ -26,7 +26,9 @@ blumfeld() {
 @pytest.mark.slow
 @pytest.mark.skipif(not has_network_namespaces(), reason="the examples use port 9092, so they need a network namespace")
 @pytest.mark.timeout(SHELL_TIMEOUT_S + 30)
-@pytest.mark.parametrize("page", [pytest.param("command-line.md", marks=pytest.mark.readme), "security.md", "schema-records.md"])
+@pytest.mark.parametrize(
+    "page", [pytest.param("command-line.md", marks=pytest.mark.readme), "security.md", "schema-records.md"]
+)
 def test_shell_examples_run_as_printed(page: str, tmp_path: Path) -> None:
     steps = list(shell_steps((GUIDES / page).read_text()))
     assert any(step.output for step in steps)
