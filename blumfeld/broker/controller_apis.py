@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import importlib
 from collections.abc import Awaitable, Mapping
-from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -31,12 +30,12 @@ if TYPE_CHECKING:
     from blumfeld.security.authorizer import Authorizer
 
 
-@dataclass(slots=True)
 class ControllerNode:
     """The components of a node that its controller listener uses."""
 
-    controller: LocalController
-    context: NodeContext
+    def __init__(self, controller: LocalController, context: NodeContext) -> None:
+        self.controller = controller
+        self.context = context
 
 
 def controller_dispatcher(node: ControllerNode, authorizer: Authorizer | None) -> Dispatcher:

@@ -29,6 +29,7 @@ _IMPORTED_LATER: Final = (
     "blumfeld.coordinator.internal_topic",
     "blumfeld.coordinator.runtime",
     "blumfeld.storage.compaction",
+    "blumfeld.storage.looking_up",
 )
 """Loggers of core components that are imported on first use. Their levels can be set before that."""
 _ALIASES: Final = {

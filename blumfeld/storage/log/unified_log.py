@@ -35,7 +35,7 @@ from blumfeld.protocol.batch import (
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.causes import DeletionCause, StrayCause
 from blumfeld.storage.directories.log_directory import LogDirectory
-from blumfeld.storage.log import append, log_validator, new_logs, recovery, removal, timestamp_lookup, truncation
+from blumfeld.storage.log import append, log_validator, new_logs, recovery, removal, truncation
 from blumfeld.storage.log import flush as flushing
 from blumfeld.storage.log import read as reading
 from blumfeld.storage.log.leader_epoch_cache import LeaderEpochs
@@ -472,11 +472,15 @@ class Log:
 
     def offset_for_timestamp(self, timestamp: int) -> LookupResult:
         """Find the first record whose timestamp is at least `timestamp`, which must not be negative."""
-        return timestamp_lookup.offset_for_timestamp(self, timestamp)
+        from blumfeld.storage.log.timestamp_lookup import offset_for_timestamp
+
+        return offset_for_timestamp(self, timestamp)
 
     def offset_of_max_timestamp(self) -> LookupResult:
         """Find the record with the largest timestamp."""
-        return timestamp_lookup.offset_of_max_timestamp(self)
+        from blumfeld.storage.log.timestamp_lookup import offset_of_max_timestamp
+
+        return offset_of_max_timestamp(self)
 
     def earliest(self) -> TimestampOffset:
         """Return the log start offset with its leader epoch."""
