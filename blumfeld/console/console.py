@@ -30,6 +30,7 @@ class Console:
         auth: Decides which HTTP requests are allowed.
         is_read_only: Whether to reject all changes to the cluster.
         controls: The nodes' control ports, if they have any.
+        inspection: The nodes' read-only inspection ports, which `up --console` opens if there are no control ports.
         schemas: The Avro and Protobuf schemas for decoding records.
         command_config: The client properties file, if any, to name in the CLI commands that pages display.
         registry_credentials: The file with the registry's `USER:PASSWORD`, if any, to name in those commands.
@@ -42,6 +43,7 @@ class Console:
         *,
         is_read_only: bool = False,
         controls: Controls | None = None,
+        inspection: Controls | None = None,
         schemas: Schemas | None = None,
         command_config: str | None = None,
         registry_credentials: str | None = None,
@@ -54,6 +56,7 @@ class Console:
         self.auth = auth
         self.is_read_only = is_read_only
         self.controls = Controls() if controls is None else controls
+        self.inspection = Controls() if inspection is None else inspection
         self.active_faults = ActiveFaults(self.controls, self.cache)
         self.schemas = Schemas() if schemas is None else schemas
         self.scan_slots = asyncio.Semaphore(MAX_CONCURRENT_SCANS)

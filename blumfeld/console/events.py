@@ -21,9 +21,9 @@ class ClusterEvent(NamedTuple):
 async def recent_events(visit: Visit, topic: str | None = None) -> list[ClusterEvent]:
     """Return the most recent cluster events, newest first.
 
-    The events come from the node that reports the most of them. The list is empty if the cluster has no control ports.
+    The events come from the node that reports the most of them. The list is empty without inspection ports.
     """
-    results = await visit.controls.ask_each("changes", topic=topic, last=MAX_EVENTS)
+    results = await (await visit.inspection()).ask_each("changes", topic=topic, last=MAX_EVENTS)
     longest: list[dict[str, Any]] = max(results.answers.values(), key=len, default=[])
     return [ClusterEvent(change["at_ms"], text) for change in reversed(longest) for text in describe_change(change)][
         :MAX_EVENTS

@@ -112,7 +112,7 @@ async def _transactions(visit: Visit, blocked: list[PartitionLag]) -> list[Diagn
 
 async def _clients(visit: Visit, group: Group) -> list[Diagnosis]:
     """Report the recent errors and quota throttling of the group's clients."""
-    if not (visit.controls and group.members):
+    if not (visit.controls and group.members):  # without control ports, only the client pages start request logging
         return []
     client_list: ClientList = await load_clients(visit)
     now_ms, diagnoses = visit.cluster.env.clock.time_ms(), []
@@ -130,11 +130,12 @@ async def _clients(visit: Visit, group: Group) -> list[Diagnosis]:
 
 async def _rebalances(visit: Visit, group: Group) -> list[Diagnosis]:
     """Report the causes of the group's recent rebalances."""
-    if group.coordinator not in visit.controls.nodes:
+    ports = await visit.inspection()
+    if group.coordinator not in ports.nodes:
         return []
 
     async def load() -> list[dict[str, object]]:
-        results = await visit.controls.ask_each("rebalances", group=group.id)
+        results = await ports.ask_each("rebalances", group=group.id)
         found: list[dict[str, object]] = results.answers.get(group.coordinator, [])
         return found
 

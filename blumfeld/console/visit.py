@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Hashable, Mapping
+from contextlib import suppress
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 from urllib.parse import quote, unquote
 
 from starlette.responses import HTMLResponse, RedirectResponse, Response
 
+from blumfeld.client.admin.acls import Operation
+from blumfeld.console.failures import CLUSTER_ERRORS
 from blumfeld.console.forms import Form
+from blumfeld.protocol.messages.describe_cluster import DescribeClusterRequest
 
 if TYPE_CHECKING:
     from starlette.requests import Request
@@ -108,6 +112,24 @@ class Visit:
     def controls(self) -> Controls:
         """The client for the nodes' control ports. It is falsy if the cluster has none."""
         return self.console.controls
+
+    async def inspection(self) -> Controls:
+        """Return the client of the ports that report clients, replicas and rebalances. It is falsy if there are none.
+
+        Inspection ports know nothing of ACLs. They are therefore used only while a broker confirms that the console's
+        user may describe the cluster, which already reveals the names of all topics, groups and users.
+        """
+        if self.controls or not self.console.inspection:
+            return self.controls
+
+        async def may_describe_cluster() -> bool:
+            response = await self.cluster.any_broker(DescribeClusterRequest(include_cluster_authorized_operations=True))
+            return not response.error_code and bool(response.cluster_authorized_operations >> Operation.DESCRIBE & 1)
+
+        with suppress(*CLUSTER_ERRORS):
+            if await self.cached("may describe the cluster", may_describe_cluster):
+                return self.console.inspection
+        return self.controls
 
     async def cached(self, key: Hashable, load: Callable[[], Awaitable[T]]) -> T:
         """Return the result of calling `load`, cached for a few seconds under `key`.

@@ -34,6 +34,8 @@ class Services(NamedTuple):
     console: ConsoleProcess | None = None
     notes: Sequence[str] = ()
     """Additional lines for the banner."""
+    is_inspected: bool = False
+    """Whether a console, of this process or of its supervisor, needs the nodes' inspection ports."""
 
     async def start(self, ready: Ready, is_stopping: Callable[[], bool], ready_files: Sequence[str] = ()) -> Ready:
         """Start the registry, load the seed and start the console, and return `ready` with their addresses.
@@ -63,6 +65,7 @@ class Services(NamedTuple):
         if self.console is not None:
             ready = replace(ready, console=self.console.url)
             self.console.start(ready, ready_files)
+            ready = replace(ready, inspection={})  # only the console may know the secrets
         return ready
 
 

@@ -11,6 +11,7 @@ The file is written atomically and removed on shutdown. It has these keys:
 - `console`, with `up --console`: the URL of the web console.
 - `registry`, with `up --registry`: the URL of the schema registry. If it requires basic authentication,
   `registry_credentials` is the path of a private file that contains `USER:PASSWORD`.
+- `inspection`, only in the private files that `up --console` passes to its console: each node's inspection port.
 
 Only a killed process leaves the file behind. The file is stale if no process has the file's `pid`, or if the process
 with that `pid` started after `ready_ms`. The next start removes a stale file first.
@@ -80,6 +81,8 @@ class Ready:
     """The URL of the schema registry, or an empty string."""
     registry_credentials: str = ""
     """The path of the file with the registry's `USER:PASSWORD`, or an empty string."""
+    inspection: Mapping[str, str] = field(default_factory=dict)
+    """The inspection port URLs, by node ID."""
 
     @property
     def bootstrap_servers(self) -> str:
@@ -118,9 +121,10 @@ class Ready:
             **({"registry": self.registry} if self.registry else {}),
             **({"registry_credentials": self.registry_credentials} if self.registry_credentials else {}),
             **({"metrics": dict(self.metrics)} if self.metrics else {}),
+            **({"inspection": dict(self.inspection)} if self.inspection else {}),
         }
         text = json.dumps(content)
-        if self.control:  # control URLs may contain a secret
+        if self.control or self.inspection:  # these URLs may contain a secret
             from blumfeld.node.private_files import write_privately
 
             write_privately(path, text)
@@ -158,4 +162,5 @@ class Ready:
         pid, ready_ms, clients = found.get("pid", 0), found.get("ready_ms", 0), found.get("clients", {})
         ports = found.get("control", {}), found.get("console", ""), found.get("metrics", {})
         optional = {name: found.get(name, "") for name in ("cluster_control", "registry", "registry_credentials")}
+        optional["inspection"] = found.get("inspection", {})
         return cls(found["cluster_id"], brokers, pid, ready_ms, controllers, clients, *ports, **optional)

@@ -268,31 +268,47 @@ class Node:
         await broker.wait_until_loaded()
 
     async def _open_control_port(self, port_number: int) -> None:
-        """Bind the control port, which serves the HTTP API that tests use.
-
-        The modules that implement the API are not imported until the first client connects.
-        """
-        port: Port | None = None
+        """Bind the control port, which serves the HTTP API that tests use."""
         ends = (*self._listeners.broker, *self._listeners.controller)
         is_open = self._authorizer is None and all(end.security_protocol == "PLAINTEXT" for end in ends)
         secret = "" if is_open else self._env.entropy.token(16).hex()
 
-        def connection() -> asyncio.Protocol:
-            nonlocal port
-            if port is None:
-                from blumfeld.control.port import Port
+        def create() -> Port:
+            from blumfeld.control.port import Port
 
-                port = Port(self._create_control_node, secret)
-                self._shutdown_actions.append(port.close)
-            return port.connection()
+            return Port(self._create_control_node, secret)
 
         try:
-            socket = await self._env.network.listen(LOOPBACK, port_number, connection)
+            self.control = await self._serve_on_loopback(port_number, create) + (f"/{secret}" if secret else "")
         except OSError as error:
             message = explain_bind_error(LOOPBACK, port_number, error).replace("--port", "blumfeld.control.port")
             raise StartError(message) from error
+
+    async def open_inspection_port(self) -> str:
+        """Bind the read-only port that the web console queries, and return its URL. Raises OSError."""
+        secret = self._env.entropy.token(16).hex()
+
+        def create() -> Port:
+            from blumfeld.control.inspection_port import InspectionPort
+
+            return InspectionPort(self._create_control_node, secret)
+
+        return f"{await self._serve_on_loopback(0, create)}/{secret}"
+
+    async def _serve_on_loopback(self, port_number: int, create: Callable[[], Port]) -> str:
+        """Bind a port and return its URL. `create` imports and creates the server when the first client connects."""
+        port: Port | None = None
+
+        def connection() -> asyncio.Protocol:
+            nonlocal port
+            if port is None:
+                port = create()
+                self._shutdown_actions.append(port.close)
+            return port.connection()
+
+        socket = await self._env.network.listen(LOOPBACK, port_number, connection)
         self._shutdown_actions.append(socket.close)
-        self.control = f"http://{LOOPBACK}:{socket.port}" + (f"/{secret}" if secret else "")
+        return f"http://{LOOPBACK}:{socket.port}"
 
     def _make_meter(self) -> Meter:
         """Create the topic and request counters for the metrics endpoint."""

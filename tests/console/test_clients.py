@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from confluent_kafka import Producer
@@ -119,5 +120,6 @@ async def test_rejection_by_a_controller_only_node_is_not_reported_as_a_failure(
     async def ask_each(endpoint: str, **arguments: Any) -> NodeResponses:
         return NodeResponses({1: []}, {2: "node 2 did not respond", 9: f"node 9: {rejection.value}"})
 
-    visit: Any = SimpleNamespace(controls=SimpleNamespace(ask_each=ask_each), cached=lambda key, load: load())
+    inspection = AsyncMock(return_value=SimpleNamespace(ask_each=ask_each))
+    visit: Any = SimpleNamespace(inspection=inspection, cached=lambda key, load: load())
     assert (await load_clients(visit)).failures == ["node 2 did not respond"]

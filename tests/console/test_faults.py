@@ -80,7 +80,7 @@ async def test_fault_actions_are_rejected_without_control_ports(surfer: Surfer) 
     token = (await surfer.get("/new-topic")).form("Create").input["value"]
     for path in "add", "clock", "save", "restore?name=morning":
         page = await surfer.post(f"/faults/{path}", {"token": token, "verb": "freeze"})
-        assert (page.status, "no control ports are available" in page.main) == (400, True), path
+        assert (page.status, "blumfeld up --control-port" in page.main) == (400, True), path
 
 
 @pytest.mark.slow

@@ -14,6 +14,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
+from confluent_kafka import Producer
 
 from blumfeld.testing import Cluster
 from tests.cli.shell import TIMEOUT_S, blumfeld, environment
@@ -77,6 +78,19 @@ def test_console_starts_restarts_on_the_same_port_and_stops_with_the_broker(tmp_
     wait_until(lambda: not Path(f"/proc/{again}").exists(), "the console process has exited")
     with pytest.raises(ConnectionRefusedError):
         get(url)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("brokers", ["1", pytest.param("3", marks=pytest.mark.full)])
+def test_plain_console_lists_clients_and_offers_no_faults(tmp_path: Path, brokers: str) -> None:
+    with running(tmp_path, "--console=0", "--brokers", brokers) as broker:
+        ready = json.loads((tmp_path / "ready").read_text())
+        assert {"control", "cluster_control", "inspection"}.isdisjoint(ready)
+        with Producer({"bootstrap.servers": ready["bootstrap_servers"], "client.id": "waiter"}) as producer:
+            producer.list_topics(broker.kafka.topic(), TIMEOUT_S)
+            wait_until(lambda: ">waiter<" in get(ready["console"], "/clients")[1], "the client is listed")
+        assert 'href="/faults"' not in get(ready["console"])[1]
+        assert get(ready["console"], "/faults")[0] == 400
 
 
 @pytest.mark.slow

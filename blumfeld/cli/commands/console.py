@@ -197,6 +197,11 @@ def _control_ports(files: Sequence[str]) -> Mapping[int, str]:
     return {int(node): url for ready in read_ready_files(files) for node, url in ready.control.items()}
 
 
+def _inspection_ports(files: Sequence[str]) -> Mapping[int, str]:
+    """Return the current inspection port URL of each node, read from the ready files."""
+    return {int(node): url for ready in read_ready_files(files) for node, url in ready.inspection.items()}
+
+
 def _run(
     servers: str,
     access: ClientSecurity,
@@ -248,6 +253,7 @@ def _run(
             authenticator,
             is_read_only=read_only,
             controls=controls,
+            inspection=Controls(partial(_inspection_ports, ready_files)),
             schemas=Schemas(schemas, registry),
             command_config=command_config,
             registry_credentials=registry_credentials,

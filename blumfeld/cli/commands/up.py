@@ -124,6 +124,7 @@ class _UpCommand(click.Command):
 @click.option("--default-profile", type=broker_options.profile_type, hidden=True)
 @click.option("--plan", "plan_file", type=click.Path(exists=True, dir_okay=False), hidden=True)
 @click.option("--free-registry-port", is_flag=True, hidden=True)
+@click.option("--inspection-port", is_flag=True, hidden=True)
 @click.option("--stop-with-stdin", is_flag=True, hidden=True)
 @click.option(
     "--own-foreground",
@@ -160,6 +161,7 @@ def command(
     default_profile: str | None,
     plan_file: str | None,
     free_registry_port: bool,
+    inspection_port: bool,
     stop_with_stdin: bool,
     own_foreground: bool,
 ) -> None:
@@ -255,7 +257,9 @@ def command(
             resolved = resolved._replace(config=registry.advertise(resolved.config))
         console = None if console_at is None else _console(console_at, security, registry)
         notes = _new_data_notes(data, resolved) if data is not None and plan_file is None else ()
-        services = Services(security, registry, seed, console, notes)
+        services = Services(
+            security, registry, seed, console, notes, is_inspected=inspection_port or console is not None
+        )
         if len(resolved.plan.nodes) == 1 or node is not None:
             sys.exit(serve(resolved, services, ready_file, stop_with_stdin))
         sys.exit(_run_cluster(resolved, services, ready_file, stop_with_stdin, restart=restart))
@@ -407,7 +411,14 @@ def _run_cluster(
         if data is None:
             plan.save(plan_file)
         restart_command = None if data is None or restart else f"blumfeld up --data {shlex.quote(data)}"
-        supervisor = Supervisor(plan, plan_file, temp_dir, restart=restart, restart_command=restart_command)
+        supervisor = Supervisor(
+            plan,
+            plan_file,
+            temp_dir,
+            restart=restart,
+            restart_command=restart_command,
+            is_inspected=services.is_inspected,
+        )
         if stop_with_stdin:
             supervisor.stop_with_stdin()
         try:

@@ -40,13 +40,13 @@ class ClientList(NamedTuple):
 
 
 async def load_clients(visit: Visit, topic: str | None = None) -> ClientList:
-    """Fetch the list of Kafka clients from the brokers' control ports.
+    """Fetch the list of Kafka clients from the brokers' control or inspection ports.
 
     If `topic` is given, include only the clients that produce to or consume from that topic.
     """
 
     async def load() -> ClientList:
-        results = await visit.controls.ask_each("clients", topic=topic)
+        results = await (await visit.inspection()).ask_each("clients", topic=topic)
         failures = [reason for reason in results.failures.values() if "is a controller-only node" not in reason]
         return ClientList(group_into_clients(results.answers), failures)
 
@@ -114,7 +114,7 @@ def _severity(found: texts.Status) -> str:
 @page.get("/clients")
 async def all_clients(visit: Visit) -> Response:
     """Show all clients."""
-    if not visit.controls:
+    if not await visit.inspection():
         return visit.render("clients.html", clients=None, failures=[])
     client_list = await load_clients(visit)
     return visit.render("clients.html", clients=table(visit, client_list.clients), failures=client_list.failures)
@@ -131,7 +131,9 @@ async def client(visit: Visit) -> Response:
         )
 
     async def load() -> list[dict[str, Any]]:
-        results = await visit.controls.ask_each("requests", client_id=identity.client_id, last=LAST_REQUESTS)
+        results = await (await visit.inspection()).ask_each(
+            "requests", client_id=identity.client_id, last=LAST_REQUESTS
+        )
         lines = [{"broker": broker, **line} for broker, lines in results.answers.items() for line in lines]
         lines = [line for line in lines if line["host"] == identity.host]
         return sorted(lines, key=lambda line: -line["at_ms"])[:LAST_REQUESTS]

@@ -32,7 +32,7 @@ ALL: Final = "all"
 def _nodes(visit: Visit) -> list[int]:
     """Return the IDs of the nodes that have a control port. Raises ValueError if there are none."""
     if not visit.controls:
-        raise ValueError("no control ports are available: start the cluster with blumfeld.control.port=0")
+        raise ValueError("Fault injection is off. To turn it on, start the cluster with `blumfeld up --control-port`.")
     return visit.controls.nodes
 
 

@@ -47,11 +47,12 @@ def column(broker: int, states: ReplicaStates, *, is_alive: bool) -> Column[Part
 async def replicas(visit: Visit) -> Response:
     """Show a topic's replicas with one column per broker.
 
-    If the cluster has control ports, the page also shows log end offsets and recent cluster events.
+    If the cluster has control or inspection ports, the page also shows log end offsets and recent cluster events.
     """
     name = visit.path["topic"]
     known = visit.overview.topics.get(name)
-    is_live = bool(visit.controls) and known is not None and known.partitions <= MAX_LIVE_PARTITIONS
+    ports = await visit.inspection()
+    is_live = bool(ports) and known is not None and known.partitions <= MAX_LIVE_PARTITIONS
     second = int(visit.cluster.env.clock.monotonic()) if is_live else 0
     found, states, events = await asyncio.gather(
         visit.cached(("partitions", name, second), lambda: partitions_of(visit.cluster, name)),
@@ -59,7 +60,7 @@ async def replicas(visit: Visit) -> Response:
         visit.cached(("happenings", name, second), lambda: recent_events(visit, name)),
     )
     # a control port timeout reveals a failed broker before the metadata does
-    unresponsive = {*visit.controls.nodes} - states.keys() if states else set()
+    unresponsive = {*ports.nodes} - states.keys() if states else set()
     online = {broker.id for broker in visit.overview.brokers.values() if broker.is_alive} - unresponsive
     brokers = sorted({broker for partition in found for broker in partition.replicas})
 
@@ -100,5 +101,5 @@ async def replicas(visit: Visit) -> Response:
 
 
 async def _replica_states(visit: Visit, topic: str) -> ReplicaStates:
-    results = await visit.controls.ask_each("replicas", topic=topic)
+    results = await (await visit.inspection()).ask_each("replicas", topic=topic)
     return {broker: {state["partition"]: state for state in states} for broker, states in results.answers.items()}

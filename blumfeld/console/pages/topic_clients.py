@@ -15,7 +15,7 @@ page = Page("Clients", "/topics/{topic}/clients", menu="topic", order=35)
 async def clients(visit: Visit) -> Response:
     """Show the clients that have used the topic since request logging began."""
     name = visit.path["topic"]
-    if not visit.controls:
+    if not await visit.inspection():
         return visit.render("topic_clients.html", topic=name, clients=None)
     client_list = await load_clients(visit, name)
     return visit.render(

@@ -92,6 +92,11 @@ class FaultInjector(Middleware):
             self._update_middleware()
         return self._log
 
+    def stop_log(self) -> None:
+        """Stop request logging and discard the log."""
+        self._log = None
+        self._update_middleware()
+
     def _update_middleware(self) -> None:
         is_needed = self._faults or self._log is not None or self.chaos is not None
         self._set_middleware(Layer.FAULTS, self if is_needed else None)

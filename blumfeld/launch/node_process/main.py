@@ -103,6 +103,8 @@ async def _serve(
     try:
         if saved is not None:
             saved.save()  # only now does the node hold its directory locks
+        if services.is_inspected and node.control is None:
+            ready = replace(ready, inspection={str(node.node_id): await node.open_inspection_port()})
         ready = await services.start(ready, stopping.is_set)
         notes = [*services.notes, *_notes(node, config)]
         print_banner(_banner_head(node, config, ready, time.monotonic() - started), ready, saved, notes)

@@ -91,10 +91,10 @@ class BrokerProcess:
         self._banner_printed = threading.Event()
 
     @classmethod
-    def for_node(cls, plan_file: str, node_id: int, temp_dir: str, **options: Any) -> BrokerProcess:
+    def for_node(cls, plan_file: str, node_id: int, temp_dir: str, *flags: str, **options: Any) -> BrokerProcess:
         """Prepare the process of one node in `plan_file`, with its ready file and log in `temp_dir`."""
         arguments, stem = ["up", "--plan", plan_file, "--node", str(node_id)], os.path.join(temp_dir, str(node_id))
-        return cls(arguments, ready_file=f"{stem}.ready", log_file=f"{stem}.log", **options)
+        return cls([*arguments, *flags], ready_file=f"{stem}.ready", log_file=f"{stem}.log", **options)
 
     @property
     def pid(self) -> int:

@@ -39,18 +39,27 @@ class Supervisor:
         temp_dir: The directory for ready files and logs.
         restart: Whether to restart a broker that exits unexpectedly.
         restart_command: The command that, with `--node ID` appended, restarts a broker manually, if there is one.
+        is_inspected: Whether the brokers open inspection ports for a console.
     """
 
     def __init__(
-        self, plan: Plan, plan_file: str, temp_dir: str, *, restart: bool = False, restart_command: str | None = None
+        self,
+        plan: Plan,
+        plan_file: str,
+        temp_dir: str,
+        *,
+        restart: bool = False,
+        restart_command: str | None = None,
+        is_inspected: bool = False,
     ) -> None:
         self._plan = plan
         self._plan_file = plan_file
         self._restart = restart
         self._restart_command = restart_command
         self._stopping = threading.Event()
+        flags = ["--inspection-port"] if is_inspected else []
         self._children = {
-            node.id: BrokerProcess.for_node(plan_file, node.id, temp_dir, on_line=self._printer(node.id))
+            node.id: BrokerProcess.for_node(plan_file, node.id, temp_dir, *flags, on_line=self._printer(node.id))
             for node in plan.nodes
         }
         self._dead: set[int] = set()
