@@ -8,9 +8,9 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import NamedTuple
 
-from blumfeld.client import exact_json
 from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.console.contents import MAX_JSON_BYTES
+from blumfeld.console.examples.example import example_text, to_form_text
 from blumfeld.schemas.codecs.codec import Warn
 from blumfeld.schemas.serde import Encoder, Serde
 from blumfeld.schemas.wire_format import HEADER_NAMES, PARTS, Headers, read_frame
@@ -31,25 +31,27 @@ def _original(serde: Serde, record: Consumed | None, part: str) -> _Original | N
     with suppress(ValueError):  # the form then offers the bytes
         if frame is not None and (loaded := serde.load(frame.schema_id)):
             decoded = loaded.decode(frame.body, as_json=True)
-            text = exact_json.dumps(decoded.value, indent=2, ensure_ascii=False)
-            if not text.replace("\n", "").isprintable():  # pages show such characters as escapes
-                text = exact_json.dumps(decoded.value, indent=2)
-            return _Original(data, text, Encoder(loaded, decoded.message))
+            return _Original(data, to_form_text(decoded.value), Encoder(loaded, decoded.message))
     return None
 
 
-def initial_values(serde: Serde, topic: str, record: Consumed | None) -> dict[str, str]:
+def initial_values(serde: Serde, topic: str, record: Consumed | None, now_ms: int) -> dict[str, str]:
     """Return the prefilled fields of the produce form for a record key or value that uses a registry schema.
 
-    When a record is copied, its key and value are decoded to JSON. For a new record, schema encoding is preselected if
-    the registry has a subject for the topic. Raises ValueError if a registry lookup fails.
+    When a record is copied, its key and value are decoded to JSON. For a new record, a part that has a subject gets
+    an example, and a note on it in `key_note` or `value_note`. Raises ValueError if a registry lookup fails.
     """
     values: dict[str, str] = {}
     for part in PARTS:
         if original := _original(serde, record, part):
             values |= {part: original.text, f"{part}_as": "schema"}
-        elif record is None and serde.latest(topic, part):
-            values[f"{part}_as"] = "schema"
+        elif record is None and (encoder := serde.latest(topic, part)):
+            source = f"version {encoder.schema.version} of {topic}-{part}"
+            text = example_text(encoder, now_ms)
+            note = f"This is an example of {source}."
+            if text is None:
+                note = f"No valid example could be made from {source}. Enter the {part} as JSON."
+            values |= {part: text or "", f"{part}_as": "schema", f"{part}_note": note}
     return values
 
 

@@ -55,7 +55,7 @@ class Encoder:
     def __init__(self, loaded: LoadedSchema, message: str = "") -> None:
         self.schema = loaded.schema
         self.title = loaded.title
-        self._codec = loaded.codec
+        self.codec = loaded.codec
         self._message = message
         self._message_type = loaded.codec.write_message_type(message)
 
@@ -99,14 +99,14 @@ class Encoder:
     def accepts(self, value: Any) -> bool:
         """Return whether a value matches the schema in at least one way."""
         try:
-            self._codec.encode(value, self._message)
+            self.codec.encode(value, self._message)
         except ValueError as error:
             return isinstance(error, AmbiguousValueError)
         return True
 
     def _payload(self, value: Any, warn: Warn | None) -> bytes:
         try:
-            return self._codec.encode(value, self._message, warn)
+            return self.codec.encode(value, self._message, warn)
         except ValueError as error:
             raise ValueError(f"The data does not match {self.title}: {error}") from None
 

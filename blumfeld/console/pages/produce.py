@@ -30,7 +30,7 @@ ENCODINGS: Final = {"text": "text", "base64": "base64", "null": "null", "same": 
 
 @page.get("/topics/{topic}/messages/new")
 async def new(visit: Visit) -> Response:
-    """Show the produce form, either empty or prefilled from the record named by `?partition=0&offset=5`."""
+    """Show the produce form, prefilled from the topic's schemas or from the record named by `?partition=0&offset=5`."""
     name = visit.path["topic"]
     await visit.cluster.topic(name, leading=())
     record = await _source_record(visit)
@@ -51,7 +51,8 @@ async def new(visit: Visit) -> Response:
     serde, warning = visit.console.schemas.serde, ""
     if serde is not None and not visit.form:
         try:
-            values |= await run_in_daemon_thread(partial(schema_fields.initial_values, serde, name, record), "registry")
+            load = partial(schema_fields.initial_values, serde, name, record, visit.cluster.env.clock.time_ms())
+            values |= await run_in_daemon_thread(load, "registry")
         except ValueError as error:
             warning = f"Failed to load the topic's schemas. {error}"
     values |= dict(visit.form)

@@ -26,15 +26,15 @@ class JsonCodec(Codec):
 
     def __init__(self, text: str, references: Mapping[str, str]) -> None:
         self._document = json_text.load(text)
-        self._references = {name: json_text.load(reference) for name, reference in references.items()}
-        self.documents = [self._document, *self._references.values()]
+        self.references = {name: json_text.load(reference) for name, reference in references.items()}
+        self.documents = [self._document, *self.references.values()]
         """The parsed schema, followed by the schemas that it references."""
 
     @cached_property
     def _validator(self) -> Validator:
         from blumfeld.schemas.json_schema.validation import Validator
 
-        return Validator(self._document, self._references)
+        return Validator(self._document, self.references)
 
     def errors(self, document: Any) -> list[Any]:
         """Return jsonschema's validation errors for a parsed document. Raises ValueError if the schema is invalid."""
