@@ -114,13 +114,13 @@ class RegistryClient:
         client._timeout_s = timeout_s
         return client
 
-    def subjects(self) -> list[str]:
-        """Return the names of all subjects."""
-        return self._list(str, "subjects")
+    def subjects(self, *, deleted: bool = False) -> list[str]:
+        """Return the names of all subjects. With `deleted`, soft-deleted ones are included."""
+        return self._list(str, "subjects", deleted=deleted or None)
 
-    def versions(self, subject: str) -> list[int]:
-        """Return the version numbers of a subject."""
-        return self._list(int, "subjects", subject, "versions")
+    def versions(self, subject: str, *, deleted: bool = False) -> list[int]:
+        """Return the version numbers of a subject. With `deleted`, soft-deleted ones are included."""
+        return self._list(int, "subjects", subject, "versions", deleted=deleted or None)
 
     def version(self, subject: str, version: int | str = "latest", *, deleted: bool = False) -> RegisteredSchema:
         """Return one version of a subject. With `deleted`, a soft-deleted version is found too."""
@@ -271,8 +271,8 @@ class RegistryClient:
             raise TimeoutError
         return response.status, response.getheader("Location", ""), data
 
-    def _list(self, item_type: type, *path: object) -> list[Any]:
-        response = self.request("GET", *path)
+    def _list(self, item_type: type, *path: object, **query: object) -> list[Any]:
+        response = self.request("GET", *path, **query)
         if not isinstance(response, list) or not all(isinstance(item, item_type) for item in response):
             raise RegistryError(
                 f"The response from {self.url} is not a valid list. Check that the URL points to a schema registry."

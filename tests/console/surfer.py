@@ -118,7 +118,7 @@ class Surfer:
         """Fill in and submit the form that contains the button."""
         form = page.form(button)
         assert form["method"] == "post"
-        sent = "input[name]:not([type=checkbox]), input[name][checked]"
+        sent = "input[name]:not([type=checkbox], [type=radio]), input[name][checked]"
         typed = {each["name"]: each.get("value", "") for each in form.select(sent)}
         typed |= {each["name"]: each.get_text().removeprefix("\n") for each in form.select("textarea[name]")}
         for each in form.select("select[name]"):

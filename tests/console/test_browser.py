@@ -95,7 +95,7 @@ async def test_topic_can_be_created_and_changed_by_keyboard(browser: Browser, ka
     await page.keyboard.press("Enter")
     await page.wait_for_url(f"**/topics/{name}")
     assert await page.locator("tbody tr").count() == 2
-    await page.get_by_text("Change this topic").focus()
+    await page.locator("summary", has_text="Add partitions").focus()
     await page.keyboard.press("Enter")
     await page.keyboard.press("Tab")
     await page.keyboard.type("3")

@@ -5,13 +5,14 @@ from __future__ import annotations
 import json
 from pathlib import Path
 from typing import TYPE_CHECKING
+from urllib.parse import urlencode
 
 import pytest
 
 from blumfeld.console.schemas import Schemas
 from blumfeld.schemas.registry_client import RegistryClient
 from blumfeld.schemas.serde import Serde
-from blumfeld.testing import Kafka
+from blumfeld.testing import Kafka, unique_name
 from tests.console.browser import LOOK, WINDOWS
 from tests.console.message_pages import url, values
 from tests.console.surfer import Surfer, site_of
@@ -106,6 +107,82 @@ async def test_a_read_only_console_checks_but_does_not_register(kafka: Kafka, re
     assert subject not in registry.subjects()
 
 
+async def test_the_form_offers_an_example_or_says_that_there_is_none(kafka: Kafka, registry: RegistryClient) -> None:
+    topic = kafka.topic()
+    SAMPLES["AVRO"].register(registry, topic)
+    registry.register(f"{topic}-key", '{"type": "integer", "minimum": 2, "maximum": 1}', "JSON")
+    async with console(kafka, registry) as surfer:
+        form = await surfer.get(f"/topics/{topic}/messages/new")
+        assert f"No valid example could be made from version 1 of {topic}-key" in form.main
+        assert f"This is an example of version 2 of {topic}-value" in form.main
+        await surfer.send(form, "Produce")
+    [sent] = kafka.consume(topic)
+    assert (sent.key, Serde(registry).decode(sent.value).value["customer"]) == (None, {"name": "example"})
+
+
+async def test_referenced_schemas_are_deleted_only_after_their_users(kafka: Kafka, registry: RegistryClient) -> None:
+    topic = f"{unique_name('shop')}/a b"
+    SAMPLES["AVRO"].register(registry, topic)
+    order, customer = f"{topic}-value", f"{topic}-customer"
+    async with console(kafka, registry) as surfer:
+
+        async def confirmation(name: str, **query: object):
+            return await surfer.get(f"/schemas/delete?{urlencode({'name': name, **query})}")
+
+        blocked = await confirmation(customer)
+        assert (f"{order}, version 2" in blocked.main, blocked.soup.select("main form")) == (True, [])
+        assert (await confirmation(order, version="latest")).status == 400
+        form = await confirmation(order, version=2)
+        assert "Nothing was deleted" in (await surfer.send(form, "Delete", name="other")).main
+        assert "Version 2 (deleted)" in (await surfer.send(form, "Delete", name=order)).main
+        assert (registry.versions(order), registry.versions(order, deleted=True)) == ([1], [1, 2])
+        await surfer.send(await confirmation(order, version=2), "Delete permanently", name=order)
+        assert registry.versions(order, deleted=True) == [1]
+
+        assert order not in (await surfer.send(await confirmation(order), "Delete", name=order)).soup.table.text
+        listed = await surfer.get(f"/schemas?{urlencode({'deleted': 1, 'q': order})}")
+        assert [row["state"] for row in listed.rows()] == ["soft-deleted"]
+        refused = await surfer.send(await confirmation(customer), "Delete", name=customer, mode="permanent")
+        assert f"referenced by version 1 of {order}" in refused.main
+        assert registry.versions(customer) == [1]
+        for name in order, customer:
+            await surfer.send(await confirmation(name), "Delete", name=name, mode="permanent")
+    assert {order, customer}.isdisjoint(registry.subjects(deleted=True))
+
+
+async def test_compatibility_levels_can_be_changed(kafka: Kafka, registry: RegistryClient) -> None:
+    subject = unique_name("subject")
+    registry.register(subject, '"int"')
+    registry.request("PUT", "config", subject, body={"normalize": True})
+    async with console(kafka, registry) as surfer:
+        own, default = [await surfer.get(f"/schemas/compatibility?name={name}") for name in (subject, "")]
+        await surfer.send(own, "Save", level="NONE")
+        try:
+            assert "level: FULL." in (await surfer.send(default, "Save", level="FULL")).main
+            assert registry.compatibility_level(subject) == "NONE"
+            await surfer.send(own, "Save", level="inherit")
+            assert registry.compatibility_level(subject) == "FULL"
+            assert registry.request("GET", "config", subject) == {"normalize": True}
+            assert (await surfer.send(default, "Save", level="inherit")).status == 400
+        finally:
+            registry.request("DELETE", "config")
+
+
+@pytest.mark.parametrize(
+    ("options", "has_token", "reason"),
+    [({"is_read_only": True}, True, "read-only"), ({}, False, "expired"), ({"password": "secret"}, True, "Log in")],
+)
+async def test_schema_changes_are_protected(kafka: Kafka, registry: RegistryClient, options, has_token, reason) -> None:
+    subject = unique_name("subject")
+    registry.register(subject, '"int"')
+    async with console(kafka, registry, **options) as surfer:
+        token = (await surfer.get("/schemas/new")).soup.select_one("[name=token]")["value"] if has_token else ""
+        for action in "delete", "compatibility":
+            fields = {"token": token, "name": subject, "level": "NONE"}
+            assert reason in (await surfer.post(f"/schemas/{action}?name={subject}", fields)).main
+    assert (registry.versions(subject), registry.compatibility_level(subject)) == ([1], "BACKWARD")
+
+
 async def test_local_protobuf_schemas_import_files_of_their_directory(tmp_path: Path) -> None:
     sample = SAMPLES["PROTOBUF"]
     (tmp_path / "shop").mkdir()
@@ -154,4 +231,24 @@ async def test_schema_pages_in_a_browser(browser: Browser, kafka: Kafka, registr
         await page.get_by_role("link", name="Version 1", exact=True).click()
         await page.get_by_role("button", name="Compare").click()
         await page.locator(".diff del", has_text='"note"').wait_for()
+
+        await page.get_by_role("link", name="Compatibility").click()
+        await page.get_by_role("radio", name="NONE").check()
+        await check_layout(page)
+        await page.get_by_role("button", name="Save").click()
+        await page.get_by_role("link", name=topic, exact=True).click()
+        await page.get_by_role("link", name="Produce a record").click()
+        await page.get_by_text("This is an example").wait_for()
+        await check_layout(page)
+        await page.get_by_role("button", name="Produce").click()
+        await page.get_by_text("Produced to partition").wait_for()
+        await page.goto(f"{site}/schemas/delete?name={topic}-customer")
+        await check_layout(page)
+        await page.get_by_role("link", name=f"{subject}, version 2").click()
+        await page.get_by_role("link", name="Delete version 2").click()
+        await page.get_by_label("Type the subject name").fill(subject)
+        await check_layout(page)
+        await page.keyboard.press("Enter")
+        await page.get_by_text("Soft-deleted version 2").wait_for()
+        assert (registry.versions(subject), registry.compatibility_level(subject)) == ([1], "NONE")
         await browser.close()

@@ -34,7 +34,7 @@ _NO_REGISTRY: Final = Failure(
 )
 
 
-def _with_registry(handler: Handler) -> Handler:
+def with_registry(handler: Handler) -> Handler:
     """Wrap a page handler that needs the schema registry.
 
     The wrapper renders an error page if the registry is missing or a request to it fails.
@@ -60,13 +60,26 @@ def _client(visit: Visit) -> RegistryClient:
     return visit.console.schemas.serde.client
 
 
-async def _call(visit: Visit, request: Callable[[RegistryClient], T]) -> T:
+async def call(visit: Visit, request: Callable[[RegistryClient], T]) -> T:
+    """Run blocking registry requests in a thread."""
     client = _client(visit)
     return await run_in_daemon_thread(lambda: request(client), "registry")
 
 
-def _subject_url(name: str, **query: object) -> str:
+def subject_url(name: str, **query: object) -> str:
+    """Return the URL of a subject's page."""
     return url("schemas", "subject", name=name, **query)
+
+
+def stored_versions(client: RegistryClient, name: str) -> tuple[list[int], list[int]]:
+    """Return all version numbers of a subject, and those that are not soft-deleted. Raises `RegistryError`."""
+    stored = client.versions(name, deleted=True)
+    try:
+        return stored, client.versions(name)
+    except RegistryError as error:
+        if not error.is_not_found:
+            raise
+        return stored, []
 
 
 def _topic_of(visit: Visit, subject: str) -> str | None:
@@ -79,24 +92,31 @@ def _topic_of(visit: Visit, subject: str) -> str | None:
 
 
 @page.get("/schemas")
-@_with_registry
+@with_registry
 async def subjects(visit: Visit) -> Response:
     """Show all subjects."""
-    names = await _call(visit, RegistryClient.subjects)
+    live, stored, level = await call(
+        visit, lambda client: (set(client.subjects()), client.subjects(deleted=True), _level(client, ""))
+    )
     columns: tuple[Column[str], ...] = (
-        Column("subject", str, link=_subject_url),
+        Column("subject", str, link=subject_url),
         Column(
             "topic",
             lambda name: _topic_of(visit, name),
             link=lambda name: url("topics", topic, "messages") if (topic := _topic_of(visit, name)) else "",
         ),
     )
-    table = Table(columns, names, visit.query, text=str)
-    return visit.render("subjects.html", subjects=table, registry=_client(visit).url)
+    if "deleted" in visit.query:
+        columns += (Column("state", lambda name: "live" if name in live else "soft-deleted"),)
+    table = Table(columns, stored if "deleted" in visit.query else sorted(live), visit.query, text=str)
+    has_deleted = len(stored) > len(live)
+    return visit.render(
+        "subjects.html", subjects=table, registry=_client(visit).url, level=level, has_deleted=has_deleted
+    )
 
 
 @page.get("/schemas/subject")
-@_with_registry
+@with_registry
 async def subject(visit: Visit) -> Response:
     """Show one version of a subject and a diff against another version.
 
@@ -107,29 +127,34 @@ async def subject(visit: Visit) -> Response:
         return visit.redirect("/schemas")
 
     def load(client: RegistryClient) -> dict[str, Any]:
-        versions = client.versions(name)
-        schema = client.version(name, visit.query.get("version") or "latest")
+        versions, live = stored_versions(client, name)
+        schema = client.version(
+            name, visit.query.get("version") or max(live or versions, default="latest"), deleted=True
+        )
         previous = max((version for version in versions if version < schema.version), default=None)
         base_version = visit.query.get("base") or previous
-        base = None if base_version is None else client.version(name, base_version)
+        base = None if base_version is None else client.version(name, base_version, deleted=True)
         listed = {*versions[-MAX_LISTED_VERSIONS:], schema.version, (base or schema).version}
         return {
             "schema": schema,
             "text": readable_text(schema),
             "versions": sorted(listed, reverse=True),
+            "live": live,
             "base": base,
             "changes": [] if base is None else diff(base, schema),
             "level": _level(client, name),
         }
 
-    context = await _call(visit, load)
+    context = await call(visit, load)
     return visit.render("subject.html", name=name, topic=_topic_of(visit, name), formats=FORMAT_NAMES, **context)
 
 
 def _level(client: RegistryClient, name: str) -> str:
-    """Return a subject's compatibility level, or an empty string if the registry rejects the request."""
+    """Return the level of a subject or, for no name, the global one. It is empty if the request is rejected."""
     try:
-        return client.compatibility_level(name)
+        return (
+            client.compatibility_level(name) if name else client.request("GET", "config").get("compatibilityLevel", "")
+        )
     except RegistryError as error:
         if not error.status:
             raise
@@ -146,7 +171,7 @@ def _latest(client: RegistryClient, name: str) -> RegisteredSchema | None:
 
 
 @page.get("/schemas/new")
-@_with_registry
+@with_registry
 async def new(visit: Visit) -> Response:
     """Show the form for registering a schema.
 
@@ -154,7 +179,7 @@ async def new(visit: Visit) -> Response:
     """
     name = visit.query.get("name", "")
     values = {"subject": name, "schema": "", "type": "", "references": ""}
-    if name and not visit.form and (latest := await _call(visit, lambda client: _latest(client, name))):
+    if name and not visit.form and (latest := await call(visit, lambda client: _latest(client, name))):
         references = "\n".join(reference_lines(latest))
         values |= {"schema": readable_text(latest), "type": latest.schema_type, "references": references}
     return _render_form(visit, values | dict(visit.form))
@@ -195,14 +220,14 @@ async def check(visit: Visit) -> Response:
         }
 
     values = {name: visit.form[name] for name in ("subject", "schema", "type", "references")}
-    return _render_form(visit, values, await _call(visit, run))
+    return _render_form(visit, values, await call(visit, run))
 
 
 @page.post("/schemas/new", on=new)
 async def register(visit: Visit) -> Response:
     """Register a schema. The registry rejects it if it is invalid or incompatible."""
     schema = _submitted(visit)
-    schema_id = await _call(
+    schema_id = await call(
         visit, lambda client: client.register(schema.subject, schema.text, schema.schema_type, schema.references)
     )
-    return visit.redirect(_subject_url(schema.subject), f"Registered the schema with ID {schema_id}.")
+    return visit.redirect(subject_url(schema.subject), f"Registered the schema with ID {schema_id}.")
