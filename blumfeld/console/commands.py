@@ -6,6 +6,8 @@ import os
 import shlex
 from typing import TYPE_CHECKING
 
+from blumfeld.console import texts
+
 if TYPE_CHECKING:
     from blumfeld.console.visit import Visit
 
@@ -27,7 +29,18 @@ def command(visit: Visit, *args: object) -> str:
         options += ("--registry-cert", os.path.abspath(client.cert_file)) if client.cert_file else ()
         if credentials := visit.console.registry_credentials:
             prefix = f'SCHEMA_REGISTRY_BASIC_AUTH_USER_INFO="$(cat {shlex.quote(credentials)})" '
-    return prefix + shlex.join(("blumfeld", *map(str, args), "-b", visit.servers, *options))
+    words = ["blumfeld", *map(str, args), "-b", visit.servers, *options]
+    if args[0] == "consume" and words[2].startswith("-"):  # such a topic name would be read as an option
+        words += ["--", words.pop(2)]
+    return prefix + " ".join(map(_quote, words))
+
+
+def _quote(word: str) -> str:
+    """Quote a word for a shell. Characters that a page would show as escapes use the `$'…'` form of bash and zsh."""
+    if texts.visible(word) == word:
+        return shlex.quote(word)
+    data = word.encode(errors="replace")
+    return "$'" + "".join(chr(b) if 32 <= b < 127 and chr(b) not in "'\\!" else f"\\x{b:02x}" for b in data) + "'"
 
 
 def kafka_command(visit: Visit, tool: str, *args: str) -> str:

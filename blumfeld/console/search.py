@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from blumfeld.client.consumer.consumer import LATEST, Consumed
 from blumfeld.client.consumer.filters import Content, Field, Filter
+from blumfeld.client.consumer.ranges import format_ranges, interleave
 from blumfeld.client.consumer.scan import Extent, Scan, Scanned, ScanPage, Topic, describe_topic, positions_at
 from blumfeld.client.consumer.transaction_outcomes import Outcome
 from blumfeld.client.errors import no_such_partition
@@ -122,6 +123,11 @@ class Search:
         """Whether the scan runs from newest to oldest, as in a "newest" search or on the first page of a live tail."""
         return self.start_mode == "newest" or (self.start_mode == "live" and not self.on)
 
+    @property
+    def is_newest_first(self) -> bool:
+        """Whether the page lists the newest record first."""
+        return self.start_mode in ("newest", "live")
+
     def url(self, **changes: object) -> str:
         """Return the URL of this search's first page with changed parameters. An empty value removes a parameter."""
         fresh = {"on", "read", "found", "wait"}
@@ -147,34 +153,27 @@ class Search:
             return {partition: topic.extents[partition].end for partition in chosen}
         return {partition: max(self.offset, topic.extents[partition].start) for partition in chosen}
 
-    def cli_arguments(self, rows: list[Row]) -> list[str]:
-        """Return the `blumfeld consume` arguments that reproduce this search.
+    def cli_arguments(self, rows: Sequence[Row], *, has_registry: bool) -> list[str]:
+        """Return the `blumfeld consume` arguments that print `rows` in the same order.
 
-        Return an empty list for a search of aborted or pending records, which the command does not support.
+        The offsets are explicit, so later records do not change the result. `messages.js` updates them as it adds rows.
         """
-        if self.only in (Outcome.ABORTED, Outcome.PENDING):
-            return []
-        words = ["consume", self.topic]
-        if self.partition is not None:
-            words += ["-p", str(self.partition)]
-        if self.start_mode == "offset":
-            words += ["--offset", str(self.offset)]
-        elif self.start_mode == "time":
-            words += ["--timestamp", str(self.time_ms)]
-        elif (
-            self.start_mode == "newest"
-            and rows
-            and len({row.partition for row in rows}) == 1
-            and self.partition is not None
-        ):
-            words += ["--offset", str(min(row.offset for row in rows))]
-        elif self.start_mode == "newest" and rows:
-            words += ["--timestamp", str(max(min(row.time_ms for row in rows), 0))]
-        elif self.start_mode != "live":
-            words += ["--from-start"]
-        if self.filter:
-            words += ["--where", self.words]
+        ranges = format_ranges((row.partition, row.offset) for row in rows)
+        words = ["consume", self.topic, "--ranges", ranges or "0:0-0"]  # without rows, the page hides the command
+        words += ["--newest-first"] if self.is_newest_first else []
+        words += ["--where", self.words] if self.filter else []
+        words += ["--no-registry"] if self.filter and not has_registry else []  # it could find one and match more
         return [*words, "--read-committed"] if self.only else words
+
+    def why_no_command(self, *, has_local_schemas: bool) -> str:
+        """Return the reason why `blumfeld consume` cannot repeat this search, or an empty string if it can."""
+        if self.only in (Outcome.ABORTED, Outcome.PENDING):
+            return f"it cannot select {self.only.value} records"
+        if self.filter and has_local_schemas:
+            return "it cannot use the schemas that were added to the console"
+        if self.filter and self.topic in INTERNAL_TOPICS:
+            return "it does not decode internal topics"
+        return "an argument cannot contain a null character" if "\0" in self.words else ""
 
 
 def parse_positions(token: str) -> dict[int, int]:
@@ -210,23 +209,19 @@ class DecodedContent(Content):
         )
         self.decoded: dict[str, DecodeResult | None] = {"key": key, "value": value}
 
-    def _value(self, part: str) -> Any:
-        found = self.decoded[part]
-        return None if found is None or found.problem else found.value
-
     def raw(self, part: str) -> bytes | None:
-        value = self._value(part)
-        if value is None:
+        found = self.decoded[part]
+        if found is None or found.problem:
             return super().raw(part)
-        return (value if isinstance(value, str) else to_json_text(value)).encode(errors="replace")
-
-    def text(self, part: str) -> str:
-        value = self._value(part)
-        return super().text(part) if value is None else to_json_text(value)
+        return (found.value if type(found.value) is str else to_json_text(found.value)).encode(
+            errors="backslashreplace"
+        )
 
     def parsed(self, part: str) -> Any:
-        value = self._value(part)
-        return super().parsed(part) if value is None else to_searchable(value)
+        found = self.decoded[part]
+        if found is None or found.problem or not isinstance(found.value, list):
+            return super().parsed(part)  # as in `blumfeld consume`, a decoded string may hold JSON
+        return to_searchable(found.value)
 
 
 class Row(NamedTuple):
@@ -395,7 +390,7 @@ async def run_search(visit: Visit, search: Search) -> Result:
     while await decoder.load_missing():  # the scan has met records that it could not decode yet
         topic, start_positions, batch = await visit.cluster.retry(attempt)
     rows = []
-    for kept in batch.found:
+    for kept in interleave(batch.found, lambda kept: kept.record, newest_first=search.is_newest_first):
         row = kept.row(decoder, search.view, fields=fields)
         rows.append(kept.row(decoder, search.view, fields=fields) if await decoder.load_missing() else row)
         await yield_to_loop()  # decoding can be slow, so yield to other requests
@@ -404,7 +399,6 @@ async def run_search(visit: Visit, search: Search) -> Result:
     on = format_positions(batch.positions)
     ends = start_positions if search.is_backward else batch.positions
     if search.start_mode == "live":
-        rows = rows if search.is_backward else rows[::-1]
         next_url, follow = search.url(on=format_positions(ends)), "prepend"
     else:
         next_url = search.url(on=on, read=read, found=found) if left else ""

@@ -222,8 +222,7 @@ async def test_download_contains_the_search_results(surfer: Surfer, kafka: Kafka
 
     command = next(code.get_text() for code in page.soup.select(".command code"))
     said = blumfeld(*split(command)[1:]).stdout
-    assert set(values(page)) <= set(said.splitlines())
-    assert all(json.loads(line)["number"] >= 20 for line in said.splitlines())
+    assert said.splitlines() == values(page)
 
 
 async def test_full_download_fails_instead_of_skipping_a_partition(

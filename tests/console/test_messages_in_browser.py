@@ -28,6 +28,7 @@ async def test_live_tail_prepends_new_records(browser: Browser, kafka: Kafka) ->
         assert value in await rows.first.inner_text()
     await page.get_by_role("button", name="Stop").click()
     await page.get_by_role("link", name="Load new records").wait_for()
+    assert f"consume {name} --ranges 0:0-2 --newest-first -b" in await page.locator("#same code").inner_text()
 
 
 async def test_page_is_filled_despite_slow_brokers(
@@ -112,7 +113,7 @@ async def test_resend_to_another_topic_and_purge(browser: Browser, kafka: Kafka)
     (original,), (copy,) = kafka.consume(name), kafka.consume(other)
     assert (copy.value, copy.headers) == (original.value, original.headers)
     await page.goto(f"/topics/{name}/messages")
-    await page.get_by_role("link", name="Purge all records").click()
+    await page.get_by_role("link", name="Purge …").click()
     await page.get_by_label("Type the topic name").fill(name)
     await browser.keep_picture(page)
     await page.get_by_role("button", name=f"Purge {name}").click()

@@ -28,6 +28,8 @@ from blumfeld.env.clock import SystemClock
 
 FIELDS = "{topic} {partition} {offset} {timestamp} {key} {value} {headers}"
 LINE_END = b"\n"
+MAX_RANGE_BYTES = 512 << 20
+"""The limit on the records that `--ranges` holds in memory to merge them."""
 
 
 class Template(NamedTuple):
@@ -69,6 +71,13 @@ def parse_timestamp(given: str) -> int:
         raise click.BadParameter(f"{error}, or Unix milliseconds") from error
 
 
+def parse_offset_ranges(given: str) -> dict[int, range]:
+    """Convert a `--ranges` value to offsets by partition. Raises ValueError."""
+    from blumfeld.client.consumer.ranges import parse_ranges
+
+    return parse_ranges(given)
+
+
 @click.command("consume")
 @click.argument("topic", nargs=-1, required=True, metavar="TOPIC…", shell_complete=complete_topics)
 @click.option(
@@ -93,6 +102,13 @@ def parse_timestamp(given: str) -> int:
     metavar="N",
     help="Start with the last N records of all partitions together, by timestamp. With --where, the last N matches.",
 )
+@click.option(
+    "--ranges",
+    type=parse_offset_ranges,
+    metavar="PARTITION:FIRST-LAST,…",
+    help="Print only these offsets of one topic, such as 0:120-179,1:0-54, merged by timestamp.",
+)
+@click.option("--newest-first", is_flag=True, help="Print the records of --ranges in reverse order.")
 @click.option("-p", "--partition", type=int, help="Consume only this partition.")
 @click.option(
     "-g",
@@ -155,6 +171,8 @@ async def command(
     offset: int | None,
     timestamp: int | None,
     tail: int | None,
+    ranges: dict[int, range] | None,
+    newest_first: bool,
     partition: int | None,
     group: str | None,
     count: int | None,
@@ -194,8 +212,13 @@ async def command(
     if tail is not None and (from_start or (offset, timestamp, group) != (None, None, None)):
         raise click.UsageError("--tail cannot be combined with --from-start, --offset, --timestamp or --group.")
     topics = tuple(dict.fromkeys(topic))
+    has_other_start = from_start or any(given is not None for given in (offset, timestamp, tail, partition, group))
+    if ranges and (has_other_start or follow or len(topics) > 1):
+        raise click.UsageError("--ranges takes one topic, and no other option that selects partitions or offsets.")
+    if newest_first and not ranges:
+        raise click.UsageError("--newest-first requires --ranges.")
     end = delimiter if delimiter is not None else b"" if raw or (template and template.ends_line) else LINE_END
-    reads_existing = from_start or (offset, timestamp, tail) != (None, None, None)
+    reads_existing = from_start or (offset, timestamp, tail, ranges) != (None, None, None, None)
     stops_at_end = reads_existing and not follow and group is None
     is_for_programs = raw or as_json or template is not None
     selector = RecordSelector(
@@ -224,6 +247,14 @@ async def command(
         if end != LINE_END:
             click.echo(end, nl=False)
 
+    if ranges:
+        from blumfeld.client.consumer.ranges import interleave
+
+        matches = await _matches_in(cluster, topics[0], ranges, selector, read_committed=read_committed)
+        for record in interleave(matches, lambda record: record, newest_first=newest_first)[:count]:
+            await show(record, is_match=True)
+        selector.report()
+        return
     if group is not None:
         reset = EARLIEST if from_start else LATEST
         async with aclosing(
@@ -263,6 +294,27 @@ async def command(
             await show(record)
             if printed == count:
                 break
+
+
+async def _matches_in(
+    cluster: ClusterClient, topic: str, ranges: Mapping[int, range], selector: RecordSelector, *, read_committed: bool
+) -> list[Consumed]:
+    """Return the records in `ranges` that match the filter."""
+    from blumfeld.client.consumer.ranges import records_in
+
+    matches, size = [], 0
+    async with aclosing(records_in(cluster, topic, ranges, read_committed=read_committed)) as records:
+        async for record in records:
+            if await selector.matches(record):
+                matches.append(record)
+                parts = (record.key, record.value, *(value for _, value in record.headers))
+                size += sum(128 + len(part or b"") for part in parts)  # with the objects' own memory
+            if size > MAX_RANGE_BYTES:
+                raise click.ClickException(
+                    f"--ranges selects more than {MAX_RANGE_BYTES >> 20} MiB, which is too much to merge in memory. "
+                    "Use shorter ranges, or --partition with --offset and --count."
+                )
+    return matches
 
 
 async def _start_positions(

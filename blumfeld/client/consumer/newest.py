@@ -48,7 +48,7 @@ async def newest_records(
     damage: dict[str, None] = {}
     only = Outcome.COMMITTED if read_committed else None
     for name, positions in ends.items():
-        topic = await _available_topic(cluster, name, positions)
+        topic = await available_topic(cluster, name, positions)
         found: list[Consumed] = []
         scan = Scan(cluster, topic, lambda record: record, may_match, is_backward=True, only=only, verifies_crc=True)
         async with scan:
@@ -65,7 +65,9 @@ async def newest_records(
     return Newest(list(islice(newest_first, count))[::-1], list(damage))
 
 
-async def _available_topic(cluster: ClusterClient, name: str, partitions: Mapping[int, int]) -> Topic:
+async def available_topic(cluster: ClusterClient, name: str, partitions: Mapping[int, int]) -> Topic:
+    """Describe a topic, and retry until all of `partitions` have a leader. Raises ClientError."""
+
     async def attempt() -> Topic:
         topic = await describe_topic(cluster, name)
         if missing := partitions.keys() - topic.extents.keys():

@@ -46,14 +46,16 @@ async def messages(visit: Visit) -> Response:
     """Show one page of search results and the scan's progress, or the search form with an error."""
     name, query = visit.path["topic"], dict(visit.query)
     result: Result | None = None
-    arguments: list[str] = []
+    command_line = no_command = ""
     try:
         search = Search(name, query)
         if search.start_mode == "time" and search.at != search.exact:
             return visit.redirect(search.url(at=search.exact))  # make a relative time absolute, so the link stays valid
         if LIVE_HEADER not in visit.request.headers:
             result = await run_search(visit, search)
-            arguments = search.cli_arguments(result.rows)
+            schemas = visit.console.schemas
+            no_command = search.why_no_command(has_local_schemas=bool(schemas.for_topic(name)))
+            command_line = command(visit, *search.cli_arguments(result.rows, has_registry=schemas.serde is not None))
     except ValueError as error:
         visit.failure = describe_error(error, visit.servers)
         search = Search(name, {})
@@ -64,7 +66,8 @@ async def messages(visit: Visit) -> Response:
         search=search,
         params=query,
         result=result,
-        command_line=command(visit, *arguments) if arguments else "",
+        command_line=command_line,
+        no_command=no_command,
         outcomes=OUTCOMES,
         start_modes=START_MODES,
         views=VIEWS,

@@ -15,6 +15,22 @@
   let wanted = PAGE;
   let inFlight; // the AbortController of the request in flight
 
+  /** Make the command under the table select the offsets of all its rows. */
+  const updateCommand = () => {
+    const same = document.getElementById("same");
+    if (!same) return;
+    const ranges = new Map();
+    for (const row of rows().rows) {
+      const [partition, offset] = [Number(row.cells[1].textContent), BigInt(row.cells[2].textContent)];
+      const [first, last] = ranges.get(partition) ?? [offset, offset];
+      ranges.set(partition, [offset < first ? offset : first, offset > last ? offset : last]);
+    }
+    const text = [...ranges].sort(([a], [b]) => a - b).map(([partition, ends]) => `${partition}:${ends.join("-")}`);
+    const code = same.querySelector("code");
+    code.textContent = code.textContent.replace(/ --ranges [0-9:,-]+/, ` --ranges ${text.join(",")}`);
+    same.hidden = false;
+  };
+
   /** Add the records of a fetched page to the table, and adopt its progress bar and continuation link. */
   const merge = (page, isOnTop) => {
     const fresh = page.getElementById("reading");
@@ -31,6 +47,7 @@
       document.getElementById("records").hidden = false;
       rows()[isOnTop ? "prepend" : "append"](...found.map((row) => document.adoptNode(row)));
       while (isOnTop && rows().rows.length > MAX_TAIL_ROWS) rows().lastElementChild.remove();
+      updateCommand();
     }
     document.dispatchEvent(new Event("fresh")); // console.js converts the new times to local time
     return true;
