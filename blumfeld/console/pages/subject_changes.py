@@ -62,8 +62,8 @@ class Target(NamedTuple):
             for version in versions[-MAX_LISTED_VERSIONS:]:
                 path = "subjects", self.subject, "versions", version, "referencedby"
                 for schema_id in client.request("GET", *path, deleted=flag):
-                    path = "schemas", "ids", schema_id, "versions"
-                    for user in client.request("GET", *path, subject=self.subject, deleted=flag):
+                    users = "schemas", "ids", schema_id, "versions"
+                    for user in client.request("GET", *users, subject=self.subject, deleted=flag):
                         found = Target(user["subject"], user["version"])
                         if found not in seen and (self.version is not None or found.subject != self.subject):
                             seen.add(found)
@@ -138,7 +138,7 @@ async def compatibility(visit: Visit) -> Response:
     """Show the form for the compatibility level of a subject or, without a subject, the global level."""
     name = visit.query.get("name", "")
 
-    def load(client: RegistryClient) -> dict[str, str]:
+    def load(client: RegistryClient) -> dict[str, Any]:
         default = client.request("GET", "config").get("compatibilityLevel", "")
         level = _own_config(client, name).get("compatibilityLevel") or INHERIT if name else default
         return {"default": default, "level": level}
