@@ -12,13 +12,14 @@ from blumfeld.env.environment import Env
 from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.protocol.messages.describe_configs import DescribeConfigsRequest
 
-MAX_OWN_MODULES = 380
+MAX_OWN_MODULES = 349
 """Each module costs about 0.5 ms. Before raising this limit, consider importing the new module on first use."""
 OPTIONAL = (
     "blumfeld.broker.api.describe_configs",
     "blumfeld.client",
     "blumfeld.cluster.controller.api.alter_configs",
     "blumfeld.cluster.raft.rpc",
+    "blumfeld.cluster.replica.replica_fetcher",
     "blumfeld.console",
     "blumfeld.control",
     "blumfeld.coordinator.group.group_metadata_manager",
