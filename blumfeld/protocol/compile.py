@@ -17,9 +17,11 @@ from contextlib import contextmanager
 from struct import Struct as Format
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from blumfeld.protocol.schema import shared_default_error
+
 if TYPE_CHECKING:
     from blumfeld.protocol.fields import Field
-    from blumfeld.protocol.schema import Message, Struct, StructMeta
+    from blumfeld.protocol.schema import Message, Struct
 
 FIXED: Final = {
     "Bool": "?",
@@ -49,7 +51,7 @@ class Layout(NamedTuple):
     absent: list[Field]
 
 
-def layout_of(struct: StructMeta, version: int) -> Layout:
+def layout_of(struct: type[Struct], version: int) -> Layout:
     layout = Layout([], [], [])
     for field in struct.fields:
         if version not in field.versions:
@@ -163,7 +165,7 @@ def default_of(field: Field) -> Any:
     return field.default
 
 
-def shared_default(struct: StructMeta) -> Struct:
+def shared_default(struct: type[Struct]) -> Struct:
     """Return the immutable default instance of a struct class. All fields of that struct type share this instance.
 
     Without a shared instance, a response with 1,000 partitions would create thousands of structs that are never
@@ -184,13 +186,11 @@ def shared_default(struct: StructMeta) -> Struct:
     return default
 
 
-def _reject_assignment(self: object, name: str, value: object) -> None:
-    raise AttributeError(
-        f"cannot set {name} on the shared default {type(self).__qualname__}; assign a new instance to the field instead"
-    )
+def _reject_assignment(self: Struct, name: str, value: object) -> None:
+    raise shared_default_error(self, name)
 
 
-def make_constructor(struct: StructMeta) -> Callable[..., None]:
+def make_constructor(struct: type[Struct]) -> Callable[..., None]:
     """Generate an `__init__` with a keyword argument for each field, using Kafka's default values."""
     source = Source()
     source.globals["MISSING"] = _MISSING

@@ -20,17 +20,10 @@ from typing import TYPE_CHECKING, Any, Final
 from blumfeld.protocol.compile import FIXED, Dialect, Source, dialect_of, layout_of
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.fields import Field
-from blumfeld.protocol.primitives import decode_unsigned_varint, read_tagged_fields
+from blumfeld.protocol.primitives import MAX_ELEMENTS, MAX_STRING_BYTES, decode_unsigned_varint, read_tagged_fields
 
 if TYPE_CHECKING:
-    from blumfeld.protocol.schema import Decoder, Message, StructMeta
-
-MAX_ELEMENTS: Final = 1_000_000
-"""The maximum number of structs, strings and tagged fields in one message.
-
-A two-byte element becomes an object of at least 60 bytes, so without a limit a 100 MiB request could take gigabytes.
-"""
-_MAX_STRING: Final = 32767
+    from blumfeld.protocol.schema import Decoder, Message, Struct
 
 
 def make_decoder(message: type[Message], version: int) -> Decoder:
@@ -118,7 +111,7 @@ class _DecoderSource:
             self._source.add(f"{targets}{',' * (len(pending) == 1)} = {unpack}(b, p)")
         self._source.add(f"p += {calcsize('>' + codes)}")
 
-    def _struct(self, struct: StructMeta, x: str) -> None:
+    def _struct(self, struct: type[Struct], x: str) -> None:
         """Generate the code that decodes a struct at position `p` into the variable `x`.
 
         If the struct ends with fixed-width fields, their code may be emitted later, so that one call unpacks them
@@ -199,7 +192,7 @@ class _DecoderSource:
             compact = self._dialect.compact(field)
             self._sized(field.type, compact, self._dialect.nullable(field), target, field.name)
 
-    def _inner_struct(self, field: Field, struct: StructMeta, target: str) -> None:
+    def _inner_struct(self, field: Field, struct: type[Struct], target: str) -> None:
         source = self._source
         inner = source.name("y")
         if not self._dialect.nullable(field):
@@ -225,7 +218,7 @@ class _DecoderSource:
         self._read("B" if compact else "h" if primitive == "String" else "i", size)
         self._flush()
         if compact:
-            self._long_varint(size, _MAX_STRING + 1 if primitive == "String" else None)
+            self._long_varint(size, MAX_STRING_BYTES + 1 if primitive == "String" else None)
         with source.block(f"if {size}:" if compact else f"if {size} >= 0:"):
             source.add(f"q = p + {size} - 1" if compact else f"q = p + {size}")
             source.add(f"{target} = {self._slice(primitive)}")
@@ -292,7 +285,7 @@ class _DecoderSource:
             source.add(f"{items}.append({item})")
 
 
-def _has_records(struct: StructMeta) -> bool:
+def _has_records(struct: type[Struct]) -> bool:
     return any(
         _has_records(field.type) if isinstance(field.type, type) else field.type == "Records" for field in struct.fields
     )

@@ -19,19 +19,16 @@ from typing import TYPE_CHECKING, Any, Final
 
 from blumfeld.protocol.compile import FIXED, Dialect, Source, default_of, dialect_of, layout_of
 from blumfeld.protocol.fields import NO_VERSIONS, Field, UnsupportedFieldError
-from blumfeld.protocol.primitives import encode_unsigned_varint
+from blumfeld.protocol.primitives import MAX_COPIED_RECORDS_BYTES, MAX_STRING_BYTES, encode_unsigned_varint
 
 if TYPE_CHECKING:
-    from blumfeld.protocol.schema import Encoder, Message, StructMeta
+    from blumfeld.protocol.schema import Encoder, Message, Struct
 
-MAX_COPIED_RECORDS_BYTES: Final = 4096
-"""The size above which records are returned as a separate part instead of being copied."""
 MAX_UNJOINED_PIECES: Final = 4096
 """The number of byte strings that the encoder of a top-level array collects before it joins them.
 
 Joining all of them at the end would block the event loop for too long.
 """
-_MAX_STRING: Final = 32767
 
 
 def make_encoder(message: type[Message], version: int) -> Encoder:
@@ -119,7 +116,9 @@ class _EncoderSource:
         return UnsupportedFieldError(f"{self._title} has no field {field}, but it is set to {value!r}")
 
     def _too_long(self, field: str, size: int) -> UnsupportedFieldError:
-        return UnsupportedFieldError(f"{self._title}: {field} has {size} bytes, but at most {_MAX_STRING} are allowed")
+        return UnsupportedFieldError(
+            f"{self._title}: {field} has {size} bytes, but at most {MAX_STRING_BYTES} are allowed"
+        )
 
     def compile(self) -> Encoder:
         source = self._source
@@ -172,7 +171,7 @@ class _EncoderSource:
                 self._flush()
                 self._append(f"lengths[{length}]")
 
-    def _struct(self, struct: StructMeta, x: str) -> None:
+    def _struct(self, struct: type[Struct], x: str) -> None:
         """Generate the code that encodes the struct in the variable `x`.
 
         If the struct ends with fixed-width fields, their code may be emitted later, so that one call packs them
@@ -254,7 +253,7 @@ class _EncoderSource:
             compact, nullable = self._dialect.compact(field), self._dialect.nullable(field)
             self._sized(field.type, compact, nullable, value, field.name)
 
-    def _inner_struct(self, field: Field, struct: StructMeta, value: str) -> None:
+    def _inner_struct(self, field: Field, struct: type[Struct], value: str) -> None:
         source = self._source
         inner = source.name("y")
         source.add(f"{inner} = {value}")
@@ -287,7 +286,7 @@ class _EncoderSource:
             source.add(f"{raw} = {encoded}")
             source.add(f"{size} = len({raw}){' + 1' * compact}")
         if primitive == "String":
-            with source.block(f"if {size} > {_MAX_STRING + compact}:"):
+            with source.block(f"if {size} > {MAX_STRING_BYTES + compact}:"):
                 source.add(f"raise too_long({name!r}, len({raw}))")
         self._flush_with_length(size, compact, "h" if primitive == "String" else "i")
         if primitive == "Records" and self._out == "out":

@@ -1,6 +1,6 @@
 """Field declarations for protocol messages: version ranges, nullability, tags and default values.
 
-Message modules import `field` from `schema.py`.
+Message modules import `field` from `declare.py`.
 """
 
 from __future__ import annotations
@@ -12,7 +12,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, overload
 from blumfeld.protocol.primitives import ZERO_UUID
 
 if TYPE_CHECKING:
-    from blumfeld.protocol.schema import StructMeta
+    from blumfeld.protocol.schema import Struct
+
+    _StructClass = type[Struct]
 
 _Value = TypeVar("_Value")
 MISSING: Any = object()
@@ -162,7 +164,7 @@ class Field:
     )
 
     name: str
-    type: str | StructMeta
+    type: str | _StructClass
     """The name of a primitive type, or a Struct class. For an array, this is the element type."""
     is_array: bool
     versions: VersionRange
@@ -182,7 +184,9 @@ class Field:
     default: Any
     """The default value, or a callable that creates it."""
 
-    def __init__(self, name: str, annotation: str, declared: object, find_struct: Callable[[str], StructMeta]) -> None:
+    def __init__(
+        self, name: str, annotation: str, declared: object, find_struct: Callable[[str], _StructClass]
+    ) -> None:
         given = declared if isinstance(declared, Declared) else Declared(default=declared)
         match = _ANNOTATION.fullmatch(annotation)
         if match is None:

@@ -78,7 +78,7 @@ def decode_request_header(frame: Buffer) -> tuple[RequestHeader, memoryview]:
     for an unknown API key or a malformed header.
     """
     view = memoryview(frame)
-    header = object.__new__(RequestHeader)
+    header = RequestHeader.__new__(RequestHeader)
     header.unknown_tagged_fields = None
     try:
         key, version, header.correlation_id, size = _REQUEST_HEADER.unpack_from(view, 0)

@@ -10,7 +10,7 @@ Invariants:
 from __future__ import annotations
 
 from base64 import urlsafe_b64decode, urlsafe_b64encode
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from blumfeld.protocol.errors import ProtocolError
 
@@ -30,8 +30,17 @@ Uuid: TypeAlias = bytes
 Records: TypeAlias = Buffer
 Array = list
 
-ZERO_UUID: Uuid = bytes(16)
+ZERO_UUID: Final[Uuid] = bytes(16)
 """The UUID that means "no id", like Kafka's `Uuid.ZERO_UUID`."""
+
+MAX_ELEMENTS: Final = 1_000_000
+"""The maximum number of structs, strings and tagged fields in one message.
+
+A two-byte element becomes an object of at least 60 bytes, so without a limit a 100 MiB request could take gigabytes.
+"""
+MAX_STRING_BYTES: Final = 32767
+MAX_COPIED_RECORDS_BYTES: Final = 4096
+"""The size above which an encoder returns records as a separate part instead of copying them."""
 
 
 def uuid_to_text(uuid: Uuid) -> str:

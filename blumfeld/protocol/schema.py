@@ -1,28 +1,9 @@
-"""The base classes for declaring protocol messages, with one class for all versions of a message.
+"""The base classes of protocol messages, with one class for all versions of a message.
 
-A declaration is an annotated class whose annotations are strings (`from __future__ import annotations` is required).
-`encoders.py` and `decoders.py` generate the code that serializes it.
+The messages in `messages/` derive from these classes through `declare.py`. In a compiled wheel, the most frequent ones
+are replaced by native classes that derive from them directly (see `native_source.py`).
 
-    class ProduceRequest(Request, key=ApiKey.PRODUCE, versions="3-13", flexible="9+"):
-        transactional_id: String | None = None
-        acks: Int16
-        topics: Array[Topic]
-
-        class Topic(Struct):
-            name: String = field(versions="0-12", default="")
-            topic_id: Uuid = field(versions="13+", default=ZERO_UUID)
-
-An annotation is a type from `primitives.py`, the name of a Struct (declared anywhere in the class body or the module),
-or `Array[…]` of either, optionally followed by `| None`. An assigned value is the field's default, and `field(…)`
-declares versions, tags and other options.
-
-As in Kafka, the implicit default is zero or empty, and `| None` alone does not make None the default. An array's
-default is a new list. A struct's default is a shared, immutable instance, so assign a new instance to change it.
-`__init__` takes keyword arguments that are all optional at runtime, but the type checker requires those without a
-declared default.
-
-Invariant: defining a class must be cheap, because there are hundreds of them and they add to the startup time. The
-metaclass only records the annotations, which are parsed when the class is first constructed, decoded or encoded.
+Invariant: these classes have no metaclass and no instance attributes, because a native class can inherit neither.
 """
 
 from __future__ import annotations
@@ -30,81 +11,35 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import TYPE_CHECKING, Any, ClassVar, Self, cast, dataclass_transform
+from typing import TYPE_CHECKING, Any, ClassVar, Self
 
-from blumfeld.protocol.fields import MISSING, Field, UnsupportedFieldError, VersionRange, field, parse_versions
+from blumfeld.protocol.fields import MISSING, Field, UnsupportedFieldError, VersionRange, parse_versions
 from blumfeld.protocol.primitives import Buffer
 
 if TYPE_CHECKING:
     from blumfeld.protocol.keys import ApiKey
 
-__all__ = [
-    "Data",
-    "Field",
-    "Message",
-    "Record",
-    "Request",
-    "Response",
-    "Struct",
-    "StructMeta",
-    "UnsupportedFieldError",
-    "VersionRange",
-    "field",
-]
+__all__ = ["Field", "Message", "Record", "Request", "Response", "Struct", "UnsupportedFieldError", "VersionRange"]
 
 Encoder = Callable[[Any], "list[Buffer]"]
 Decoder = Callable[[Buffer, int], Any]
 
 
-@dataclass_transform(kw_only_default=True, eq_default=True, field_specifiers=(field,))
-class StructMeta(type):
-    """The metaclass of structs, which turns annotations into slots and defers parsing them until first use."""
-
-    _declared: dict[str, tuple[str, object]]
-    _outer: StructMeta | None
-    _fields: tuple[Field, ...] | None
-    _shared_default: Struct
-
-    def __new__(
-        mcs,
-        name: str,
-        bases: tuple[type, ...],
-        namespace: dict[str, Any],
-        *,
-        key: int | None = None,
-        versions: str | None = None,
-        flexible: str = "none",
-    ) -> StructMeta:
-        if not any(isinstance(base, StructMeta) for base in bases):
-            del namespace["unknown_tagged_fields"]
-            namespace["__slots__"] = ("unknown_tagged_fields",)
-            return super().__new__(mcs, name, bases, namespace)
-        declared = {
-            field_name: (annotation, namespace.pop(field_name, MISSING))
-            for field_name, annotation in namespace.get("__annotations__", {}).items()
-            if not annotation.startswith("ClassVar")
-        }
-        namespace["__slots__"] = tuple(declared)
-        cls = super().__new__(mcs, name, bases, namespace)
-        cls._declared = declared
-        cls._outer = cls._fields = None
-        for value in namespace.values():
-            if isinstance(value, StructMeta):
-                value._outer = cls
-        if versions is not None:
-            _describe_message(cast("type[Message]", cls), key, versions, flexible)
-        return cls
-
-    def __init__(cls, name: str, bases: tuple[type, ...], namespace: dict[str, Any], **keywords: Any) -> None:
-        super().__init__(name, bases, namespace)
-
-    @property
-    def fields(cls) -> tuple[Field, ...]:
-        """The fields of the struct, in wire order."""
-        if cls._fields is None:
-            find = partial(_find_struct, cls)
-            cls._fields = tuple(Field(name, *declaration, find) for name, declaration in cls._declared.items())
-        return cls._fields
+def describe(
+    struct: type[Struct],
+    declared: dict[str, tuple[str, object]],
+    key: int | None = None,
+    versions: str | None = None,
+    flexible: str = "none",
+) -> None:
+    """Record the declaration of a class: each field's annotation and assigned value, and the class keywords."""
+    struct._declared = declared
+    struct._outer = struct._fields = None
+    for value in vars(struct).values():
+        if isinstance(value, type) and issubclass(value, Struct):
+            value._outer = struct
+    if versions is not None and issubclass(struct, Message):
+        _describe_message(struct, key, versions, flexible)
 
 
 def _describe_message(message: type[Message], key: int | None, versions: str, flexible: str) -> None:
@@ -126,10 +61,10 @@ def _describe_message(message: type[Message], key: int | None, versions: str, fl
             request.RESPONSE = message
 
 
-def _find_struct(owner: StructMeta, name: str) -> StructMeta:
+def _find_struct(owner: type[Struct], name: str) -> type[Struct]:
     """Resolve a struct name in an annotation by searching the class, its enclosing classes and then the module."""
     first, *rest = name.split(".")
-    scope: StructMeta | None = owner
+    scope: type[Struct] | None = owner
     found: Any = None
     while scope is not None and found is None:
         found = scope.__dict__.get(first)
@@ -137,25 +72,34 @@ def _find_struct(owner: StructMeta, name: str) -> StructMeta:
     found = found or vars(sys.modules[owner.__module__]).get(first)
     for part in rest:
         found = getattr(found, part, None)
-    if not isinstance(found, StructMeta):
+    if not isinstance(found, type) or not issubclass(found, Struct):
         raise TypeError(f"{owner.__qualname__}: {name!r} is neither a primitive nor a Struct")
     return found
 
 
-class Struct(metaclass=StructMeta):
+class _Fields:
+    """The descriptor that parses the declaration of a struct class on first use."""
+
+    def __get__(self, instance: object, owner: type[Struct]) -> tuple[Field, ...]:
+        if owner._fields is None:
+            find = partial(_find_struct, owner)
+            owner._fields = tuple(Field(name, *declaration, find) for name, declaration in owner._declared.items())
+        return owner._fields
+
+
+class Struct:
     """A group of fields inside a message. Structs compare by value and are mutable, so they are not hashable."""
 
-    unknown_tagged_fields: dict[int, bytes] | None = field(default=None)
+    __slots__ = ()
+
+    unknown_tagged_fields: dict[int, bytes] | None
     """The raw tagged fields that the declaration does not know, by tag. They are written back when encoding."""
-
-    if not TYPE_CHECKING:
-
-        def __init__(self, **values):
-            from blumfeld.protocol.compile import make_constructor
-
-            cls = type(self)
-            cls.__init__ = make_constructor(cls)
-            cls.__init__(self, **values)
+    fields: ClassVar[_Fields] = _Fields()
+    """The fields of the struct, in wire order."""
+    _declared: ClassVar[dict[str, tuple[str, object]]]
+    _outer: ClassVar[type[Struct] | None]
+    _fields: ClassVar[tuple[Field, ...] | None]
+    _shared_default: ClassVar[Struct]
 
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, Struct) or type(other)._declared is not type(self)._declared:
@@ -169,6 +113,14 @@ class Struct(metaclass=StructMeta):
             if name != "unknown_tagged_fields" or getattr(self, name, None)
         )
         return f"{type(self).__qualname__}({', '.join(shown)})"
+
+
+def shared_default_error(default: Struct, name: str) -> AttributeError:
+    """Return the exception for an assignment to a field of a shared default."""
+    struct = type(default).__qualname__
+    return AttributeError(
+        f"cannot set {name} on the shared default {struct}; assign a new instance to the field instead"
+    )
 
 
 def _names(struct: Struct) -> Iterable[str]:
@@ -185,6 +137,8 @@ def _brief(value: object) -> str:
 
 class Message(Struct):
     """A versioned top-level struct that can be encoded and decoded."""
+
+    __slots__ = ()
 
     VERSIONS: ClassVar[VersionRange]
     FLEXIBLE: ClassVar[int | None]
@@ -236,11 +190,13 @@ class Message(Struct):
 
 
 class Request(Message):
-    """The base class of requests. Declare each request in the same module as its response."""
+    """The base class of requests."""
+
+    __slots__ = ()
 
     KEY: ClassVar[ApiKey]
     RESPONSE: ClassVar[type[Response]]
-    """The matching response class, which the metaclass finds by name in the same module."""
+    """The matching response class, which is found by name in the same module."""
     MAY_BE_FOLLOWED: ClassVar[bool] = True
     """Whether bytes after the last field are ignored.
 
@@ -252,6 +208,8 @@ class Request(Message):
 class Response(Message):
     """The base class of responses."""
 
+    __slots__ = ()
+
     KEY: ClassVar[ApiKey]
 
 
@@ -261,8 +219,6 @@ class Record(Message):
     `KEY` is the number that identifies the record type in the log, or None if the type has no number.
     """
 
+    __slots__ = ()
+
     KEY: ClassVar[int | None] = None
-
-
-class Data(Message):
-    """The base class of messages without an API key, such as headers, control records and embedded consumer data."""

@@ -10,7 +10,7 @@ import struct
 from typing import Any
 
 from blumfeld.protocol.fields import Field
-from blumfeld.protocol.schema import Message, Struct, StructMeta
+from blumfeld.protocol.schema import Message, Struct
 
 WIDTHS = {
     "Bool": ">?",
@@ -71,14 +71,14 @@ def _field(field: Field, content: Any, version: int, flexible: bool) -> bytes:
             return b"\0" if compact else struct.pack(">i", -1)
         size = unsigned_varint(len(content) + 1) if compact else struct.pack(">i", len(content))
         return size + b"".join(_value(field.type, item, version, flexible, compact) for item in content)
-    if isinstance(field.type, StructMeta) and version in field.nullable:
+    if isinstance(field.type, type) and version in field.nullable:
         null = b"\0" if version in field.tagged else b"\xff"
         return null if content is None else b"\x01" + _struct(content, version, flexible)
     return _value(field.type, content, version, flexible, compact)
 
 
-def _value(kind: str | StructMeta, content: Any, version: int, flexible: bool, compact: bool) -> bytes:
-    if isinstance(kind, StructMeta):
+def _value(kind: str | type[Struct], content: Any, version: int, flexible: bool, compact: bool) -> bytes:
+    if isinstance(kind, type):
         return _struct(content, version, flexible)
     if kind == "Uuid":
         return bytes(content)

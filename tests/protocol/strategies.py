@@ -7,8 +7,9 @@ from typing import Any
 from hypothesis import strategies as st
 from hypothesis.strategies import DrawFn
 
+from blumfeld.protocol.declare import Data, Struct, StructMeta
 from blumfeld.protocol.fields import NO_VERSIONS, Field, field
-from blumfeld.protocol.schema import Data, Message, Struct, StructMeta
+from blumfeld.protocol.schema import Message
 
 HIGHEST = 4
 

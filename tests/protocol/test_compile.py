@@ -6,9 +6,10 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from blumfeld.protocol.declare import Data, Struct, field
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Bool, Bytes, Int8, Int16, Int32, Int64, Records, String, Uuid
-from blumfeld.protocol.schema import Data, Message, Struct, UnsupportedFieldError, field
+from blumfeld.protocol.schema import Message, UnsupportedFieldError
 from tests.protocol import reference
 from tests.protocol.strategies import messages
 

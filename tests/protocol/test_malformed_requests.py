@@ -8,13 +8,13 @@ from typing import Any
 
 import pytest
 
-from blumfeld.protocol.decoders import MAX_ELEMENTS
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.fields import Field
 from blumfeld.protocol.keys import REMOVED_KEYS, ApiKey, request_class
 from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.protocol.messages.produce import ProduceRequest
-from blumfeld.protocol.schema import Message, Struct, StructMeta
+from blumfeld.protocol.primitives import MAX_ELEMENTS
+from blumfeld.protocol.schema import Message, Struct
 
 MUTATIONS = 40
 SAMPLES: dict[str, Any] = {
@@ -38,7 +38,7 @@ def declared_requests() -> list[type[Message]]:
     return found
 
 
-def sample(struct: StructMeta, version: int) -> Struct:
+def sample(struct: type[Struct], version: int) -> Struct:
     """Build an instance with every field of the version set and two elements in every array."""
     instance: Struct = struct(**{one.name: _content(one, version) for one in struct.fields if version in one.versions})
     return instance
@@ -46,7 +46,7 @@ def sample(struct: StructMeta, version: int) -> Struct:
 
 def _content(one: Field, version: int) -> Any:
     kind = one.type
-    values = [sample(kind, version) if isinstance(kind, StructMeta) else SAMPLES.get(kind, 3) for _ in range(2)]
+    values = [sample(kind, version) if isinstance(kind, type) else SAMPLES.get(kind, 3) for _ in range(2)]
     return values if one.is_array else values[0]
 
 

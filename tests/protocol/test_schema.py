@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
+from blumfeld.protocol.declare import Data, Record, Request, Response, Struct, StructMeta, field
 from blumfeld.protocol.fields import NO_VERSIONS, VersionRange, parse_versions
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Bool, Bytes, Float64, Int16, Int32, Records, String, Uuid
-from blumfeld.protocol.schema import Data, Record, Request, Response, Struct, StructMeta, field
 from tests.call_counts import count_calls
 
 

@@ -13,7 +13,7 @@ from typing import Any, Final
 from blumfeld.control.injection.fault import PartitionRef
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID
-from blumfeld.protocol.schema import Request, Struct, StructMeta
+from blumfeld.protocol.schema import Request, Struct
 
 NameOf = Callable[[bytes], str | None]
 """A function that returns the name for a topic ID, or None if the ID is unknown."""
@@ -125,7 +125,7 @@ def _array_fields(struct: Struct) -> Iterator[tuple[str, Any]]:
 
 def _partitions(entry: Any) -> tuple[str, list[Any]]:
     """Return the name and value of a topic struct's partition array. The name is empty if there is no such field."""
-    for field in type(entry).fields if isinstance(type(entry), StructMeta) else ():
+    for field in type(entry).fields if isinstance(entry, Struct) else ():
         if field.is_array and "partition" in field.name:
             return field.name, getattr(entry, field.name) or []
     return "", []

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Request, Response
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Int16, Int32, Int64
-from blumfeld.protocol.schema import Request, Response
 
 
 class AllocateProducerIdsRequest(Request, key=ApiKey.ALLOCATE_PRODUCER_IDS, versions="0", flexible="0+"):

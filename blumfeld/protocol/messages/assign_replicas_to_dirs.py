@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Request, Response, Struct
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, Int64, Uuid
-from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class AssignReplicasToDirsRequest(Request, key=ApiKey.ASSIGN_REPLICAS_TO_DIRS, versions="0", flexible="0+"):

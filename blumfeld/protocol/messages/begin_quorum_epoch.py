@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Request, Response, Struct, field
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Int16, Int32, String, UInt16, Uuid
-from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class BeginQuorumEpochRequest(Request, key=ApiKey.BEGIN_QUORUM_EPOCH, versions="0-1", flexible="1+"):

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Request, Response, field
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int16, Int32, Int64, Uuid
-from blumfeld.protocol.schema import Request, Response, field
 
 
 class BrokerHeartbeatRequest(Request, key=ApiKey.BROKER_HEARTBEAT, versions="0-2", flexible="0+"):

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Request, Response, Struct, field
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int16, Int32, Int64, String, UInt16, Uuid
-from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class BrokerRegistrationRequest(Request, key=ApiKey.BROKER_REGISTRATION, versions="0-4", flexible="0+"):

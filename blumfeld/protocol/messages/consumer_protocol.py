@@ -7,8 +7,8 @@ known version.
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Data, Struct, field
 from blumfeld.protocol.primitives import Array, Bytes, Int32, String
-from blumfeld.protocol.schema import Data, Struct, field
 
 
 class ConsumerProtocolSubscription(Data, versions="0-3"):

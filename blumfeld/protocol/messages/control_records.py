@@ -6,8 +6,8 @@ types occur only in Raft logs and snapshots.
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Data, Struct, field
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Int16, Int32, Int64, String, UInt16, Uuid
-from blumfeld.protocol.schema import Data, Struct, field
 
 
 class EndTxnMarker(Data, versions="0"):

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Request, Response, Struct, field
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Bool, Int8, Int16, Int32, String, Uuid
-from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class CreateTopicsRequest(Request, key=ApiKey.CREATE_TOPICS, versions="2-7", flexible="5+"):

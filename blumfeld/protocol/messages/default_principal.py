@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Data
 from blumfeld.protocol.primitives import Bool, String
-from blumfeld.protocol.schema import Data
 
 
 class DefaultPrincipalData(Data, versions="0", flexible="0+"):

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Request, Response, Struct
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, Int64, String
-from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class DescribeProducersRequest(Request, key=ApiKey.DESCRIBE_PRODUCERS, versions="0", flexible="0+"):

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Request, Response, Struct
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int16, Int32, String, Uuid
-from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class DescribeTopicPartitionsRequest(Request, key=ApiKey.DESCRIBE_TOPIC_PARTITIONS, versions="0", flexible="0+"):

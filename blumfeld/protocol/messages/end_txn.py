@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Request, Response, field
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Bool, Int16, Int32, Int64, String
-from blumfeld.protocol.schema import Request, Response, field
 
 
 class EndTxnRequest(Request, key=ApiKey.END_TXN, versions="0-5", flexible="3+"):

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Request, Response
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Bytes, Int16
-from blumfeld.protocol.schema import Request, Response
 
 
 class EnvelopeRequest(Request, key=ApiKey.ENVELOPE, versions="0", flexible="0+"):

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Request, Response
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Bytes, Int16, Int32, Int64
-from blumfeld.protocol.schema import Request, Response
 
 
 class ExpireDelegationTokenRequest(Request, key=ApiKey.EXPIRE_DELEGATION_TOKEN, versions="1-2", flexible="2+"):

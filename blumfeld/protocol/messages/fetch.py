@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Request, Response, Struct, field
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Int8, Int16, Int32, Int64, Records, String, Uuid
-from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class FetchRequest(Request, key=ApiKey.FETCH, versions="4-18", flexible="12+"):

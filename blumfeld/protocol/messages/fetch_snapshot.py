@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Request, Response, Struct, field
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Int16, Int32, Int64, Records, String, UInt16, Uuid
-from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class FetchSnapshotRequest(Request, key=ApiKey.FETCH_SNAPSHOT, versions="0-1", flexible="0+"):

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Request, Response, Struct, field
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int8, Int16, Int32, String
-from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class FindCoordinatorRequest(Request, key=ApiKey.FIND_COORDINATOR, versions="0-6", flexible="3+"):

@@ -5,8 +5,8 @@
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Data, field
 from blumfeld.protocol.primitives import Int16, Int32, String
-from blumfeld.protocol.schema import Data, field
 
 
 class RequestHeader(Data, versions="1-2", flexible="2+"):

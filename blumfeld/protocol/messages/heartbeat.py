@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Request, Response, field
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Int16, Int32, String
-from blumfeld.protocol.schema import Request, Response, field
 
 
 class HeartbeatRequest(Request, key=ApiKey.HEARTBEAT, versions="0-4", flexible="4+"):

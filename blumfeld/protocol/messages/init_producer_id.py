@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Request, Response, field
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Bool, Int16, Int32, Int64, String
-from blumfeld.protocol.schema import Request, Response, field
 
 
 class InitProducerIdRequest(Request, key=ApiKey.INIT_PRODUCER_ID, versions="0-6", flexible="2+"):

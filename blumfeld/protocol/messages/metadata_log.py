@@ -10,6 +10,8 @@ from __future__ import annotations
 
 from functools import cache
 
+from blumfeld.protocol import schema
+from blumfeld.protocol.declare import Record, Struct, field
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.primitives import (
     Array,
@@ -27,7 +29,6 @@ from blumfeld.protocol.primitives import (
     decode_unsigned_varint,
     encode_unsigned_varint,
 )
-from blumfeld.protocol.schema import Decoder, Record, Struct, field
 
 
 class RegisterBrokerRecord(Record, key=0, versions="0-4", flexible="0+"):
@@ -325,15 +326,15 @@ _FRAME_SIZE = 3
 Each normally takes one byte, but longer encodings are also accepted.
 """
 
-METADATA_RECORDS: dict[int, type[Record]] = {
+METADATA_RECORDS: dict[int, type[schema.Record]] = {
     record.KEY: record
     for record in list(globals().values())
-    if isinstance(record, type) and issubclass(record, Record) and record.KEY is not None
+    if isinstance(record, type) and issubclass(record, schema.Record) and record.KEY is not None
 }
 """All metadata record classes, by type number."""
 
 
-def encode_metadata_record(record: Record, version: int) -> bytes:
+def encode_metadata_record(record: schema.Record, version: int) -> bytes:
     """Encode a metadata record as a log value: the frame version, record type and record version, then the body."""
     assert record.KEY is not None
     return _frame(record.KEY, version) + record.encode(version)
@@ -344,11 +345,11 @@ def _frame(key: int, version: int) -> bytes:
     return b"".join(map(encode_unsigned_varint, (FRAME_VERSION, key, version)))
 
 
-_DECODERS: dict[bytes, Decoder] = {}
+_DECODERS: dict[bytes, schema.Decoder] = {}
 """A cache of metadata record decoders, keyed by the bytes that hold the record's type and version."""
 
 
-def decode_metadata_record(value: Buffer) -> Record:
+def decode_metadata_record(value: Buffer) -> schema.Record:
     """Decode a metadata log value. Raises ProtocolError for an unknown frame or type, or for a truncated body."""
     frame = bytes(value[:_FRAME_SIZE])
     decoder = _DECODERS.get(frame)
@@ -357,17 +358,17 @@ def decode_metadata_record(value: Buffer) -> Record:
         if position != _FRAME_SIZE:
             return declaration.decode(value, version, position)
         decoder = _DECODERS[frame] = declaration.decoder(version)
-    record: Record = decoder(value, _FRAME_SIZE)
+    record: schema.Record = decoder(value, _FRAME_SIZE)
     return record
 
 
-def decode_versioned_metadata_record(value: Buffer) -> tuple[Record, int]:
+def decode_versioned_metadata_record(value: Buffer) -> tuple[schema.Record, int]:
     """Decode a metadata log value, and return the record with the version in which it was written."""
     declaration, version, position = _read_frame(value)
     return declaration.decode(value, version, position), version
 
 
-def _read_frame(value: Buffer) -> tuple[type[Record], int, int]:
+def _read_frame(value: Buffer) -> tuple[type[schema.Record], int, int]:
     """Parse the frame version, record type and record version at the start of a metadata record.
 
     Return the record class, the record version and the position of the body.

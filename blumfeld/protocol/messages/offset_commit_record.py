@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Record, field
 from blumfeld.protocol.primitives import ZERO_UUID, Int32, Int64, String, Uuid
-from blumfeld.protocol.schema import Record, field
 
 
 class OffsetCommitKey(Record, key=1, versions="0"):

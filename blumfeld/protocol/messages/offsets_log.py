@@ -5,11 +5,11 @@ The classes are ordered by key type. `coordinator_log.py` encodes and decodes th
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Record, Struct, field
 from blumfeld.protocol.messages.coordinator_log import RecordTypes
 from blumfeld.protocol.messages.offset_commit_record import OffsetCommitKey as OffsetCommitKey
 from blumfeld.protocol.messages.offset_commit_record import OffsetCommitValue as OffsetCommitValue
 from blumfeld.protocol.primitives import Array, Bytes, Int8, Int16, Int32, Int64, String, UInt16, Uuid
-from blumfeld.protocol.schema import Record, Struct, field
 
 
 class LegacyOffsetCommitKey(Record, key=0, versions="0"):

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Data, Struct, field
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Int32, Int64, String, Uuid
-from blumfeld.protocol.schema import Data, Struct, field
 
 
 class QuorumStateData(Data, versions="0-1", flexible="0+"):

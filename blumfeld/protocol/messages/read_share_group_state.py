@@ -5,9 +5,9 @@ The partition leader sends this request to the share coordinator.
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Request, Response, Struct
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int8, Int16, Int32, Int64, String, Uuid
-from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class ReadShareGroupStateRequest(Request, key=ApiKey.READ_SHARE_GROUP_STATE, versions="0", flexible="0+"):

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Request, Response
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Int16, Int32, String, Uuid
-from blumfeld.protocol.schema import Request, Response
 
 
 class RemoveRaftVoterRequest(Request, key=ApiKey.REMOVE_RAFT_VOTER, versions="0", flexible="0+"):

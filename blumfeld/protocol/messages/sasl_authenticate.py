@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Request, Response, field
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Bytes, Int16, Int64, String
-from blumfeld.protocol.schema import Request, Response, field
 
 
 class SaslAuthenticateRequest(Request, key=ApiKey.SASL_AUTHENTICATE, versions="0-2", flexible="2+"):

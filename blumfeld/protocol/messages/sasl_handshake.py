@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
+from blumfeld.protocol.declare import Request, Response
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, String
-from blumfeld.protocol.schema import Request, Response
 
 PROBE_MECHANISM: Final = "WHICH-ONES"
 """A nonexistent mechanism that `blumfeld doctor` requests, because the error response lists the enabled mechanisms."""

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Request, Response, Struct
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int16, Int32, String, Uuid
-from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class ShareGroupDescribeRequest(Request, key=ApiKey.SHARE_GROUP_DESCRIBE, versions="1", flexible="0+"):

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Request, Response, Struct
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, String, Uuid
-from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class ShareGroupHeartbeatRequest(Request, key=ApiKey.SHARE_GROUP_HEARTBEAT, versions="1", flexible="0+"):

@@ -5,9 +5,9 @@
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Record, Struct, field
 from blumfeld.protocol.messages.coordinator_log import RecordTypes
 from blumfeld.protocol.primitives import Array, Int8, Int16, Int32, Int64, String, Uuid
-from blumfeld.protocol.schema import Record, Struct, field
 
 
 class ShareSnapshotKey(Record, key=0, versions="0"):

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Request, Response, Struct, field
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.streams_group_topology_description_update import TopologyDescription
 from blumfeld.protocol.primitives import Array, Bool, Int8, Int16, Int32, Int64, String, UInt16
-from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class KeyValue(Struct):

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Request, Response, Struct
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int8, Int16, Int32, String
-from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class TopologyNode(Struct):

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Request, Response, Struct, field
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bytes, Int16, Int32, String
-from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class SyncGroupRequest(Request, key=ApiKey.SYNC_GROUP, versions="0-5", flexible="4+"):

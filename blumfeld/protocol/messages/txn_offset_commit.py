@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Request, Response, Struct, field
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Int16, Int32, Int64, String, Uuid
-from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class TxnOffsetCommitRequest(Request, key=ApiKey.TXN_OFFSET_COMMIT, versions="0-6", flexible="3+"):

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from blumfeld.protocol.declare import Request, Response
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Int16, Int32, String
-from blumfeld.protocol.schema import Request, Response
 
 
 class UnregisterBrokerRequest(Request, key=ApiKey.UNREGISTER_BROKER, versions="0", flexible="0+"):

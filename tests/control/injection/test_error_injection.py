@@ -16,7 +16,7 @@ from blumfeld.protocol.keys import ApiKey, request_class
 from blumfeld.protocol.messages.delete_topics import DeleteTopicsRequest
 from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
 from blumfeld.protocol.messages.produce import ProduceRequest
-from blumfeld.protocol.schema import StructMeta
+from blumfeld.protocol.schema import Struct
 
 CODE = ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
 CHANGED = {ApiKey.METADATA, ApiKey.FETCH, ApiKey.DESCRIBE_TOPIC_PARTITIONS}
@@ -25,13 +25,13 @@ BEFORE_ERRORS = {(ApiKey.DESCRIBE_LOG_DIRS, 1), (ApiKey.DESCRIBE_LOG_DIRS, 2)}
 ID = bytes(range(16))
 
 
-def filled(struct: StructMeta, version: int) -> Any:
+def filled(struct: type[Struct], version: int) -> Any:
     """Return a message with one element in each array."""
     values: dict[str, Any] = {}
     for field in struct.fields:
         if version not in field.versions or field.tag is not None:
             continue
-        if isinstance(field.type, StructMeta):
+        if isinstance(field.type, type):
             one = filled(field.type, version)
         else:
             one = {"String": "x", "Uuid": ID, "Bytes": b"", "Records": None}.get(field.type, 0)

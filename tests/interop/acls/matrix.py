@@ -22,7 +22,6 @@ from blumfeld.protocol.messages.describe_acls import DescribeAclsRequest
 from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.protocol.messages.init_producer_id import InitProducerIdRequest
 from blumfeld.protocol.messages.metadata import MetadataRequest
-from blumfeld.protocol.schema import StructMeta
 from blumfeld.security.acls import CLUSTER_NAME, Operation, PatternType, Permission, ResourceType
 from tests.interop.differential.records import batch
 from tests.interop.java import require_java
@@ -551,7 +550,7 @@ def summarize_response(struct: Any, version: int, names: dict[bytes, str]) -> An
             found[field.name] = ErrorCode(value).name
         elif field.name.endswith("authorized_operations"):
             found[field.name] = value
-        elif field.is_array and isinstance(field.type, StructMeta):
+        elif field.is_array and isinstance(field.type, type):
             for item in value or ():
                 found[f"{field.name} {_identity(item, len(found), names)}"] = summarize_response(item, version, names)
     return found
@@ -573,7 +572,7 @@ def _build_struct(kind: Any, fields: Any, topic_ids: dict[str, bytes]) -> Any:
     types = {field.name: field for field in kind.fields}
     for name, value in fields.items():
         field = types[name]
-        if isinstance(field.type, StructMeta) and value is not None:
+        if isinstance(field.type, type) and value is not None:
             value = (
                 [_build_struct(field.type, item, topic_ids) for item in value]
                 if field.is_array

@@ -13,7 +13,7 @@ from typing import Any
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, uuid_to_text
-from blumfeld.protocol.schema import Request, Struct, StructMeta
+from blumfeld.protocol.schema import Request, Struct
 from tests.raw import Closed, Raw
 
 CLOSED = "connection closed"
@@ -117,7 +117,7 @@ class Script:
         if isinstance(value, list):
             items = [self._value(name, item, version) for item in value]
             return sorted(items, key=lambda item: json.dumps(item, sort_keys=True))
-        if isinstance(type(value), StructMeta):
+        if isinstance(value, Struct):
             return self._normalize(value, version)
         if name in PLACEHOLDERS and value not in NULL_VALUES and value != ZERO_UUID:
             return PLACEHOLDERS[name]

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from blumfeld.protocol.declare import Data
 from blumfeld.protocol.messages import control_records, offsets_log, transactions_log
 from blumfeld.protocol.messages.coordinator_log import RecordTypes, encode_key, encode_value, encode_versioned
 from blumfeld.protocol.messages.metadata_log import decode_versioned_metadata_record, encode_metadata_record
 from blumfeld.protocol.records import ControlType
-from blumfeld.protocol.schema import Data
 from tests.protocol.golden.log_records import METADATA, OFFSETS, TRANSACTIONS, LogRecord, logged
 
 RECORD_TYPES: dict[str, RecordTypes] = {

@@ -17,7 +17,7 @@ from zipfile import ZipFile
 
 from blumfeld.protocol.fields import Field, VersionRange, parse_versions
 from blumfeld.protocol.primitives import ZERO_UUID
-from blumfeld.protocol.schema import Message, StructMeta
+from blumfeld.protocol.schema import Message, Struct
 
 Definition = dict[str, Any]
 
@@ -110,7 +110,7 @@ class _Comparison:
         self.common = {struct["name"]: struct["fields"] for struct in definition.get("commonStructs", ())}
         self.found: list[str] = []
 
-    def compare(self, ours: StructMeta, theirs: list[Definition], versions: VersionRange, path: str) -> None:
+    def compare(self, ours: type[Struct], theirs: list[Definition], versions: VersionRange, path: str) -> None:
         declared = {normalize_name(field.name): field for field in ours.fields}
         defined = {normalize_name(field["name"], path): field for field in theirs}
         order = [name for name in declared if name in defined]

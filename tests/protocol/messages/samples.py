@@ -10,7 +10,7 @@ from itertools import count
 from typing import Any
 
 from blumfeld.protocol.fields import Field
-from blumfeld.protocol.schema import Message, Struct, StructMeta
+from blumfeld.protocol.schema import Message, Struct
 from tests.protocol.messages.catalogue import Versioned
 
 
@@ -20,7 +20,7 @@ def samples(subject: Versioned) -> list[Message]:
     return [full, empty, subject.message()]
 
 
-def _full(declaration: StructMeta, version: int, numbers: Iterator[int]) -> Any:
+def _full(declaration: type[Struct], version: int, numbers: Iterator[int]) -> Any:
     """Build a struct with two elements in each list, no nulls and every tagged field set."""
     make: Callable[..., Struct] = declaration
     fields = [field for field in declaration.fields if version in field.versions]
@@ -29,7 +29,7 @@ def _full(declaration: StructMeta, version: int, numbers: Iterator[int]) -> Any:
 
 def _full_value(field: Field, version: int, numbers: Iterator[int]) -> Any:
     def value() -> Any:
-        if isinstance(field.type, StructMeta):
+        if isinstance(field.type, type):
             return _full(field.type, version, numbers)
         return _primitive(field.type, field.name, next(numbers))
 
@@ -58,7 +58,7 @@ def _primitive(type_name: str, name: str, number: int) -> Any:
             return number + (1 << 40)
 
 
-def _empty(declaration: StructMeta, version: int) -> Any:
+def _empty(declaration: type[Struct], version: int) -> Any:
     """Build a struct with null in every nullable field, empty lists and defaults in the other tagged fields."""
     make: Callable[..., Struct] = declaration
     fields = [field for field in declaration.fields if version in field.versions]
@@ -66,7 +66,7 @@ def _empty(declaration: StructMeta, version: int) -> Any:
     structs = {
         field.name: _empty(field.type, version)
         for field in fields
-        if isinstance(field.type, StructMeta) and not field.is_array
+        if isinstance(field.type, type) and not field.is_array
         if field.name not in nulls and version not in field.tagged
     }
     return make(**nulls, **structs)

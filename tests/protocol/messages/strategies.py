@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from blumfeld.protocol.fields import Field
 from blumfeld.protocol.primitives import ZERO_UUID
-from blumfeld.protocol.schema import Message, Struct, StructMeta
+from blumfeld.protocol.schema import Message, Struct
 from tests.protocol.messages.catalogue import Versioned
 
 MAX_ELEMENTS = 2
@@ -66,7 +66,7 @@ def messages(subject: Versioned, *, unknown_tags: bool = True) -> st.SearchStrat
 
 
 @cache
-def _structs(declaration: StructMeta, version: int, unknown_tags: bool) -> st.SearchStrategy[Any]:
+def _structs(declaration: type[Struct], version: int, unknown_tags: bool) -> st.SearchStrategy[Any]:
     values = {
         field.name: _values(field, version, unknown_tags) for field in declaration.fields if version in field.versions
     }
@@ -77,7 +77,7 @@ def _structs(declaration: StructMeta, version: int, unknown_tags: bool) -> st.Se
 
 
 def _values(field: Field, version: int, unknown_tags: bool) -> st.SearchStrategy[Any]:
-    if isinstance(field.type, StructMeta):
+    if isinstance(field.type, type):
         values = _structs(field.type, version, unknown_tags)
     else:
         values = _primitives(field.name, field.type)

@@ -12,7 +12,7 @@ from typing import Any
 from blumfeld.protocol.fields import NO_VERSIONS, Field
 from blumfeld.protocol.messages.consumer_protocol import ConsumerProtocolSubscription
 from blumfeld.protocol.primitives import ZERO_UUID
-from blumfeld.protocol.schema import Request, Struct, StructMeta
+from blumfeld.protocol.schema import Request, Struct
 from tests.sim.fuzz.batches import Batches
 
 INT_EDGES = {
@@ -63,7 +63,7 @@ class RequestGenerator:
         assert isinstance(made, Request)
         return made
 
-    def _struct(self, message: type[Request], struct: StructMeta, version: int) -> Struct:
+    def _struct(self, message: type[Request], struct: type[Struct], version: int) -> Struct:
         values = {one.name: self._content(message, one, version) for one in struct.fields if version in one.versions}
         made: Struct = struct(**values)
         flexible = message.FLEXIBLE is not None and version >= message.FLEXIBLE
@@ -84,7 +84,7 @@ class RequestGenerator:
         return items
 
     def _item(self, message: type[Request], one: Field, version: int) -> Any:
-        if isinstance(one.type, StructMeta):
+        if isinstance(one.type, type):
             return self._struct(message, one.type, version)
         special = getattr(self, f"_of_{one.name}", None)
         if special is not None and self._rng.random() < 0.9:
