@@ -36,7 +36,6 @@ if TYPE_CHECKING:
     from blumfeld.broker.middleware.chain import Layer, Middleware
 
 AnyResponse: TypeAlias = Response | EncodedResponse
-_RESPONSE_TYPES: Final = (EncodedResponse, Response)
 Handler: TypeAlias = Callable[[Any, Context, Any], AnyResponse | Awaitable[AnyResponse | None] | None]
 
 Start: TypeAlias = "Callable[[Peer, bytearray, int, float], list[Buffer] | PendingResponse | None]"
@@ -330,7 +329,7 @@ class Dispatcher:
                 return pending
             request = request_type.decode(body, version)
             response = handler(subject, Context(header, peer), request)
-            if isinstance(response, _RESPONSE_TYPES):
+            if isinstance(response, (Response, EncodedResponse)):
                 return encode_response(header.correlation_id, version, response)
             if response is None:
                 return None
@@ -354,7 +353,7 @@ class Dispatcher:
         context = Context.without_header(peer, ApiKey.API_VERSIONS, _key_and_version(frame)[1])
         request = request_class(ApiKey.API_VERSIONS)()
         response = handler(self._subject, context, request)
-        assert isinstance(response, _RESPONSE_TYPES)
+        assert isinstance(response, (Response, EncodedResponse))
         return encode_response(correlation_id, 0, response)
 
 

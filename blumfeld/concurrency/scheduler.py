@@ -25,7 +25,6 @@ from __future__ import annotations
 
 import asyncio
 from bisect import bisect_right
-from collections import deque
 from collections.abc import Callable
 from typing import Final, Protocol
 
@@ -79,7 +78,8 @@ class Scheduler:
 
     def __init__(self, monotonic: Callable[[], float], on_often_late: Callable[[], None] | None = None) -> None:
         self._monotonic = monotonic
-        self._queues: tuple[deque[Worker], ...] = deque(), deque(), deque()
+        self._queues: list[list[Worker]] = [[], [], []]
+        self._loop: asyncio.AbstractEventLoop | None = None  # cached, because each lookup makes a system call
         self._is_scheduled = False
         self.stalls = LoopLagHistogram(monotonic, on_often_late)
 
@@ -94,7 +94,9 @@ class Scheduler:
 
     def _schedule(self) -> None:
         self._is_scheduled = True
-        asyncio.get_running_loop().call_soon(self._run_pass)
+        if self._loop is None:
+            self._loop = asyncio.get_running_loop()
+        self._loop.call_soon(self._run_pass)
 
     def _run_pass(self) -> None:
         """Run queued workers for about `BURST_S` seconds, dividing that time equally among the non-empty queues.
@@ -102,7 +104,7 @@ class Scheduler:
         Workers that are still queued afterwards run once the event loop has polled its sockets.
         """
         began = self._monotonic()
-        waiting = [*filter(None, self._queues)]
+        waiting = [queue for queue in self._queues if queue]
         try:
             for queue in waiting:
                 self._run_queue(queue, BURST_S / len(waiting))
@@ -113,7 +115,7 @@ class Scheduler:
         if self._monotonic() - began > BURST_S / 2:
             self.stalls.watch(began)
 
-    def _run_queue(self, queue: deque[Worker], time_s: float) -> None:
+    def _run_queue(self, queue: list[Worker], time_s: float) -> None:
         """Call `take_turn` on the workers of one queue until `time_s` has elapsed, then call `end_turn` on each.
 
         At least one worker runs. A worker that queues itself again does not run a second time in this call.
@@ -123,7 +125,7 @@ class Scheduler:
         served = []
         try:
             for _ in range(len(queue)):
-                worker = queue.popleft()
+                worker = queue.pop(0)
                 served.append(worker)
                 worker.take_turn()
                 if monotonic() >= deadline:

@@ -8,14 +8,14 @@ import time
 from typing import TYPE_CHECKING, Any, Final
 
 from blumfeld.env.platform import system
-from blumfeld.env.read_buffers import ReadBuffers
+from blumfeld.env.read_buffers import MIN_POOLED_SIZE, ReadBuffers
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from blumfeld.env.disk import Buffer
 
-_BUFFERS: Final = (bytes, bytearray, memoryview)
+_BUFFERS: Final = (memoryview, bytearray, bytes)  # the most frequent first
 _buffers = ReadBuffers()
 _probe = bytearray(1)
 PROBE_BYTES: Final = 256 << 10
@@ -157,7 +157,7 @@ class RealFile:
         if size <= 0:
             return b""
         if _NOWAIT is not None and self._has_nowait:
-            data = _buffers.take(size)
+            data: Buffer = bytearray(size) if size < MIN_POOLED_SIZE else _buffers.take(size)
             try:
                 return data if _preadv(self._fd, [data], position, _NOWAIT) == size else None
             except BlockingIOError:

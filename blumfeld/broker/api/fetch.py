@@ -267,14 +267,14 @@ class FetchOperation:
         """
         self.begin_reading(now)
         if not self.is_superseded:
-            self.read_partitions([*self.plan.entries], now)
+            self.read_partitions(list(self.plan.entries), now)
         self.end_reading()
 
     def begin_reading(self, now: float | None) -> None:
         """Reset the read results and byte limits before the fetch's partitions are read."""
         replicas = self._broker.replicas
         # clients can send any replica ID
-        if now is not None and self._replica_id in replicas.membership.cluster.brokers:
+        if now is not None and self._replica_id >= 0 and self._replica_id in replicas.membership.cluster.brokers:
             replicas.membership.last_fetch[self._replica_id] = now
         self._remaining_bytes = max(min(self._request.max_bytes, self._broker.config.int("fetch.max.bytes")), 0)
         self._min_bytes = min(self._request.min_bytes, self._remaining_bytes)
@@ -287,7 +287,7 @@ class FetchOperation:
         if self.plan.session is not None and not self.is_superseded:  # otherwise the flag belongs to the newer fetch
             self.plan.session.has_changed = False
 
-    def read_partitions(self, entries: Iterable[FetchEntry], now: float | None) -> None:
+    def read_partitions(self, entries: list[FetchEntry], now: float | None) -> None:
         """Read the given partitions and add their results to this fetch."""
         replicas, session, remaining = self._broker.replicas, self.plan.session, self._remaining_bytes
         access, is_follower = self._context.access, self._replica_id >= 0

@@ -25,7 +25,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections import deque
 from collections.abc import Callable
 from struct import Struct
 from typing import TYPE_CHECKING, Final, cast
@@ -101,8 +100,8 @@ class Connection(asyncio.BufferedProtocol):
         self._filled = 0
         self._expected = 0
         self._partial = b""  # up to three bytes of a size prefix
-        self._arrived: deque[bytearray] = deque()
-        self._replies: deque[PendingResponse] = deque()
+        self._arrived: list[bytearray] = []  # short queues are faster as lists than as deques
+        self._replies: list[PendingResponse] = []
         self._reading = True
         self._has_memory = True  # whether the request budget admits the frame being received
         self._charged = 0  # this connection's bytes in the request budget
@@ -148,7 +147,7 @@ class Connection(asyncio.BufferedProtocol):
         self.last_activity = now = self._listener.monotonic()
         frame = self._frame
         if frame is None:
-            self._split_frames(self._listener.receive_view[:nbytes])
+            self._split_frames(self._listener.receive_buffer, nbytes)
         else:
             self._filled += nbytes
             if self._filled < self._expected:
@@ -205,7 +204,7 @@ class Connection(asyncio.BufferedProtocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         was_due = (
-            self._arrived
+            bool(self._arrived)
             and self._is_queued
             and not self._send_buffer.is_full
             and not self.closing
@@ -213,13 +212,13 @@ class Connection(asyncio.BufferedProtocol):
         )
         # A client that closes with unread data, such as TLS session tickets, sends a reset instead of a half-close.
         appending = [reply for reply in self._replies if reply.survives_half_close and not self.closing]
-        remaining = self._arrived if was_due or appending else ()
+        remaining = self._arrived if was_due or appending else []
         self.closing = True
         self._leave_poller()
         self._listener.remove_connection(self)
         self._release_all()
-        self._arrived = deque(frame for frame in remaining if not self._listener.dispatcher.is_droppable(frame))
-        replies, self._replies = self._replies, deque(appending)
+        self._arrived = [frame for frame in remaining if not self._listener.dispatcher.is_droppable(frame)]
+        replies, self._replies = self._replies, list(appending)
         for pending in replies:
             if pending not in appending:
                 pending.cancel()
@@ -303,22 +302,23 @@ class Connection(asyncio.BufferedProtocol):
 
     # Framing.
 
-    def _split_frames(self, received: memoryview) -> None:
-        """Split received bytes into frames, and allocate a buffer for a trailing incomplete frame."""
+    def _split_frames(self, received: bytearray, end: int) -> None:
+        """Split the first `end` bytes into frames, and allocate a buffer for a trailing incomplete frame."""
         if self._partial:
-            received = memoryview(self._partial + bytes(received))
+            received = bytearray(self._partial) + received[:end]
+            end = len(received)
             self._partial = b""
-        position, end = 0, len(received)
+        position = 0
         while end - position >= SIZE_BYTES:
-            size = _size_at(received, position)[0]
+            size: int = _size_at(received, position)[0]
             if not MIN_FRAME_BYTES <= size <= self._listener.max_frame_bytes:
                 self._reject_frame(size)
                 return
             position += SIZE_BYTES
             if end - position < size:
-                self._begin_own_buffer(size, received[position:end])
+                self._begin_own_buffer(size, memoryview(received)[position:end])
                 return
-            self._add_request(bytearray(received[position : position + size]))
+            self._add_request(received[position : position + size])
             if self._listener.budget is not None:
                 self._listener.budget.add(size)
                 self._charged += size
@@ -461,7 +461,7 @@ class Connection(asyncio.BufferedProtocol):
             if now >= deadline:
                 has_more = True
                 break
-            frame = self._arrived.popleft()
+            frame = self._arrived.pop(0)
             self._start(frame)
             if self._charged:
                 self._release_request(len(frame))
@@ -476,11 +476,11 @@ class Connection(asyncio.BufferedProtocol):
     def _run_remaining_requests(self) -> None:
         """Run the write requests that were queued when the client disconnected, and discard their responses."""
         while self._arrived and not self._is_appending():
-            self._start(self._arrived.popleft())
+            self._start(self._arrived.pop(0))
         if self._is_appending():
             return  # later batches must not overtake this one, so `_completed` continues
         while self._replies:
-            self._replies.popleft().detach()
+            self._replies.pop(0).detach()
         if self._grace_timer is not None:
             self._grace_timer.cancel()
             self._grace_timer = None
@@ -534,7 +534,7 @@ class Connection(asyncio.BufferedProtocol):
     def _send_completed(self) -> None:
         replies = self._replies
         while replies and replies[0].is_done and not self.closing:
-            reply = replies.popleft()
+            reply = replies.pop(0)
             try:
                 parts = reply.take()
                 if reply.is_timed:

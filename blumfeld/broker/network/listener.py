@@ -89,7 +89,8 @@ class Listener:
         self.warnings = RateLimitedLog(env.clock)
         self.max_frame_bytes = config.int("socket.request.max.bytes")
         self.max_pipelined = MAX_PIPELINED
-        self.receive_view = memoryview(bytearray(RECEIVE_BUFFER_BYTES))
+        self.receive_buffer = bytearray(RECEIVE_BUFFER_BYTES)
+        self.receive_view = memoryview(self.receive_buffer)
         self.monotonic = env.clock.monotonic
         self.scheduler = Scheduler(env.clock.monotonic, env.threads.tune_for_load)
         self._env = env

@@ -94,11 +94,11 @@ class SaslConnection(Connection):
 
     # Framing.
 
-    def _split_frames(self, received: memoryview) -> None:
+    def _split_frames(self, received: bytearray, end: int) -> None:
         if self._authenticator is None:
-            super()._split_frames(received)
+            super()._split_frames(received, end)
         elif not (self.closing or self._authenticator.has_failed):
-            self._unread += received
+            self._unread += received[:end]
             if len(self._unread) > LARGE_BYTES:
                 self._sasl.mark_large(self)
             self._next_frame()
@@ -111,7 +111,7 @@ class SaslConnection(Connection):
         unread, authenticator = self._unread, self._authenticator
         if authenticator is None:
             self._unread = bytearray()
-            super()._split_frames(memoryview(unread))
+            super()._split_frames(unread, len(unread))
             return
         if self._arrived or self._replies:
             if len(unread) > self._sasl.max_bytes:

@@ -78,6 +78,7 @@ class Purgatory:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
+        self._running_loop: asyncio.AbstractEventLoop | None = None
         self._waiters: dict[Hashable, dict[Waiter[Any], None]] = {}
         self._deadlines: list[tuple[float, int, Waiter[Any]]] = []
         self._sequence = 0
@@ -90,6 +91,12 @@ class Purgatory:
     def __len__(self) -> int:
         """Return the number of pending waiters."""
         return self._live_count
+
+    def _loop(self) -> asyncio.AbstractEventLoop:
+        """Return the event loop. It is cached, because each lookup makes a system call."""
+        if self._running_loop is None:
+            self._running_loop = asyncio.get_running_loop()
+        return self._running_loop
 
     def wait(
         self, keys: Iterable[Hashable], timeout_ms: float, try_complete: TryComplete[Result]
@@ -104,7 +111,7 @@ class Purgatory:
             timeout_ms: The time after which `try_complete` is called with `EXPIRED`.
             try_complete: The callback that returns the result, or None to keep waiting.
         """
-        future: NotifyingFuture[Result] = NotifyingFuture()
+        future: NotifyingFuture[Result] = NotifyingFuture(loop=self._loop())
         waiter = Waiter(future, tuple(dict.fromkeys(keys)), try_complete)
         waiter.deadline = self._clock.monotonic() + max(timeout_ms, 0.0) / 1000.0
         waiters = self._waiters
@@ -147,7 +154,7 @@ class Purgatory:
     def _schedule_check(self) -> None:
         if self._due_keys and not self._is_check_scheduled:
             self._is_check_scheduled = True
-            asyncio.get_running_loop().call_soon(self._check_due_keys)
+            self._loop().call_soon(self._check_due_keys)
 
     def _check_due_keys(self) -> None:
         for key in list(islice(self._due_keys, budgets.WOKEN_FETCHES)):
@@ -237,7 +244,7 @@ class Purgatory:
             self._timer.cancel()
         self._timer_deadline = deadline
         delay = max(deadline - self._clock.monotonic(), 0.0005)
-        self._timer = asyncio.get_running_loop().call_later(delay, self._on_timer)
+        self._timer = self._loop().call_later(delay, self._on_timer)
 
     def _on_timer(self) -> None:
         self._timer = None

@@ -38,13 +38,13 @@ from blumfeld.storage.log.record_validator import ValidatedRecords, must_validat
 if TYPE_CHECKING:
     from blumfeld.protocol.primitives import Buffer
     from blumfeld.storage.log.log_config import LogConfig
-    from blumfeld.storage.segment.scan import HeaderFields
 
 Origin: TypeAlias = Literal["client", "coordinator", "raft"]
+PlainHeader: TypeAlias = tuple[int, ...]
+"""The fields of a batch header. Compiled code would copy a tuple of fixed length at every call."""
 _MAX_CODEC: Final = 4
 _ALL_BUT_TRANSACTIONAL: Final = ~TRANSACTIONAL_FLAG
 _unpack_header: Final = HEADER.unpack_from
-_check_structure: Final = kernel.check_records
 
 
 class AppendRejected(Exception):
@@ -57,7 +57,7 @@ class AppendRejected(Exception):
         self.record_errors = record_errors
 
 
-def plain_header(view: memoryview, config: LogConfig, now_ms: int) -> HeaderFields | None:
+def plain_header(view: memoryview, config: LogConfig, now_ms: int) -> PlainHeader | None:
     """Validate the header and CRC of a produced batch for the fast append path.
 
     Return the header fields if `view` holds exactly one valid batch, or None if full validation is needed. Use this
@@ -66,10 +66,8 @@ def plain_header(view: memoryview, config: LogConfig, now_ms: int) -> HeaderFiel
     size = len(view)
     if size < HEADER_SIZE:
         return None
-    header: HeaderFields = _unpack_header(view)
+    header: PlainHeader = _unpack_header(view)
     base, length, _, magic, crc, attributes, delta, base_timestamp, max_timestamp, _, _, _, count = header
-    latest = now_ms + config.message_timestamp_after_max_ms
-    earliest = now_ms - config.message_timestamp_before_max_ms
     if (
         length == size - PREFIX_SIZE
         and magic == MAGIC
@@ -78,7 +76,9 @@ def plain_header(view: memoryview, config: LogConfig, now_ms: int) -> HeaderFiel
         and 0 <= attributes & _ALL_BUT_TRANSACTIONAL <= _MAX_CODEC
         and size <= config.max_message_bytes
         and size <= config.segment_bytes
-        and earliest <= base_timestamp <= max_timestamp <= latest
+        and base_timestamp <= max_timestamp
+        and now_ms - base_timestamp <= config.message_timestamp_before_max_ms
+        and max_timestamp - now_ms <= config.message_timestamp_after_max_ms
         and max_timestamp >= 0
         and crc32c(view[ATTRIBUTES_AT:]) == crc
     ):
@@ -87,7 +87,7 @@ def plain_header(view: memoryview, config: LogConfig, now_ms: int) -> HeaderFiel
 
 
 def has_plain_records(
-    view: memoryview, header: HeaderFields, config: LogConfig, now_ms: int, validated: ValidatedRecords | None
+    view: memoryview, header: PlainHeader, config: LogConfig, now_ms: int, validated: ValidatedRecords | None
 ) -> bool:
     """Return whether a batch's records are known to be valid and can be stored unchanged.
 
@@ -101,7 +101,9 @@ def has_plain_records(
     if header[ATTRIBUTES] & CODEC_MASK or count > MAX_DECODED_RECORDS:
         return False
     try:
-        lowest, highest, has_keys, is_sequential = _check_structure(view.tobytes(), HEADER_SIZE, count, let_threads_run)
+        lowest, highest, has_keys, is_sequential = kernel.check_records(
+            view.tobytes(), HEADER_SIZE, count, let_threads_run
+        )
     except ValueError:
         return False
     return (

@@ -40,7 +40,7 @@ from blumfeld.storage.log import flush as flushing
 from blumfeld.storage.log import read as reading
 from blumfeld.storage.log.leader_epoch_cache import LeaderEpochs
 from blumfeld.storage.log.log_config import FOREVER
-from blumfeld.storage.log.log_validator import Origin
+from blumfeld.storage.log.log_validator import Origin, PlainHeader
 from blumfeld.storage.log.results import (
     AbortedTransaction,
     AppendResult,
@@ -58,7 +58,6 @@ if TYPE_CHECKING:
     from blumfeld.storage.log.log_config import LogConfig
     from blumfeld.storage.log.record_validator import ValidatedRecords
     from blumfeld.storage.segment.log_segment import Segment
-    from blumfeld.storage.segment.scan import HeaderFields
 
 _pack_offset: Final = Struct(">q").pack_into
 _pack_epoch: Final = Struct(">i").pack_into
@@ -354,7 +353,7 @@ class Log:
     def _append_plain(
         self,
         view: memoryview,
-        header: HeaderFields,
+        header: PlainHeader,
         producer: Producer | None,
         leader_epoch: int,
         now_ms: int,

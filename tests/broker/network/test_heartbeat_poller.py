@@ -121,7 +121,7 @@ async def test_busy_connections_do_not_starve_other_members(
     monkeypatch.setattr(heartbeat_poller, "HEARTBEATS", frozenset(ApiKey))
     # If preemption ended scheduler passes early, requests would pile up on the busy connections that are still queued.
     monkeypatch.setattr(scheduler, "BURST_S", math.inf)
-    scene.listener.receive_view = memoryview(bytearray(len(list_groups(0))))  # one request is read at a time
+    scene.listener.receive_view = scene.listener.receive_view[: len(list_groups(0))]  # one request is read at a time
     members = [await scene.connect() for _ in range(2 * budgets.HEARTBEAT_CONNECTIONS)]
     for _, writer in members:
         writer.write(list_groups(0))
