@@ -12,8 +12,9 @@ from copy import copy
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.broker.metadata.response_cache import maybe_await
-from blumfeld.broker.request_slices import has_many_partitions, split_by_partitions
-from blumfeld.coordinator.group.offsets import commit_response
+from blumfeld.broker.request_slices import split_by_partitions
+from blumfeld.concurrency import budgets
+from blumfeld.coordinator.group.offsets import commit_response, partition_count
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.offset_commit import (
     OffsetCommitRequest,
@@ -39,7 +40,7 @@ def offset_commit(broker: Broker, context: Context, request: OffsetCommitRequest
     request.topics = _existing_topics(broker.image.topics, request.topics, context.api_version, rejected)
     if rejected and not request.topics:
         return OffsetCommitResponse(topics=rejected)
-    if has_many_partitions(request.topics, "partitions"):
+    if partition_count(request) > budgets.REQUEST_PARTITIONS:
         return _merge_async(
             broker.time_slicer.result_of(_commit_in_parts(broker, request, context.api_version)), rejected
         )

@@ -61,6 +61,14 @@ def commit_response(request: OffsetCommitRequest, error: ErrorCode) -> OffsetCom
     )
 
 
+def partition_count(request: OffsetCommitRequest) -> int:
+    """Return the number of offsets in a request."""
+    count = 0
+    for topic in request.topics:
+        count += len(topic.partitions)
+    return count
+
+
 def identifies_member(request: OffsetCommitRequest) -> bool:
     """Return whether the request carries a generation, a member ID or an instance ID."""
     return bool(
@@ -145,10 +153,7 @@ class Offsets:
         Return an error code if the commit has too many partitions, and NONE otherwise. The size is estimated without
         building the records.
         """
-        count = 0
-        for topic in request.topics:
-            count += len(topic.partitions)
-        is_too_large = count * MIN_RECORD_BYTES > self._max_record_bytes()
+        is_too_large = partition_count(request) * MIN_RECORD_BYTES > self._max_record_bytes()
         return ErrorCode.UNKNOWN_SERVER_ERROR if is_too_large else ErrorCode.NONE
 
     def _validate_transactional_commit(self, request: OffsetCommitRequest, version: int) -> ErrorCode:
