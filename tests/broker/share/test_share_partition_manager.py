@@ -10,10 +10,12 @@ from blumfeld.broker.api.share_fetch import ShareFetchOperation, run_to_completi
 from blumfeld.broker.share.share_partition import SharePartition
 from blumfeld.broker.share.share_partition_manager import SharePartitionManager
 from blumfeld.broker.share.share_session_cache import MemberKey, ShareSession
+from blumfeld.cluster.metadata.configs import ConfigResourceType
 from blumfeld.config.kafka_config import load
 from blumfeld.coordinator.share.machine import ReadResult, WriteResult
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
+from blumfeld.protocol.messages.metadata_log import ConfigRecord
 from blumfeld.protocol.messages.share_fetch import ShareFetchRequest
 from tests.cluster.fake_cluster import FakeCluster, context
 
@@ -70,6 +72,28 @@ async def test_open_after_stop_returns_not_leader() -> None:
     await sharing.stop()
     assert sharing.open("g", topic_id, 0) is ErrorCode.NOT_LEADER_OR_FOLLOWER
     assert len(states.pending) == 1
+
+
+async def test_changed_group_config_applies_to_an_open_partition() -> None:
+    world = FakeCluster(1)
+    topic_id = world.create_topic([1])
+    sharing = SharePartitionManager(
+        world.clock, load(profile="test"), world[1].replicas, cast(Any, FakeShareCoordinator()), cast(Any, None)
+    )
+    sharing.open("g", topic_id, 0)
+    limits = [sharing.limits("g").max_deliveries]
+    for value in ("3", "7", None):
+        world.commit(
+            ConfigRecord(
+                resource_type=ConfigResourceType.GROUP,
+                resource_name="g",
+                name="share.delivery.count.limit",
+                value=value,
+            )
+        )
+        limits.append(sharing.limits("g").max_deliveries)
+    assert limits == [5, 3, 7, 5]
+    await sharing.stop()
 
 
 async def test_state_is_dropped_if_another_broker_led_in_between() -> None:
