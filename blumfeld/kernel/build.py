@@ -104,9 +104,7 @@ def compile_request_path(
     """
     package = scratch / "blumfeld"
     shutil.copytree(_PACKAGE, package, ignore=shutil.ignore_patterns("__pycache__", "*.so", "*.pyd"))
-    generated: dict[str, str] = {}
-    if (package / "protocol" / "native_source.py").exists():
-        generated = json.loads(_run_python(scratch, _GENERATE))
+    generated: dict[str, str] = json.loads(_run_python(scratch, _GENERATE))
     listed = [name for name in request_path_modules() if name.startswith(("blumfeld.kernel.", *only))]
     modules = sorted({*listed, *generated})
     checked = package.rglob("*.py") if for_checkout else (scratch / _path(name) for name in modules)

@@ -250,7 +250,7 @@ class _MessageSource:
             source.add(f"_DEFAULT_{name}: Final[{name}] = {name}()")
 
     def _nested(self, struct: type[Struct]) -> list[type[Struct]]:
-        return [inner for inner in self._structs if vars(struct).get(inner.__name__) is inner]
+        return [inner for inner in self._structs if inner.__qualname__ == f"{struct.__qualname__}.{inner.__name__}"]
 
     def _message_methods(self, name: str) -> None:
         message = self._message

@@ -58,7 +58,8 @@ def check_owners(log: Iterable[LogRecord]) -> list[str]:
     """Return the violations in the records of `__consumer_offsets`, which must be in log order for each group."""
     groups: defaultdict[str, _Group] = defaultdict(_Group)
     errors: list[str] = []
-    for key, value, *_ in log:
+    for record in log:
+        key, value = record.key, record.value
         if isinstance(key, (ConsumerGroupMetadataKey, StreamsGroupMetadataKey)) and value is None:
             groups.pop(key.group_id, None)
         elif isinstance(key, (ConsumerGroupMemberMetadataKey, StreamsGroupMemberMetadataKey)) and value is not None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Iterator
-from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -431,7 +430,13 @@ async def test_key_store_is_not_read_for_an_unauthorized_principal(tmp_path: Pat
         Principal("User", "eve"), "127.0.0.1"
     )
     open_context = admin.context
-    admin.context = lambda *asked: replace(open_context(*asked), access=access)  # type: ignore[method-assign]
+
+    def restricted_context(*asked):
+        context = open_context(*asked)
+        context.access = access
+        return context
+
+    admin.context = restricted_context
     assert await change(admin, BROKER, "1", (name, SET, missing)) == (ErrorCode.NONE, None)  # left to the controller
     config = AlterConfigsRequest.Resource.Config(name=name, value=missing)
     resource = AlterConfigsRequest.Resource(resource_type=BROKER, resource_name="1", configs=[config])

@@ -2,6 +2,7 @@
 
 import subprocess
 from contextlib import suppress
+from operator import attrgetter
 from pathlib import Path
 
 import pytest
@@ -15,7 +16,7 @@ from blumfeld.protocol.records import read_records
 from blumfeld.storage.cleaner.compaction import CompactionLimits, CompactionRound, find_cleanable_range
 from blumfeld.storage.errors import WouldBlock
 from blumfeld.storage.log.log_config import LogConfig
-from blumfeld.storage.log.record_validator import Budget, validate_records
+from blumfeld.storage.log.record_validator import Budget, ValidatedRecords, validate_records
 from tests.interop.java import java_command, require_java
 from tests.storage.builders import NOW, first_batch
 from tests.storage.framings import CASES, DATA, OVERLOOKED, RECORDS, REJECTED, STANDARD, TIMESTAMP, TOLERATED, batch_of
@@ -73,9 +74,10 @@ def test_the_error_is_not_retriable_and_names_the_cause(name, cause):
 
 def test_the_event_loop_gives_the_same_verdict_or_leaves_it_to_a_thread():
     deferred = set()
+    verdict = attrgetter(*ValidatedRecords.__slots__)
     for name in CASES:
         try:
-            assert validate(name, Budget()) == validate(name), name
+            assert verdict(validate(name, Budget())) == verdict(validate(name)), name
         except WouldBlock:
             deferred.add(name)
     assert {"lz4 many small blocks", *TOLERATED} <= deferred
