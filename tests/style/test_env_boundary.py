@@ -91,6 +91,7 @@ _COMPUTED_IMPORTS = {"blumfeld.protocol.keys", "blumfeld.protocol.checksum"}
 
 def _files() -> list[Path]:
     checked = [path for path in _PACKAGE.rglob("*.py") if path.relative_to(_PACKAGE).parts[0] not in _EXEMPT]
+    checked.remove(_PACKAGE / "protocol" / "native_source.py")  # runs only in the build
     return sorted([*checked, _PACKAGE / "kernel" / "source.py"])
 
 
