@@ -7,7 +7,6 @@ If compilation fails for any reason, the build produces a pure Python wheel, who
 
 from __future__ import annotations
 
-import importlib.metadata
 import os
 import runpy
 import shlex
@@ -62,7 +61,6 @@ class KernelBuildHook(BuildHookInterface):
         try:
             if _wants_request_path():
                 files = build["compile_request_path"](scratch, for_checkout=version == "editable")
-                build_data["dependencies"].append(f"librt>={importlib.metadata.version('librt')}")
             else:
                 files = build["compile_kernel"](scratch)
         except build["CompilationFailed"] as error:

@@ -42,9 +42,6 @@ if level:
 _GENERATE = "import json; from blumfeld.protocol.native_source import generate; print(json.dumps(generate()))"
 # mypyc imports the modules of a group directly, so this one entry point replaces an extension file per module.
 _ENTRY_POINT = """
-from librt.strings import BytesWriter
-
-BytesWriter()  # fails now, and not halfway through the imports, if librt is missing or does not fit
 MODULES = frozenset({modules!r})
 SOURCES: tuple[str, ...] = {sources!r}
 SOURCES_HASH = {sources_hash!r}

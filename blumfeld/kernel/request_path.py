@@ -63,7 +63,7 @@ def install() -> bool:
         library = import_module(REQUEST_PATH_LIBRARY)
         if sources_hash(_PACKAGE, library.SOURCES) != library.SOURCES_HASH:
             raise ImportError("a source file has changed since it was compiled")
-    except (ImportError, OSError, ValueError) as error:  # librt raises ValueError if its version does not fit
+    except (ImportError, OSError) as error:
         if os.environ.get("BLUMFELD_REQUEST_PATH") != "compiled":
             return False
         raise ImportError(

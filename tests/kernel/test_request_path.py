@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import importlib.metadata
 import os
 import shutil
 import subprocess
@@ -46,9 +45,9 @@ def test_the_interpreted_form_needs_no_package_of_mypy(tmp_path: Path) -> None:
 
 
 @needs_library
-def test_the_compiled_form_needs_only_librt(tmp_path: Path) -> None:
-    assert run(f"import sys; sys.modules.update(mypy_extensions=None){PRINT_FORMS}", tmp_path) == "compiled"
-    assert any(item.startswith("librt>=") for item in importlib.metadata.requires("blumfeld"))
+def test_the_compiled_form_needs_no_package_of_mypy(tmp_path: Path) -> None:
+    script = f"import sys; sys.modules.update(librt=None, mypy_extensions=None){PRINT_FORMS}"
+    assert run(script, tmp_path) == "compiled"
     assert run(PRINT_FORMS, tmp_path, BLUMFELD_KERNEL="interpreted") == "interpreted"
 
 
