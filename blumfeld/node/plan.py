@@ -27,6 +27,8 @@ if TYPE_CHECKING:
     from blumfeld.config.kafka_config import Config
 
 PLAN_FILE = "cluster.json"
+REPAIR_FILE = "blumfeld-repair.json"
+"""The file in a log directory that shows that `blumfeld recover` has not finished."""
 FORMATTED_MARKER_SUFFIX = ".begun"
 """The suffix of the marker file that shows that a node's directory has been formatted.
 

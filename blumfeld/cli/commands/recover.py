@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import signal
+import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial, reduce
@@ -98,9 +100,27 @@ def _finish(repair: Repair, execute: bool) -> None:
     if not execute:
         click.echo("Dry run: nothing was changed. Add --execute to apply these changes.")
         return
-    repair.apply()
+    _apply(repair)
     for line in (*(f"Metadata backup: {path}" for path in repair.backups), "Done.", *repair.next_steps):
         click.echo(line)
+
+
+def _apply(repair: Repair) -> None:
+    """Apply a repair. If Ctrl-C, SIGTERM or a disk error interrupts it, raise a ClickException with what to do."""
+    from blumfeld.node.errors import explain_os_error
+    from blumfeld.storage.errors import StorageError
+
+    if threading.current_thread() is threading.main_thread():
+        previous = signal.signal(signal.SIGTERM, signal.default_int_handler)
+        click.get_current_context().call_on_close(partial(signal.signal, signal.SIGTERM, previous))
+    how = "Run the same command again to finish it, before you start any node."
+    try:
+        repair.apply()
+    except KeyboardInterrupt:
+        raise click.ClickException(f"The repair was interrupted. {how}") from None
+    except (OSError, StorageError) as error:
+        cause = explain_os_error(error) if isinstance(error, OSError) else error
+        raise click.ClickException(f"{cause}\nThe repair is incomplete. Remove the cause. {how}") from error
 
 
 @click.group("recover")
@@ -108,7 +128,8 @@ def command() -> None:
     """Repair stopped nodes: rebuild a quorum, restore stray logs, or make a copied cluster independent.
 
     Select the nodes with --data, --config, --set or KAFKA_* variables, as you would for `blumfeld up`. Every subcommand
-    is a dry run unless --execute is given. A subcommand backs up the metadata before it changes anything.
+    is a dry run unless --execute is given. A subcommand backs up the metadata before it changes anything. If it is
+    interrupted, run it again.
 
     \b
     Example:

@@ -242,6 +242,7 @@ def command(
             resolved = resolve_planned(plan, plan.nodes[0].id if node is None else node, request, os.environ)
         else:
             resolved = resolve(request, os.environ, node_id=node)
+        _check_no_unfinished_repair(resolved)
         if resolved.config.has_secrets:
             os.umask(0o077)  # dynamic configs may add secrets to the metadata log
         if plan_file is None:
@@ -263,6 +264,19 @@ def command(
         if len(resolved.plan.nodes) == 1 or node is not None:
             sys.exit(serve(resolved, services, ready_file, stop_with_stdin))
         sys.exit(_run_cluster(resolved, services, ready_file, stop_with_stdin, restart=restart))
+
+
+def _check_no_unfinished_repair(resolved: Resolved) -> None:
+    """Refuse to start a node whose directories an interrupted `blumfeld recover` has changed only in part."""
+    from blumfeld.node.plan import REPAIR_FILE
+
+    own = resolved.config.log_dirs if resolved.config.keeps_data else ()
+    for directory in (*own, *(node.directory for node in resolved.plan.nodes)):
+        if directory and os.path.exists(path := os.path.join(directory, REPAIR_FILE)):
+            raise click.ClickException(
+                f"A repair of {directory} has not finished. If it was interrupted, run the same `blumfeld recover` "
+                f"command again, with --execute. {path} names the subcommand."
+            )
 
 
 def _new_data_notes(data: str, resolved: Resolved) -> tuple[str, ...]:

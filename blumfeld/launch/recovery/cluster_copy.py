@@ -19,6 +19,7 @@ from blumfeld.cluster.raft.core.voters import NO_VOTERS, VoterSet
 from blumfeld.config.addresses import metrics_address
 from blumfeld.config.kafka_config import PLAN
 from blumfeld.config.listeners import parse_listeners
+from blumfeld.launch.recovery.progress import interrupted_decisions, track
 from blumfeld.launch.recovery.rebuild import compensate_for_lost_metadata, require_controller, survey
 from blumfeld.launch.recovery.repair import Repair
 from blumfeld.launch.recovery.rewrite import add_backups, add_rewrite
@@ -64,11 +65,16 @@ def plan_copy(
         cluster_directory: The directory of `cluster.json`, or None for a node whose properties set its ports.
         port: The first broker's new port; 0 picks free ports.
     """
+    earlier = interrupted_decisions(nodes, "copy")
     repair = Repair()
     found = survey(repair, nodes)
     survivor, draft = found.survivor, found.draft
     require_controller(survivor)
-    if cluster_id == survivor.cluster_id:
+    if earlier is not None:
+        if cluster_id not in (None, earlier["cluster_id"]) or port not in (0, earlier["port"]):
+            raise StartError("an interrupted `recover copy` chose another id or port. Omit --cluster-id and --port")
+        cluster_id, port = earlier["cluster_id"], earlier["port"]
+    elif cluster_id == survivor.cluster_id:
         raise StartError(f"{cluster_id} is the original cluster's id. Choose another id, or leave out --cluster-id")
     cluster_id = cluster_id or uuid_to_text(survivor.env.entropy.uuid())
     add_backups(
@@ -86,7 +92,8 @@ def plan_copy(
             f"{cluster_id}. Add copies of other nodes with `blumfeld recover rejoin --cluster-id {cluster_id}`."
         )
     else:
-        plan = _with_new_ports(replace(plan, cluster_id=cluster_id), nodes[0].config, port)
+        if plan.cluster_id != cluster_id:  # otherwise an interrupted run has saved the new ports
+            plan = _with_new_ports(replace(plan, cluster_id=cluster_id), nodes[0].config, port)
         voters = [
             voter._replace(endpoints=(voter.endpoints[0]._replace(port=plan.node(voter.id).controller_port),))
             for voter in voters
@@ -102,7 +109,7 @@ def plan_copy(
             configs.pop(name, None)
     lost = draft.base.cluster.brokers
     add_rewrite(repair, draft, found.nodes, voters=VoterSet(voters), position=found.position, lost=lost)
-    return repair
+    return track(repair, nodes, "copy", cluster_id=cluster_id, port=port)
 
 
 def _warn_of_retention(repair: Repair, nodes: Sequence[StoppedNode], cluster_directory: str | None) -> None:

@@ -13,6 +13,7 @@ from blumfeld.cluster.raft.core.voters import Endpoint, ReplicaKey, Voter, Voter
 from blumfeld.config.listeners import controllers_listener, is_wildcard_address, parse_listeners, parse_voters
 from blumfeld.env.disk import DiskBusy
 from blumfeld.launch.recovery.partition_logs import PartitionLog, live_logs, stray_logs
+from blumfeld.launch.recovery.progress import read_progress
 from blumfeld.node.errors import StartError
 from blumfeld.node.formatting import former_directory_id, metadata_directory, separate_metadata_root
 from blumfeld.node.plan import LOOPBACK
@@ -164,6 +165,8 @@ def stopped_nodes(env: Env, configs: Mapping[int, Config], *, is_dry_run: bool =
             stack.callback(node.unlock)
             node.lock(create=not is_dry_run)
         cluster_ids = {node.cluster_id for node in nodes if node.log_dirs}
+        if (progress := read_progress(nodes)) is not None:  # an interrupted repair has changed only some nodes' IDs
+            cluster_ids.discard(progress.decisions.get("cluster_id", ""))
         if len(cluster_ids) > 1:
             raise StartError(
                 f"the nodes belong to different clusters ({', '.join(sorted(cluster_ids))}), but only one cluster can "

@@ -141,8 +141,12 @@ def move_back(disk: Disk, source: str, restored: PartitionLog) -> None:
 def reset_leader_epochs(disk: Disk, path: str) -> None:
     """Set the leader epoch of every batch in a log to 0, and delete its leader epoch checkpoint.
 
-    The CRC does not cover the leader epoch, so the batches stay valid.
+    The CRC does not cover the leader epoch, so the batches stay valid. The last batch changes last, so its epoch shows
+    whether an interrupted call has to be repeated.
     """
+    if disk.exists(f"{path}/{leader_epoch_cache.FILE_NAME}"):
+        disk.remove(f"{path}/{leader_epoch_cache.FILE_NAME}")
+        disk.sync_directory(path)
     for _, segment in segment_files(disk, path):
         file = disk.open(segment)
         try:
@@ -153,6 +157,3 @@ def reset_leader_epochs(disk: Disk, path: str) -> None:
             file.sync()
         finally:
             file.close()
-    if disk.exists(f"{path}/{leader_epoch_cache.FILE_NAME}"):
-        disk.remove(f"{path}/{leader_epoch_cache.FILE_NAME}")
-        disk.sync_directory(path)

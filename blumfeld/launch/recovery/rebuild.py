@@ -9,6 +9,7 @@ from blumfeld.cluster.raft.core.voters import VoterSet
 from blumfeld.cluster.raft.io import backups
 from blumfeld.cluster.raft.io.salvage import salvage
 from blumfeld.launch.recovery.draft import Draft, preferred
+from blumfeld.launch.recovery.progress import interrupted_decisions, track
 from blumfeld.launch.recovery.repair import Repair
 from blumfeld.launch.recovery.rewrite import add_backups, add_rewrite
 from blumfeld.launch.recovery.stored_metadata import StoredMetadata, next_position, read_metadata, replay
@@ -82,6 +83,7 @@ def plan_rebuild(nodes: Sequence[StoppedNode], survivor_id: int | None = None, s
 
     The caller must check that the former quorum is down. Raises StartError.
     """
+    interrupted_decisions(nodes, "quorum")
     repair = Repair()
     found = survey(repair, nodes, survivor_id, source)
     survivor = found.survivor
@@ -104,7 +106,7 @@ def plan_rebuild(nodes: Sequence[StoppedNode], survivor_id: int | None = None, s
             f"metadata: while node {survivor.id} is unreachable, such controllers could form the former quorum again."
         )
     repair.next_steps[:0] = instructions
-    return repair
+    return track(repair, nodes, "quorum")
 
 
 def require_controller(node: StoppedNode) -> None:
@@ -167,12 +169,13 @@ def plan_rejoin(nodes: Sequence[StoppedNode], cluster_id: str | None = None) -> 
     If `cluster_id` is given, it replaces the nodes' cluster ID. It must be the ID of a cluster that `recover copy`
     created from the nodes' current cluster. Raises StartError.
     """
+    is_continued = interrupted_decisions(nodes, "rejoin") is not None
     repair = Repair()
     for node in nodes:
         if not node.log_dirs:
             continue
         stored = read_metadata(node)
-        if (stored.found.voters.ids or node.static_voters.ids) == {node.id} and cluster_id is None:
+        if (stored.found.voters.ids or node.static_voters.ids) == {node.id} and not (cluster_id or is_continued):
             raise StartError(
                 f"cannot clear the metadata of node {node.id}: it is the only voter, so it could not fetch the metadata"
                 " from another node. If you rebuilt the quorum on this node, run `blumfeld recover rejoin` on the other"
@@ -189,4 +192,4 @@ def plan_rejoin(nodes: Sequence[StoppedNode], cluster_id: str | None = None) -> 
             repair.changes.append(f"Change the cluster id of node {node.id} from {node.cluster_id} to {cluster_id}")
             repair.steps.append(partial(node.set_cluster_id, cluster_id))
         repair.next_steps.append(f"Start node {node.id} while the quorum is running.")
-    return repair
+    return track(repair, nodes, "rejoin")

@@ -10,13 +10,14 @@ Invariant: a stray log never replaces a partition's log if any replica of that p
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from blumfeld.cluster.controller.topic_names import invalid_topic_name
 from blumfeld.cluster.raft.core.voters import VoterSet
 from blumfeld.env.times import compact_utc
 from blumfeld.launch.recovery.draft import Draft, preference, preferred
 from blumfeld.launch.recovery.partition_logs import reset_leader_epochs
+from blumfeld.launch.recovery.progress import interrupted_decisions, track
 from blumfeld.launch.recovery.rebuild import survey
 from blumfeld.launch.recovery.repair import Repair
 from blumfeld.launch.recovery.rewrite import add_backups, add_rewrite
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
 
     from blumfeld.launch.recovery.nodes import StoppedNode
     from blumfeld.launch.recovery.partition_logs import PartitionLog
+    from blumfeld.launch.recovery.rebuild import Survey
 
     _Holders = Mapping[int, Sequence[tuple[StoppedNode, PartitionLog]]]
     """The stray logs of one topic by partition index, as (node, log) pairs."""
@@ -38,6 +40,8 @@ def plan_restore(all_nodes: Sequence[StoppedNode], topics: Collection[str] = (),
 
     If `new_name` is given, the logs are restored under that topic name. Raises StartError.
     """
+    if (earlier := interrupted_decisions(all_nodes, "strays")) is not None:
+        return _continue_restore(all_nodes, earlier)
     repair = Repair()
     groups = _by_topic([node for node in all_nodes if node.log_dirs], topics)
     if not groups:
@@ -75,14 +79,47 @@ def plan_restore(all_nodes: Sequence[StoppedNode], topics: Collection[str] = (),
             )
     if not draft.moves:
         return repair
+    moves = [(move.node.id, move.stray.path, *move.restored.key) for move in draft.moves]
+    topic_ids = {name: draft.topic_ids[name].hex() for _, _, name, _ in moves}
+    decisions = {"moves": moves, "topic_ids": topic_ids, "foreign": sorted(draft.foreign), "can_rewrite": can_rewrite}
+    return _add_steps(repair, found, decisions)
+
+
+def _continue_restore(nodes: Sequence[StoppedNode], decisions: Mapping[str, Any]) -> Repair:
+    """Plan the rest of an interrupted repair, which may have written the metadata and renamed some of the logs."""
+    repair, found = Repair(), survey(Repair(), nodes)
+    draft, by_id = found.draft, {node.id: node for node in found.nodes}
+    holders: dict[tuple[str, int], list[StoppedNode]] = {}
+    for node_id, path, name, index in decisions["moves"]:
+        if name not in draft.topic_ids:
+            draft.create_topic(name, bytes.fromhex(decisions["topic_ids"][name]))
+        if (node := by_id.get(node_id)) is None:
+            continue
+        if stray := next((log for log in node.strays if log.path == path), None):
+            draft.restore(node, stray, name)
+            repair.changes.append(f"Restore {path} as {name}-{index}")
+        holders.setdefault((name, index), []).append(node)
+    draft.foreign.update(map(tuple, decisions["foreign"]))
+    if decisions["can_rewrite"]:
+        for (name, index), replicas in holders.items():
+            draft.assign(name, index, replicas)
+        for name, _ in draft.foreign:
+            draft.keep_records(name)
+    return _add_steps(repair, found, decisions)
+
+
+def _add_steps(repair: Repair, found: Survey, decisions: Mapping[str, Any]) -> Repair:
+    draft, can_rewrite = found.draft, decisions["can_rewrite"]
     add_backups(repair, found.nodes, "before-restore")
     if can_rewrite:
         voters = VoterSet(node.as_voter(found.voters) for node in found.nodes if node.id in found.voters.ids)
         add_rewrite(repair, draft, found.nodes, voters=voters, position=found.position, lost=())
     else:
-        repair.steps += [partial(_swap_logs, draft, node) for node in found.nodes]
+        for node in found.nodes:
+            keys = [(name, index) for node_id, _, name, index in decisions["moves"] if node_id == node.id]
+            repair.steps.append(partial(_swap_logs, draft, node, keys))
     repair.next_steps.insert(0, "Start the cluster." if can_rewrite else "Start the node.")
-    return repair
+    return track(repair, found.nodes, "strays", **decisions)
 
 
 def _describe(node: StoppedNode, stray: PartitionLog) -> str:
@@ -159,8 +196,8 @@ def _restore(
         draft.assign(name, index, [node for node, _ in strays])
 
 
-def _swap_logs(draft: Draft, node: StoppedNode) -> None:
-    """Rename a node's stray logs to partition logs, without changing the metadata."""
+def _swap_logs(draft: Draft, node: StoppedNode, keys: Sequence[tuple[str, int]]) -> None:
+    """Rename a node's stray logs to the logs of the partitions `keys`, without changing the metadata."""
     broker_epoch = node.clean_epoch
     restored = [move for move in draft.moves if move.node is node]
     for move in restored:
@@ -168,6 +205,6 @@ def _swap_logs(draft: Draft, node: StoppedNode) -> None:
             reset_leader_epochs(node.env.disk, move.stray.path)
     draft.move_logs(node)
     with node.opened_logs(broker_epoch) as logs:
-        for log in filter(None, (logs.get(*move.restored.key) for move in restored)):
+        for log in filter(None, (logs.get(*key) for key in keys)):
             log.update_high_watermark(log.log_end_offset)
         draft.clear_foreign_producers(logs)
