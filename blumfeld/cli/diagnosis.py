@@ -1,8 +1,8 @@
 """Connectivity checks for `blumfeld doctor`, which connect step by step as a client would.
 
-The steps are DNS lookup, TCP connection, security protocol, authentication, cluster metadata, advertised listeners and
-replication. Each step runs only if the previous one succeeds. Only the given addresses and those that the cluster
-advertises are contacted.
+The steps are DNS lookup, TCP connection, security protocol, authentication, cluster metadata, advertised listeners,
+replication and clocks. Each step runs only if the previous one succeeds. Only the given addresses and those that the
+cluster advertises are contacted.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld import __version__
+from blumfeld.cli.clock_check import check_clock, not_checked
 from blumfeld.cli.replication_checks import Problem, ReplicationChecks
 from blumfeld.client.admin.nodes import quorum
 from blumfeld.client.admin.reassignments import list_reassignments
@@ -59,6 +60,12 @@ class Finding(NamedTuple):
     check: str
     found: str
     cure: str = ""
+    caveat: str = ""
+    """Either "warning" or "unknown" for a check that neither passed nor found a problem that fails the command."""
+
+    @property
+    def status(self) -> str:
+        return self.caveat or ("problem" if self.cure else "ok")
 
 
 class Diagnosis:
@@ -101,7 +108,7 @@ class Diagnosis:
             if self._cluster_id is None:
                 self._cluster_id = metadata.cluster_id
                 await self._check_brokers(address, metadata, access)
-                await self._check_replication(address, access)
+                await self._check_cluster(address, access)
             elif self._cluster_id != metadata.cluster_id:
                 self._report(
                     Finding(
@@ -300,8 +307,8 @@ class Diagnosis:
             return Finding(address, "broker", other, cure)
         return Finding(address, "broker", f"{name} is reachable")
 
-    async def _check_replication(self, address: str, access: ClientSecurity) -> None:
-        """Report problems of the quorum, the brokers and the partitions. A healthy cluster adds no finding."""
+    async def _check_cluster(self, address: str, access: ClientSecurity) -> None:
+        """Report the problems of the quorum, the brokers and the partitions, and then the cluster's clock."""
         timeout_s = self._timeout_ms / 1000
         options = f"-b {shlex.quote(address)}"
         if self._command_config is not None:
@@ -315,9 +322,11 @@ class Diagnosis:
             connect_timeout_ms=self._timeout_ms,
             access=access,
         )
+        clock = not_checked("the active controller is not available")
         try:
             problems = await _quorum_problems(cluster)
-            has_quorum = not problems
+            if has_quorum := not problems:
+                clock = await check_clock(cluster)
             # New partitions and restarted brokers lag briefly, so report only problems that outlast the timeout.
             deadline = self._env.clock.monotonic() + (timeout_s if has_quorum else 0)
             while found := await _replication_problems(cluster, options, has_quorum=has_quorum):
@@ -332,6 +341,7 @@ class Diagnosis:
             await cluster.close()
         for problem in problems:
             self._report(Finding(problem.address or address, problem.check, problem.found, problem.fix))
+        self._report(Finding(address, "clock", clock.found, clock.fix, "" if clock.status == "ok" else clock.status))
 
     def _create_client(self, host: str, port: int, access: ClientSecurity) -> NodeClient:
         return NodeClient(

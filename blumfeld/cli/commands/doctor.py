@@ -32,6 +32,9 @@ def command(servers: str | None, bootstrap: str, command_config: str | None, tim
     It then reports dead brokers, offline and under-replicated partitions, and internal topics with one replica. Each
     problem is shown with its fix. The exit code is 1 if there is a problem.
 
+    It also compares this machine's clock with the active controller's. A difference is only a warning. A check that
+    could not run is shown as UNKNOWN; with --json, it is reported on standard error.
+
     \b
     Example:
       blumfeld doctor localhost:9092
@@ -44,9 +47,11 @@ def command(servers: str | None, bootstrap: str, command_config: str | None, tim
     findings: list[Finding] = []
 
     def report(finding: Finding) -> None:
-        findings.append(finding)
-        if not as_json:
-            click.echo(f"{'PROBLEM' if finding.cure else 'ok':8}{finding.address}  {finding.found}")
+        if finding.status != "unknown":  # in JSON, `ok` could only claim a pass or a problem
+            findings.append(finding)
+        if not as_json or finding.status == "unknown":
+            label = "ok" if finding.status == "ok" else finding.status.upper()
+            click.echo(f"{label:8}{finding.address}  {finding.found}", err=as_json)
             if finding.cure:
                 click.echo(f"{'':8}-> {finding.cure}")
 
@@ -61,8 +66,10 @@ def command(servers: str | None, bootstrap: str, command_config: str | None, tim
         )
     )
     if as_json:
-        click.echo(json.dumps([{**finding._asdict(), "ok": not finding.cure} for finding in findings], indent=2))
+        keys = ("address", "check", "found", "cure", "status")
+        rows = [{**{key: getattr(row, key) for key in keys}, "ok": row.status != "problem"} for row in findings]
+        click.echo(json.dumps(rows, indent=2))
     else:
         click.echo(f"{'note':8}this installation  kernel: {FORM}, request path: {REQUEST_PATH_FORM}")
-    if any(finding.cure for finding in findings):
+    if any(finding.status == "problem" for finding in findings):
         raise click.exceptions.Exit(1)

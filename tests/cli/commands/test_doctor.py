@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 
+from blumfeld.cli.clock_check import compare
 from blumfeld.cli.diagnosis import Diagnosis, Finding
 from blumfeld.cli.main import cli
 from blumfeld.env.environment import Env
@@ -33,7 +34,7 @@ def run_doctor(*words: str, healthy: bool = False) -> dict[str, dict[str, Any]]:
 def test_reachable_broker_passes_all_checks(kafka_broker: Cluster) -> None:
     port = kafka_broker.broker.port
     found = run_doctor(f"PLAINTEXT://localhost:{port}", healthy=True)
-    assert list(found) == ["name", "port", "protocol", "versions", "cluster", "broker"]
+    assert list(found) == ["name", "port", "protocol", "versions", "cluster", "broker", "clock"]
     assert all(finding["ok"] for finding in found.values())
     assert "feature level of Apache Kafka 4.4" in found["versions"]["found"]
     text = CliRunner().invoke(cli, ["doctor", f"{HOST}:{port}"]).output
@@ -81,7 +82,7 @@ def test_unreachable_advertised_address_is_reported() -> None:
         diagnosis = Diagnosis(replace(Env.real(), network=network), None, 3.0, findings.append)
         asyncio.run(diagnosis.run([("kafka", port), ("unknown", port)]))
         assert [finding.check for finding in findings if finding.cure] == ["broker", "name"]
-        assert "the name localhost does not resolve" in findings[-2].found
+        assert "the name localhost does not resolve" in findings[-3].found
 
 
 def test_closed_port_and_non_kafka_server_are_reported() -> None:
@@ -90,3 +91,32 @@ def test_closed_port_and_non_kafka_server_are_reported() -> None:
         found = run_doctor(server)["protocol"]
         assert "not a Kafka broker" in found["found"]
     assert "expected host:port" in CliRunner().invoke(cli, ["doctor", "here:and:there"]).output
+
+
+def test_a_moved_clock_is_a_warning() -> None:
+    with Cluster() as cluster:
+        cluster.clock.advance(days=3)
+        found = run_doctor(cluster.bootstrap_servers, healthy=True)["clock"]
+        cluster.clock.resume()
+        assert run_doctor(cluster.bootstrap_servers, healthy=True)["clock"]["status"] == "ok"
+    assert (found["status"], "3.0 days ahead of" in found["found"]) == ("warning", True)
+
+
+def test_a_clock_that_cannot_be_read_does_not_pass(kafka_broker: Cluster) -> None:
+    with kafka_broker.fault("DescribeQuorum", error="CLUSTER_AUTHORIZATION_FAILED", times=10):
+        assert "clock" not in run_doctor(kafka_broker.bootstrap_servers, healthy=True)
+        text = CliRunner().invoke(cli, ["doctor", kafka_broker.bootstrap_servers]).stdout
+    assert f"UNKNOWN {kafka_broker.bootstrap_servers}  could not compare the clocks" in text
+
+
+@pytest.mark.parametrize(
+    ("node_ms", "received_ms", "status", "text"),
+    [
+        (101_000, 100_010, "ok", "other nodes' clocks cannot be read"),
+        (70_000, 100_010, "warning", "30.0 seconds behind"),
+        (104_000, 105_000, "unknown", "took 5000 ms"),
+    ],
+)
+def test_the_response_time_is_not_a_clock_difference(node_ms: int, received_ms: int, status: str, text: str) -> None:
+    result = compare(1, node_ms, 100_000, received_ms, is_only_node=False)
+    assert (result.status, text in result.found) == (status, True)
