@@ -1,4 +1,4 @@
-"""Options and output shared by `blumfeld topics alter` and `blumfeld brokers alter`."""
+"""Options and output shared by `blumfeld topics alter`, `blumfeld brokers alter` and `blumfeld config --group`."""
 
 from __future__ import annotations
 

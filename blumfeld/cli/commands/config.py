@@ -1,4 +1,7 @@
-"""`blumfeld config`: list the broker properties, or show the effective configuration of `blumfeld up`."""
+"""`blumfeld config`: list the broker properties, or show the effective configuration of `blumfeld up`.
+
+With `--group`, it shows or changes a group's configs in a running cluster instead.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +9,7 @@ import os
 from difflib import get_close_matches
 
 import click
+from click.core import ParameterSource
 
 from blumfeld.cli import broker_options
 from blumfeld.cli.broker_options import complete_properties
@@ -17,6 +21,13 @@ from blumfeld.cli.startup_errors import report_startup_errors
 @click.argument("names", nargs=-1, shell_complete=complete_properties)
 @click.option("--list", "list_all", is_flag=True, help="List every property with its type, default and description.")
 @broker_options.start_options
+@click.option(
+    "--group", help="Show the configs of this group in a running cluster, or change them with --set, --unset."
+)
+@click.option(
+    "-b", "--bootstrap", "--bootstrap-server", metavar="HOST:PORT[,…]", help="Bootstrap servers, for --group."
+)
+@click.option("--command-config", metavar="FILE", help="Client properties file, for --group.")
 @json_option
 @click.option("--ready-file", hidden=True, expose_value=False, help="Accepted for compatibility with `up`; ignored.")
 @click.option(
@@ -39,18 +50,31 @@ def command(
     settings: tuple[str, ...],
     unset: tuple[str, ...],
     no_config: bool,
+    group: str | None,
+    bootstrap: str | None,
+    command_config: str | None,
     as_json: bool,
 ) -> None:
     """Show the configuration that `blumfeld up` would use with the same options, and the source of each value.
 
-    With NAMES, show only those properties, with their descriptions.
+    With NAMES, show only those properties, with their descriptions. With --group, show or change the configs of a
+    group in a running cluster instead.
 
     \b
     Examples:
       blumfeld config --profile test
       blumfeld config num.partitions
       blumfeld config --list
+      blumfeld config --group workers --set share.auto.offset.reset=earliest
     """
+    if group is not None:
+        _configure_group(click.get_current_context())
+        return
+    if bootstrap or command_config:
+        raise click.UsageError(
+            "--bootstrap and --command-config require --group. For a running cluster's other configs, use "
+            "`blumfeld brokers` or `blumfeld describe TOPIC`."
+        )
     from blumfeld.config.document import describe_option
     from blumfeld.config.options import BROKER_OPTIONS
     from blumfeld.config.unsupported import config_warnings
@@ -97,3 +121,24 @@ def command(
         ("name", "value", "source"),
         as_json=as_json,
     )
+
+
+def _configure_group(context: click.Context) -> None:
+    """Pass the options to the client command for group configs, which also reads the client's variables."""
+    from blumfeld.cli.group_configs import command as group_command
+
+    given = context.params
+    accepted = {parameter.name for parameter in group_command.params}
+    for option in context.command.params:
+        if (
+            option.name not in accepted
+            and context.get_parameter_source(option.name or "") is ParameterSource.COMMANDLINE
+        ):
+            raise click.UsageError(f"{option.opts[0]} cannot be combined with --group.")
+    broker_options.check_removals(None, given["settings"], given["unset"], no_config=False)
+    arguments = [f"--set={text}" for text in given["settings"]] + [f"--unset={name}" for name in given["unset"]]
+    for name in ("group", "bootstrap", "command_config"):
+        arguments += [] if given[name] is None else [f"--{name.replace('_', '-')}={given[name]}"]
+    arguments += [*(["--json"] if given["as_json"] else []), "--", *given["names"]]
+    with group_command.make_context("config", arguments, parent=context.parent) as inner:
+        group_command.invoke(inner)
