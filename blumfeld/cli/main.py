@@ -25,7 +25,7 @@ COMMAND_GROUPS = {
         "clone": ("blumfeld.cli.commands.clone", "Start a broker with another cluster's topics and records."),
         "console": ("blumfeld.cli.commands.console", "Serve the web console for a cluster."),
         "registry": ("blumfeld.cli.commands.registry", "Serve a schema registry for a cluster."),
-        "config": ("blumfeld.cli.commands.config", "Show broker properties and their effective values."),
+        "config": ("blumfeld.cli.commands.config", "Show broker properties, or change a group's configs."),
         "format": ("blumfeld.cli.commands.format", "Format log directories before the first start."),
     },
     "Topics and records": {
@@ -33,6 +33,7 @@ COMMAND_GROUPS = {
         "describe": ("blumfeld.cli.commands.describe", "Show a topic's partitions, offsets, ISR and configs."),
         "produce": ("blumfeld.cli.commands.produce", "Produce records from arguments or standard input."),
         "consume": ("blumfeld.cli.commands.consume", "Print the records of topics."),
+        "schemas": ("blumfeld.cli.commands.schemas", "List, show, register, check and delete schemas."),
         "groups": ("blumfeld.cli.commands.groups", "List groups, show their lag and members, and reset offsets."),
         "transactions": ("blumfeld.cli.commands.transactions", "List, describe and abort transactions."),
     },
@@ -81,6 +82,7 @@ COMMAND_SUGGESTIONS = {
     "alter": "topics alter",
     "delete": "topics delete",
     "start": "up",
+    "subjects": "schemas",
     "rebalance": "reassign",
     "unregister": "decommission",
 }

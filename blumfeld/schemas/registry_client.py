@@ -140,6 +140,13 @@ class RegistryClient:
         body = {"schema": text, "schemaType": schema_type, "references": list(references)}
         return self._field(self.request("POST", "subjects", subject, "versions", body=body), "id", int)  # type: ignore[no-any-return]
 
+    def look_up(
+        self, subject: str, text: str, schema_type: str = "AVRO", references: Sequence[Mapping[str, Any]] = ()
+    ) -> RegisteredSchema:
+        """Return the version of a subject that has a schema."""
+        body = {"schema": text, "schemaType": schema_type, "references": list(references)}
+        return self._schema(self.request("POST", "subjects", subject, body=body))
+
     def incompatibilities(
         self, subject: str, text: str, schema_type: str = "AVRO", references: Sequence[Mapping[str, Any]] = ()
     ) -> list[str]:
@@ -155,10 +162,10 @@ class RegistryClient:
             return []
         return list(map(str, self._field(response, "messages", list, []))) or ["The registry gave no reason."]
 
-    def compatibility_level(self, subject: str) -> str:
-        """Return the compatibility level that applies to a subject."""
+    def compatibility_level(self, subject: str | None) -> str:
+        """Return the compatibility level that applies to a subject, or the default level if `subject` is None."""
         try:
-            response = self.request("GET", "config", subject, defaultToGlobal=True)
+            response = self.request("GET", "config", *([subject] if subject else []), defaultToGlobal=True)
         except RegistryError as error:
             if not error.is_not_found:
                 raise

@@ -56,7 +56,8 @@ def test_the_main_help_groups_the_commands_without_importing_them():
 def test_every_command_has_an_example_that_parses(commands, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("data/1/orders-0").mkdir(parents=True)
-    Path("server.properties").touch()
+    for name in ("server.properties", "order.avsc", "bill.proto"):
+        Path(name).touch()
     for path, command in commands.items():
         text = command.get_help(click.Context(command, info_name=path))
         examples = re.findall(r"(?m)^ +(blumfeld .*)", text.partition("Example")[2].partition("\n\n")[0])

@@ -53,6 +53,35 @@ CONTAINER_START_TIMEOUT_MS: Final = 60_000
 With Docker Compose, the brokers start at the same time as the registry.
 """
 _PEM_FILE: Final = click.Path(exists=True, dir_okay=False)
+_SCHEMAS_COMMANDS: Final = {
+    **dict.fromkeys(("list", "ls", "subjects", "versions"), "list"),
+    **dict.fromkeys(("show", "get", "describe"), "show"),
+    **dict.fromkeys(("register", "create"), "register"),
+    **dict.fromkeys(("check", "check-compatibility"), "check"),
+    **dict.fromkeys(("compatibility", "compatibility-level"), "compatibility"),
+    "delete": "delete",
+}
+"""The words that users of other tools try after `registry`, and the subcommand of `blumfeld schemas` for each."""
+
+
+class _RegistryCommand(click.Command):
+    """The click command for `blumfeld registry`, which does not mistake a subcommand of `schemas` for a host."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        words = self._positional(ctx, args)
+        is_noun = len(words) > 1 and words[0] in ("schema", "schemas", "subject")
+        if words and not ctx.resilient_parsing and (is_noun or words[0] in _SCHEMAS_COMMANDS):
+            subcommand = _SCHEMAS_COMMANDS.get(words[1] if is_noun else words[0], "--help")
+            host = f" For a broker named {words[0]}, add its port." if len(words) == 1 else ""
+            ctx.fail(f"`blumfeld registry` starts a registry. Use `blumfeld schemas {subcommand}`.{host}")
+        return super().parse_args(ctx, args)
+
+    def _positional(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Return the arguments that are neither options nor the values of this command's options."""
+        options = [option for option in self.get_params(ctx) if isinstance(option, click.Option)]
+        with_value = {name for option in options if not option.is_flag for name in option.opts}
+        pairs = zip(["", *args], args, strict=False)
+        return [word for previous, word in pairs if not word.startswith("-") and previous not in with_value]
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +94,7 @@ class _Server:
     has_mutable_mode: bool
 
 
-@click.command("registry")
+@click.command("registry", cls=_RegistryCommand)
 @click.argument("servers", metavar="[HOST:PORT[,…]]", required=False)
 @bootstrap_option
 @command_config_option
@@ -142,7 +171,7 @@ def command(
     """Serve a schema registry for Avro, Protobuf and JSON Schema, with Confluent's REST API. Press Ctrl-C to stop.
 
     The registry stores its schemas in the cluster. This command also reads the SCHEMA_REGISTRY_* environment variables
-    of Confluent's container image.
+    of Confluent's container image. To list or change schemas, use `blumfeld schemas`.
 
     \b
     Examples:
