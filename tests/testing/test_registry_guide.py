@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from blumfeld.testing import Cluster
 from tests.testing.examples import examples, run_shell_examples, shell_steps
 from tests.testing.pytest_runs import run
 
@@ -18,6 +19,16 @@ def test_seed_example(tmp_path: Path) -> None:
     steps = list(shell_steps(section))
     assert any(step.output for step in steps)
     run_shell_examples(steps, tmp_path)
+
+
+@pytest.mark.full
+def test_schemas_command_example(tmp_path: Path) -> None:
+    section = PAGE.read_text().partition("## Manage schemas\n")[2].partition("\n## ")[0]
+    with Cluster(registry=True) as cluster:
+        export = f"```console\n$ export SCHEMA_REGISTRY_URL={cluster.registry.url}\n```\n"
+        steps = list(shell_steps(export + section))
+        assert sum(bool(step.output) for step in steps) >= 4
+        run_shell_examples(steps, tmp_path)
 
 
 @pytest.mark.slow
