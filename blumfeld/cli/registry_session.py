@@ -93,7 +93,7 @@ def _given_url(registry: str | None) -> str | None:
 
     if is_given("registry") and not registry:
         raise click.UsageError("--registry needs a URL.")
-    if is_given("bootstrap") and not is_given("registry"):
+    if (is_given("bootstrap") or is_given("command_config")) and not is_given("registry"):
         return None
     return registry or os.environ.get(SHARED_URL)
 

@@ -172,6 +172,23 @@ class RegistryClient:
             response = self.request("GET", "config")
         return str(self._field(response, "compatibilityLevel", str, ""))
 
+    def set_compatibility_level(self, subject: str | None, level: str) -> None:
+        """Set the compatibility level of a subject, or the default level if `subject` is None."""
+        self.request("PUT", "config", *([subject] if subject else []), body={"compatibility": level})
+
+    def unset_compatibility_level(self, subject: str) -> None:
+        """Let a subject use the default compatibility level, and keep its other settings, such as `normalize`."""
+        try:
+            own = self.request("GET", "config", subject)
+        except RegistryError as error:
+            if error.is_not_found:
+                return
+            raise
+        if self._field(own, "compatibilityLevel", str, ""):
+            self.request("DELETE", "config", subject)  # the API cannot remove a single setting
+            if others := {name: value for name, value in own.items() if name != "compatibilityLevel"}:
+                self.request("PUT", "config", subject, body=others)
+
     def referenced_texts(self, references: Sequence[Mapping[str, Any]]) -> dict[str, str]:
         """Fetch the referenced schemas recursively, and return a mapping from reference names to schema texts.
 

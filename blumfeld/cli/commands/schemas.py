@@ -248,14 +248,17 @@ def delete(
       blumfeld schemas delete orders-value --version 2
       blumfeld schemas delete orders-value --permanent --yes
     """
+    path: tuple[object, ...] = ("subjects", subject)
     if version is None:
-        versions, path = client.versions(subject, deleted=permanent), ("subjects", subject)
+        versions = client.versions(subject, deleted=permanent)
     else:  # `latest` would name another version after the soft delete
         versions = [client.version(subject, version, deleted=permanent and version != "latest").version]
-        path = ("subjects", subject, "versions", str(versions[0]))  # type: ignore[assignment]
+        path += ("versions", versions[0])
     target = f"version{'s' if len(versions) > 1 else ''} {', '.join(map(str, versions))} of {subject}"
     if not yes:
         _confirm(f"{target} in the registry at {client.url}", permanent)
+        if version is None and client.versions(subject, deleted=permanent) != versions:
+            raise click.ClickException(f"Nothing was deleted, because {subject} has changed. Run the command again.")
     is_live = not permanent or not set(versions).isdisjoint(_live_versions(client, subject))
     if is_live:
         client.request("DELETE", *path)
@@ -281,7 +284,7 @@ def delete(
     metavar="LEVEL",
     help=f"Set the level: {', '.join(LEVELS)}.",
 )
-@click.option("--unset", is_flag=True, help="Remove the config of SUBJECT, so that it inherits the level.")
+@click.option("--unset", is_flag=True, help="Remove the level of SUBJECT, so that it uses the default level.")
 @json_option
 @registry_command
 def compatibility(client: RegistryClient, subject: str | None, level: str | None, unset: bool, as_json: bool) -> None:
@@ -297,13 +300,9 @@ def compatibility(client: RegistryClient, subject: str | None, level: str | None
     if subject is not None and subject.upper() in LEVELS and level is None and not _live_versions(client, subject):
         raise click.UsageError(f"There is no subject {subject}. To set the default level, use --set {subject}.")
     if level is not None:
-        client.request("PUT", "config", *([subject] if subject else []), body={"compatibility": level})
-    elif unset:
-        try:
-            client.request("DELETE", "config", subject)
-        except RegistryError as error:
-            if not error.is_not_found:
-                raise
+        client.set_compatibility_level(subject, level)
+    elif unset and subject is not None:
+        client.unset_compatibility_level(subject)
     level = client.compatibility_level(subject)
     if as_json:
         _print_json(subject=subject, compatibility=level)

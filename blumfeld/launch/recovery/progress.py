@@ -51,7 +51,7 @@ def track(repair: Repair, nodes: Sequence[StoppedNode], command: str, **decision
     """Add the steps that write and remove the record of the planned `repair`, and return `repair`."""
     nodes = [node for node in nodes if node.log_dirs]
     if (earlier := read_progress(nodes)) is not None:
-        repair.findings.insert(0, f"Continuing an interrupted `recover {command}`.")
+        repair.findings.insert(0, f"Continuing an interrupted `recover {command}`, with the choices of that run.")
         repair.next_steps = earlier.next_steps
     contents = json.dumps(Progress(command, decisions, repair.next_steps)._asdict()).encode()
     repair.steps[:0] = [partial(node.env.disk.write_file_atomically, _path(node), contents) for node in nodes]

@@ -86,6 +86,20 @@ def test_a_terminal_is_asked_before_a_deletion(registry: RegistryClient):
         assert terminal.wait() == 1
     assert registry.versions("kept") == [1]
 
+    with in_terminal("schemas", "delete", "kept", "--permanent", "--registry", registry.url) as terminal:
+        terminal.read_until(lambda: "Permanently delete version 1 of kept" in terminal.text)
+        registry.register("kept", '"long"')  # the question did not cover this version
+        terminal.type("y\n")
+        assert terminal.wait() == 1
+    assert registry.versions("kept") == [1, 2]
+
+
+@pytest.mark.slow
+def test_unsetting_the_level_keeps_the_other_settings(schemas, registry: RegistryClient):
+    registry.request("PUT", "config", "normalized", body={"compatibility": "FULL", "normalize": True})
+    assert schemas("compatibility", "normalized", "--unset") == "BACKWARD\n"
+    assert registry.request("GET", "config", "normalized")["normalize"] is True
+
 
 @pytest.mark.slow
 def test_bad_input(schemas, tmp_path: Path):
