@@ -6,6 +6,7 @@ time as the leader's last caught-up timestamp (KIP-836). The other nodes' clocks
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from blumfeld.client.admin.nodes import quorum
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
 
 TOLERANCE_MS: Final = 2_000
+_RECHECK_S: Final = 0.05
 _UNITS: Final = (("days", 86_400_000), ("hours", 3_600_000), ("minutes", 60_000), ("seconds", 1_000))
 
 
@@ -36,6 +38,12 @@ async def check_clock(cluster: ClusterClient) -> ClockResult:
         sent_ms = cluster.env.clock.time_ms()
         replicas = (await quorum(cluster)).replicas
         received_ms = cluster.env.clock.time_ms()
+        if len(replicas) == 1 and 0 <= replicas[0].caught_up_ms < sent_ms - TOLERANCE_MS:
+            # Blumfeld 0.2.0 reports the time of its last quorum event, which is old if no replica fetches from it.
+            await asyncio.sleep(_RECHECK_S)
+            again = (await quorum(cluster)).replicas
+            if not again or again[0].caught_up_ms - replicas[0].caught_up_ms < _RECHECK_S * 1000 / 2:
+                return not_checked("the time that the node reports does not advance, because it is idle or frozen")
     except (ClientError, NodeConnectionError, ProtocolError) as error:
         return not_checked(str(error))
     leader = next((replica for replica in replicas if replica.is_leader and replica.caught_up_ms >= 0), None)

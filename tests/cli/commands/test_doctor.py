@@ -5,15 +5,18 @@ from __future__ import annotations
 import asyncio
 import json
 from dataclasses import replace
+from itertools import count
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from click.testing import CliRunner
 
-from blumfeld.cli.clock_check import compare
+from blumfeld.cli.clock_check import check_clock, compare
 from blumfeld.cli.diagnosis import Diagnosis, Finding
 from blumfeld.cli.main import cli
+from blumfeld.client.admin.nodes import Quorum, Replica
 from blumfeld.env.environment import Env
 from blumfeld.env.net import RealNetwork
 from blumfeld.node.ports import free_port
@@ -34,7 +37,8 @@ def run_doctor(*words: str, healthy: bool = False) -> dict[str, dict[str, Any]]:
 def test_reachable_broker_passes_all_checks(kafka_broker: Cluster) -> None:
     port = kafka_broker.broker.port
     found = run_doctor(f"PLAINTEXT://localhost:{port}", healthy=True)
-    assert list(found) == ["name", "port", "protocol", "versions", "cluster", "broker", "clock"]
+    assert list(found)[:6] == ["name", "port", "protocol", "versions", "cluster", "broker"]
+    assert list(found)[6:] in (["clock"], [])  # an idle node may not report its current time
     assert all(finding["ok"] for finding in found.values())
     assert "feature level of Apache Kafka 4.4" in found["versions"]["found"]
     text = CliRunner().invoke(cli, ["doctor", f"{HOST}:{port}"]).output
@@ -97,9 +101,19 @@ def test_a_moved_clock_is_a_warning() -> None:
     with Cluster() as cluster:
         cluster.clock.advance(days=3)
         found = run_doctor(cluster.bootstrap_servers, healthy=True)["clock"]
-        cluster.clock.resume()
-        assert run_doctor(cluster.bootstrap_servers, healthy=True)["clock"]["status"] == "ok"
     assert (found["status"], "3.0 days ahead of" in found["found"]) == ("warning", True)
+
+
+@pytest.mark.parametrize(("step_ms", "status"), [(0, "unknown"), (50, "warning")])
+def test_an_old_time_is_a_difference_only_if_it_advances(monkeypatch, step_ms: int, status: str) -> None:
+    env = Env.real()
+    times = count(env.clock.time_ms() - 60_000, step_ms)
+
+    async def quorum(cluster: object) -> Quorum:
+        return Quorum(1, 0, [Replica(1, True, True, 0, 0, next(times))])
+
+    monkeypatch.setattr("blumfeld.cli.clock_check.quorum", quorum)
+    assert asyncio.run(check_clock(Mock(env=env, supports=AsyncMock()))).status == status
 
 
 def test_a_clock_that_cannot_be_read_does_not_pass(kafka_broker: Cluster) -> None:
