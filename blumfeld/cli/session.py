@@ -34,6 +34,7 @@ SHUTDOWN_TIMEOUT_S = 5
 UNKNOWN_TOPIC_TIMEOUT_S = 1.0
 """The time to wait for an unknown topic, because the metadata of a new topic may not have reached every broker."""
 EMPTY_CELL = "-"
+_COLUMN_GAP = 3
 _CLIENT_FILES = "blumfeld.client_files"
 _CONFLICT = "blumfeld.bootstrap_conflict"
 _ESCAPES = {b"t": b"\t", b"n": b"\n", b"r": b"\r", b"0": b"\0", b"\\": b"\\"}
@@ -288,10 +289,14 @@ def _show_table(rows: Sequence[Sequence[Any]], titles: Sequence[str]) -> None:
     from rich.table import Table
     from rich.text import Text
 
+    console = Console()
+    widths = [max(len(str(cell)) for cell in column) for column in zip(titles, *rows, strict=True)]
+    if sum(widths) + _COLUMN_GAP * (len(widths) - 1) > console.width:  # otherwise rich would fold names first
+        titles = [title.replace(" ", "\n", 1) for title in titles]
     table = Table(box=SIMPLE_HEAD, show_edge=False, pad_edge=False)
     for column, title in enumerate(titles):
         is_numeric = all(isinstance(row[column], int) or row[column] == EMPTY_CELL for row in rows)
         table.add_column(title, justify="right" if is_numeric else "left", overflow="fold")
     for row in rows:
         table.add_row(*(Text(str(cell)) for cell in row))  # Text keeps rich from parsing brackets as markup
-    Console().print(table)
+    console.print(table)

@@ -93,6 +93,8 @@ class Terminal:
 
         on_terminal: dict[str, Any] = {"stdin": slave, "stdout": slave, "stderr": slave, **streams}
         environ = {**(env or environment()), "TERM": "xterm"}
+        for name in ("COLUMNS", "LINES"):  # readline exports them to pytest's workers, and they override the size
+            environ.pop(name, None)
         self.process = subprocess.Popen(command, env=environ, preexec_fn=take_terminal, **on_terminal)
         os.close(slave)
         self._seen = b""

@@ -73,6 +73,14 @@ def test_empty_table_prints_a_message_only_on_a_terminal(
     assert capsys.readouterr().out == "no such things\n"
 
 
+def test_a_narrow_table_wraps_headings_before_names(capsys: pytest.CaptureFixture[str], monkeypatch) -> None:
+    monkeypatch.setenv("COLUMNS", "80")
+    monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
+    titles = ("topic", "partition", "committed offset", "end offset", "lag", "never committed")
+    show([("payments-authorized-v2", 0, 1, 1, 0, 0)], titles, as_json=False)
+    assert "payments-authorized-v2" in capsys.readouterr().out
+
+
 def test_typed_lines_are_produced_immediately(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic()
     with in_terminal("produce", topic, bootstrap=shell.servers) as terminal:
