@@ -110,9 +110,10 @@ def _registry_of_cluster(bootstrap: str, command_config: str | None) -> Registry
     except SystemExit:  # `client_command` treats Ctrl-C as success
         raise click.Abort from None
     except click.ClickException as error:
-        if "--registry" not in error.message:
-            error.message += "\nTo use a schema registry without its cluster, give --registry URL."
-        raise
+        if "--registry" in error.message:
+            raise
+        hint = "To use a schema registry without its cluster, give --registry URL."
+        raise click.ClickException(f"{error.message}\n{hint}") from error
     if found[0] is None:
         raise click.ClickException(
             f"The cluster at {bootstrap} does not advertise a schema registry. Give the registry's URL with "

@@ -84,7 +84,7 @@ _references = click.option(
 @json_option
 @connection_options
 @click.pass_context
-def command(context: click.Context, **options: Any) -> None:
+def command(context: click.Context, /, **options: Any) -> None:
     """List, show, register, check and delete schemas. Without a subcommand, list the subjects.
 
     The commands use the registry that the cluster started, or any Confluent-compatible registry given by --registry or
