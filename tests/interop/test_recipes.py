@@ -1,4 +1,4 @@
-"""Runs the testing guide's recipes for other languages exactly as printed."""
+"""Runs the recipes for other languages and the control port's examples exactly as printed."""
 
 from __future__ import annotations
 
@@ -18,24 +18,40 @@ from tests.cli.shell import blumfeld
 from tests.interop.java import class_path, require_java
 from tests.interop.node import require_kafkajs
 
-PAGE = Path(__file__).parents[2] / "docs" / "guides" / "testing.md"
+GUIDES = Path(__file__).parents[2] / "docs" / "guides"
+RECIPES, CONTROL_PORT = GUIDES / "recipes.md", GUIDES / "control-port.md"
 GO = Path(__file__).parent / "go"
 AND_THEN = f"{sys.executable} -m blumfeld consume orders --from-start && {sys.executable} -m blumfeld fault list --json"
+SPRING_POM = """<project>
+  <modelVersion>4.0.0</modelVersion>
+  <parent>
+    <groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-parent</artifactId><version>4.0.0</version>
+  </parent>
+  <artifactId>shop</artifactId>
+  <dependencies>
+    <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-kafka</artifactId></dependency>
+    <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-test</artifactId></dependency>
+  </dependencies>
+</project>
+"""
+SPRING_APPLICATION = "package shop; @org.springframework.boot.autoconfigure.SpringBootApplication class Shop {}"
 
 
-def write_recipe(language: str, file: Path) -> None:
-    """Write the guide's recipe for `language` to `file`."""
-    (recipe,) = re.findall(rf"^```{language}\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
+def write_recipe(page: Path, language: str, file: Path) -> None:
+    """Write a page's only block in `language` to `file`."""
+    (recipe,) = re.findall(rf"^```{language}\n(.*?)^```$", page.read_text(), re.MULTILINE | re.DOTALL)
+    file.parent.mkdir(parents=True, exist_ok=True)
     file.write_text(recipe)
 
 
-def assert_written_once(command: str, **environment: str) -> None:
+def assert_written_once(command: str, directory: Path, printed: str = "", **environment: str) -> None:
     """Run a recipe against a broker and check that the fault fired and the order was written exactly once."""
-    done = blumfeld("run", "--", "sh", "-c", f"{command} && {AND_THEN}", **environment)
+    done = blumfeld("run", "--", "sh", "-c", f"cd {directory} && {command} >&2 && {AND_THEN}", **environment)
     assert done.returncode == 0, done.stdout + done.stderr
-    output = re.fullmatch(r"taken at offset 0\ntwo coffees\n(.*)", done.stdout, re.DOTALL)
+    assert printed in done.stderr
+    output = re.fullmatch(r"two coffees\n(.*)", done.stdout, re.DOTALL)
     assert output, done.stdout + done.stderr
-    assert [(fault["api"], fault["times"]) for fault in json.loads(output[1])] == [("PRODUCE", 1)]
+    assert [(fault["api"], fault["times"], fault["done"]) for fault in json.loads(output[1])] == [("PRODUCE", 1, 1)]
 
 
 @pytest.mark.slow
@@ -43,7 +59,7 @@ def test_curl_recipe(tmp_path: Path) -> None:
     """Only the `links/cut` line fails, because a single broker has no link to cut."""
     if shutil.which("curl") is None:
         pytest.skip("needs curl")
-    (block,) = re.findall(r"^```console\n(\$ curl .*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
+    (block,) = re.findall(r"^```console\n(\$ curl .*?)^```$", CONTROL_PORT.read_text(), re.MULTILINE | re.DOTALL)
     lines = [line.removeprefix("$ ") for line in block.splitlines()]
     with Cluster(data=tmp_path / "data") as cluster:
         # librdkafka can deadlock if close() finds an assignment that no poll() has handled.
@@ -66,15 +82,15 @@ def test_curl_recipe(tmp_path: Path) -> None:
 @pytest.mark.interop
 def test_javascript_recipe(tmp_path: Path) -> None:
     modules = require_kafkajs()
-    write_recipe("javascript", tmp_path / "order.js")
-    assert_written_once(f"node {tmp_path}/order.js", NODE_PATH=str(modules), KAFKAJS_NO_PARTITIONER_WARNING="1")
+    write_recipe(RECIPES, "javascript", tmp_path / "order.test.js")
+    assert_written_once("node --test", tmp_path, NODE_PATH=str(modules))
 
 
 @pytest.mark.java
 def test_java_recipe(tmp_path: Path) -> None:
     jars = require_java()
-    write_recipe("java", tmp_path / "Order.java")
-    assert_written_once(f"java {tmp_path}/Order.java", CLASSPATH=class_path(jars))
+    write_recipe(CONTROL_PORT, "java", tmp_path / "Order.java")
+    assert_written_once("java Order.java", tmp_path, "written at offset 0\n", CLASSPATH=class_path(jars))
 
 
 @pytest.mark.interop
@@ -84,6 +100,21 @@ def test_go_recipe(tmp_path: Path) -> None:
         pytest.skip("needs Go: no `go` on the path")
     for name in ("go.mod", "go.sum"):
         shutil.copy(GO / name, tmp_path)
-    write_recipe("go", tmp_path / "main.go")
-    subprocess.run(["go", "build", "-o", "order", "."], cwd=tmp_path, check=True)
-    assert_written_once(str(tmp_path / "order"))
+    write_recipe(RECIPES, "go", tmp_path / "order_test.go")
+    subprocess.run(["go", "test", "-c", "-o", "order"], cwd=tmp_path, check=True)
+    assert_written_once("./order", tmp_path)
+
+
+@pytest.mark.java
+@pytest.mark.full
+def test_spring_boot_recipe(tmp_path: Path) -> None:
+    if shutil.which("mvn") is None:
+        pytest.skip("needs Maven: no `mvn` on the path")
+    write_recipe(RECIPES, "java", tmp_path / "src/test/java/shop/OrderTest.java")
+    write_recipe(RECIPES, "properties", tmp_path / "src/main/resources/application.properties")
+    (tmp_path / "src/test/java/shop/Shop.java").write_text(SPRING_APPLICATION)
+    (tmp_path / "pom.xml").write_text(SPRING_POM)
+    command = [sys.executable, "-m", "blumfeld", "run", "--", "mvn", "--batch-mode", "test"]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "Tests run: 1, Failures: 0, Errors: 0, Skipped: 0" in done.stdout
