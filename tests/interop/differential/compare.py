@@ -1,4 +1,4 @@
-"""Compares two transcripts and checks the differences against the documented compatibility table.
+"""Compares two transcripts and checks the differences against the compatibility table in `differences.md`.
 
 The table lies between two markers and has rows of the form `| step | field | Apache Kafka | Blumfeld | why |`. Step and
 field may contain the wildcard `*`, and a value of `*` matches anything. Every difference must have a row, and every row
@@ -13,7 +13,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Any, NamedTuple
 
-TABLE = Path(__file__).parents[3] / "docs" / "reference" / "compatibility.md"
+TABLE = Path(__file__).with_name("differences.md")
 BEGIN, END = "<!-- differences: begin -->", "<!-- differences: end -->"
 MISSING, HERE = "(nothing)", "(something)"
 IDENTIFYING = (

@@ -49,7 +49,7 @@ def test_differences_from_apache_kafka_match_the_documented_table(apache_kafka: 
     kafka, ours = run_script(apache_kafka), run_script(blumfeld)
     assert len(kafka) > 900
     new, stale = unexplained(differences(kafka, ours), rows())
-    assert not new, "not in docs/reference/compatibility.md:\n" + "\n".join(map(str, new))
+    assert not new, "not in differences.md:\n" + "\n".join(map(str, new))
     assert not stale, "no longer different:\n" + "\n".join(map(str, stale))
 
 

@@ -55,4 +55,4 @@ def test_two_broker_cluster_has_only_known_differences(tmp_path: Path, astray: b
     assert len(kafka) > 300
     known = [*rows(), *TWO_BROKER_DIFFERENCES, *([FOLLOWER_DIFFERENCE] if astray else [])]
     new, _ = unexplained(differences(kafka, ours), known)
-    assert not new, "not in docs/reference/compatibility.md:\n" + "\n".join(map(str, new))
+    assert not new, "not in differences.md:\n" + "\n".join(map(str, new))
