@@ -224,7 +224,7 @@ class _MessageSource:
 
     def _class(self, struct: type[Struct]) -> None:
         source, name = self._source, self._name(struct)
-        base = next(base for base in (Request, Response, Record, Message, Struct) if issubclass(struct, base))
+        base = next(base for base in struct.__mro__ if base in (Request, Response, Record, Message, Struct))
         attributes = [
             (field.name, self._type(field), "NEW_LIST" if field.is_array else self._default(field))
             for field in struct.fields
