@@ -17,7 +17,7 @@ from contextlib import contextmanager
 from struct import Struct as Format
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from blumfeld.protocol.schema import shared_default_error
+from blumfeld.protocol.fields import shared_default_error
 
 if TYPE_CHECKING:
     from blumfeld.protocol.fields import Field

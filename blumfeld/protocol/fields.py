@@ -213,3 +213,11 @@ class Field:
         if isinstance(self.type, str):
             return None if self.type == "Records" and self.nullable != NO_VERSIONS else ZERO_VALUES[self.type]
         return self.type
+
+
+def shared_default_error(default: Struct, name: str) -> AttributeError:
+    """Return the exception for an assignment to a field of a shared default."""
+    struct = type(default).__qualname__
+    return AttributeError(
+        f"cannot set {name} on the shared default {struct}; assign a new instance to the field instead"
+    )

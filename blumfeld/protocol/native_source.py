@@ -53,7 +53,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias, final
 
 from blumfeld.protocol import schema
 from blumfeld.protocol.errors import ProtocolError
-from blumfeld.protocol.fields import Declared, UnsupportedFieldError
+from blumfeld.protocol.fields import Declared, UnsupportedFieldError, shared_default_error
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.native_wire import NEW_LIST, Reader, Writer
 from blumfeld.protocol.primitives import ZERO_UUID, Buffer
@@ -104,7 +104,7 @@ def {field}(self) -> {type}:
 @{field}.setter
 def {field}(self, value: {type}) -> None:
     if self is _DEFAULT_{name}:
-        raise schema.shared_default_error(self, "{field}")
+        raise shared_default_error(self, "{field}")
     self._{field} = value
 """
 

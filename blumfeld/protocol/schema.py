@@ -115,14 +115,6 @@ class Struct:
         return f"{type(self).__qualname__}({', '.join(shown)})"
 
 
-def shared_default_error(default: Struct, name: str) -> AttributeError:
-    """Return the exception for an assignment to a field of a shared default."""
-    struct = type(default).__qualname__
-    return AttributeError(
-        f"cannot set {name} on the shared default {struct}; assign a new instance to the field instead"
-    )
-
-
 def _names(struct: Struct) -> Iterable[str]:
     yield from type(struct)._declared
     yield "unknown_tagged_fields"
