@@ -550,7 +550,7 @@ class RaftDriver:
         elif self._core is None:
             return self._handle_when_started(request, version, listener)
         elif isinstance(request, DescribeQuorumRequest):
-            future.set_result(describe_quorum(self._core, request, version, self._wall_ms))
+            future.set_result(describe_quorum(self._core, request, version, self._now(), self._wall_ms))
         else:
             self._receive(request, version, listener, future)
         return future

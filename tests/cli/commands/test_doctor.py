@@ -37,8 +37,7 @@ def run_doctor(*words: str, healthy: bool = False) -> dict[str, dict[str, Any]]:
 def test_reachable_broker_passes_all_checks(kafka_broker: Cluster) -> None:
     port = kafka_broker.broker.port
     found = run_doctor(f"PLAINTEXT://localhost:{port}", healthy=True)
-    assert list(found)[:6] == ["name", "port", "protocol", "versions", "cluster", "broker"]
-    assert list(found)[6:] in (["clock"], [])  # an idle node may not report its current time
+    assert list(found) == ["name", "port", "protocol", "versions", "cluster", "broker", "clock"]
     assert all(finding["ok"] for finding in found.values())
     assert "feature level of Apache Kafka 4.4" in found["versions"]["found"]
     text = CliRunner().invoke(cli, ["doctor", f"{HOST}:{port}"]).output
@@ -101,6 +100,8 @@ def test_a_moved_clock_is_a_warning() -> None:
     with Cluster() as cluster:
         cluster.clock.advance(days=3)
         found = run_doctor(cluster.bootstrap_servers, healthy=True)["clock"]
+        cluster.clock.resume()
+        assert run_doctor(cluster.bootstrap_servers, healthy=True)["clock"]["status"] == "ok"
     assert (found["status"], "3.0 days ahead of" in found["found"]) == ("warning", True)
 
 

@@ -40,7 +40,7 @@ def state_of(core: RaftCore) -> str:
 
 
 def describe_quorum(
-    core: RaftCore, request: DescribeQuorumRequest, version: int, wall_ms: Callable[[float], int]
+    core: RaftCore, request: DescribeQuorumRequest, version: int, now: float, wall_ms: Callable[[float], int]
 ) -> DescribeQuorumResponse:
     """Build the DescribeQuorum response. A replica that is not the leader returns NOT_LEADER_OR_FOLLOWER.
 
@@ -56,7 +56,7 @@ def describe_quorum(
 
     def state(key: ReplicaKey, progress: ReplicaState | None) -> _ReplicaState:
         if core.is_local(key):
-            end, fetched, caught_up = core.log.end_offset, core.now, core.now
+            end, fetched, caught_up = core.log.end_offset, now, now  # `core.now` is old on an idle leader
         elif progress is None:
             end, fetched, caught_up = -1, -1.0, -1.0
         else:
