@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import os
 import shutil
 import subprocess
@@ -36,6 +37,28 @@ def run(script: str, directory: Path, **variables: str) -> str:
 def test_the_list_names_existing_modules_once() -> None:
     assert len(set(MODULES)) == len(MODULES)
     assert [name for name in MODULES if not (PACKAGE.parent / f"{name.replace('.', '/')}.py").exists()] == []
+
+
+def test_nested_functions_do_not_keep_the_data_of_requests_in_memory() -> None:
+    """Compiled, each nested `def` is a reference cycle. The permitted ones run rarely, or capture only a few names."""
+    found = {
+        f"{outer.name}.{inner.name}"
+        for name in MODULES
+        for outer in ast.walk(ast.parse((PACKAGE.parent / f"{name.replace('.', '/')}.py").read_bytes()))
+        if isinstance(outer, ast.FunctionDef | ast.AsyncFunctionDef)
+        for inner in ast.walk(outer)
+        if isinstance(inner, ast.FunctionDef | ast.AsyncFunctionDef) and inner is not outer
+    }
+    assert found <= {
+        "__init__.make_machine",
+        "_decoder.start",
+        "_delete.make_error",
+        "_new_shard.cancel",
+        "_new_shard.schedule",
+        "grace_period_ms.classic_ms",
+        "load_nonblocking.read",
+        "share_groups_of.is_share_group",
+    }
 
 
 def test_the_interpreted_form_needs_no_package_of_mypy(tmp_path: Path) -> None:

@@ -14,6 +14,7 @@ import logging
 from bisect import bisect_right
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from struct import Struct
 from typing import TYPE_CHECKING, Final, cast
 
@@ -89,7 +90,7 @@ def read(
             file = data.file if not data.closing and data.file is not None else data.use()
             result = request.run(file.read_cached)
         except WouldBlock:
-            return _defer_to_thread(log, request)
+            return _defer_to_thread(request)
         except OSError as error:
             return _failed(log, offset, error)
         except BadBatch as error:
@@ -139,38 +140,38 @@ def _add_hint(hints: dict[int, tuple[Segment, int]], offset: int, segment: Segme
     hints[offset] = (segment, position)
 
 
-def _defer_to_thread(log: Log, request: _SegmentRead) -> ReadResult:
+def _defer_to_thread(request: _SegmentRead) -> ReadResult:
     """Return a result whose `blocking_read` performs the read in a worker thread.
 
     If the log is truncated or the segment is removed before the read finishes, another segment may have taken over the
     file name. The read then returns no records, and the caller retries.
     """
-    segment = request.segment
-    request.index_copy = segment.offset_index.copy()
-    generation = request.generation
+    request.index_copy = request.segment.offset_index.copy()
+    return ReadResult(next_offset=request.offset, blocking_read=partial(_read_in_thread, request))
+
+
+def _read_in_thread(request: _SegmentRead) -> ReadResult:
     retry_result = ReadResult(next_offset=request.offset)
+    try:
+        with request.segment.data.pinned() as file:
+            result = request.run(file.read_at)
+    except OSError as error:
+        is_removed = isinstance(error, FileNotFoundError) and _is_stale(request)
+        return retry_result if is_removed else _failed(request.log, request.offset, error)
+    except BadBatch as error:
+        return retry_result if _is_stale(request) else _damaged(request, error)
+    if _is_stale(request):
+        return retry_result
+    if result is None:
+        if request.following is not None:  # Skip the gap: retry in the next segment.
+            request.hints[request.offset] = (request.following, 0)
+        return retry_result
+    return result
 
-    def is_stale() -> bool:
-        return generation != log.generation or log.deleted or segment not in log.segments
 
-    def in_thread() -> ReadResult:
-        try:
-            with segment.data.pinned() as file:
-                result = request.run(file.read_at)
-        except OSError as error:
-            is_removed = isinstance(error, FileNotFoundError) and is_stale()
-            return retry_result if is_removed else _failed(log, request.offset, error)
-        except BadBatch as error:
-            return retry_result if is_stale() else _damaged(request, error)
-        if is_stale():
-            return retry_result
-        if result is None:
-            if request.following is not None:  # Skip the gap: retry in the next segment.
-                request.hints[request.offset] = (request.following, 0)
-            return retry_result
-        return result
-
-    return ReadResult(next_offset=request.offset, blocking_read=in_thread)
+def _is_stale(request: _SegmentRead) -> bool:
+    log = request.log
+    return request.generation != log.generation or log.deleted or request.segment not in log.segments
 
 
 def _failed(log: Log, offset: int, error: OSError) -> ReadResult:
@@ -435,18 +436,18 @@ def preload_aborted(log: Log, start: int, result: ReadResult) -> Callable[[], Re
     read = result.blocking_read
     if read is None and (not len(result.records) or not _has_unloaded_index(log, start, result.next_offset)):
         return None
+    return partial(_preload_in_thread, log, start, result, read)
 
-    def in_thread() -> ReadResult:
-        found = result if read is None else read()
-        if len(found.records):
-            with suppress(OSError):  # The event loop will hit the same error and handle it.
-                for index in _transaction_indexes(log, start):
-                    index.preload()
-                    if index.reaches(found.next_offset):
-                        break
-        return found
 
-    return in_thread
+def _preload_in_thread(log: Log, start: int, result: ReadResult, read: Callable[[], ReadResult] | None) -> ReadResult:
+    found = result if read is None else read()
+    if len(found.records):
+        with suppress(OSError):  # The event loop will hit the same error and handle it.
+            for index in _transaction_indexes(log, start):
+                index.preload()
+                if index.reaches(found.next_offset):
+                    break
+    return found
 
 
 def _has_unloaded_index(log: Log, start: int, end: int) -> bool:

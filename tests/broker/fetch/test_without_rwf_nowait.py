@@ -65,4 +65,4 @@ async def test_a_woken_fetch_returns_new_records_without_a_thread(
         await asyncio.to_thread(follow_the_log, f"{plan.nodes[0].host}:{plan.nodes[0].port}")
     finally:
         await node.stop()
-    assert not [call for call in deferred.call_args_list if call.args[0].topic == "t"]
+    assert not [call for call in deferred.call_args_list if call.args[0].log.topic == "t"]
