@@ -65,14 +65,12 @@ def plan_copy(
         cluster_directory: The directory of `cluster.json`, or None for a node whose properties set its ports.
         port: The first broker's new port; 0 picks free ports.
     """
-    earlier = interrupted_decisions(nodes, "copy")
+    earlier = interrupted_decisions(nodes, "copy", cluster_id=cluster_id, port=port or None)
     repair = Repair()
     found = survey(repair, nodes)
     survivor, draft = found.survivor, found.draft
     require_controller(survivor)
     if earlier is not None:
-        if cluster_id not in (None, earlier["cluster_id"]) or port not in (0, earlier["port"]):
-            raise StartError("an interrupted `recover copy` chose another id or port. Omit --cluster-id and --port")
         cluster_id, port = earlier["cluster_id"], earlier["port"]
     elif cluster_id == survivor.cluster_id:
         raise StartError(f"{cluster_id} is the original cluster's id. Choose another id, or leave out --cluster-id")

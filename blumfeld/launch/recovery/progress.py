@@ -39,12 +39,19 @@ def read_progress(nodes: Sequence[StoppedNode]) -> Progress | None:
     return None
 
 
-def interrupted_decisions(nodes: Sequence[StoppedNode], command: str) -> dict[str, Any] | None:
-    """Return the decisions of an interrupted run of `command`, or None. Raise StartError if another one must finish."""
-    progress = read_progress(nodes)
-    if progress is not None and progress.command != command:
+def interrupted_decisions(nodes: Sequence[StoppedNode], command: str, **options: object) -> dict[str, Any] | None:
+    """Return the decisions of an interrupted run of `command`, or None.
+
+    Raise StartError if another command must finish, or if one of `options` is neither None nor that run's decision.
+    """
+    if (progress := read_progress(nodes)) is None:
+        return None
+    if progress.command != command:
         raise StartError(f"`blumfeld recover {progress.command}` was interrupted. Run it again with --execute first")
-    return None if progress is None else progress.decisions
+    if other := [name for name, value in options.items() if value not in (None, progress.decisions[name])]:
+        flags = " and ".join(f"--{name.replace('_', '-')}" for name in other)
+        raise StartError(f"`blumfeld recover {command}` was interrupted with other options. To finish it, omit {flags}")
+    return progress.decisions
 
 
 def track(repair: Repair, nodes: Sequence[StoppedNode], command: str, **decisions: Any) -> Repair:

@@ -83,7 +83,8 @@ def plan_rebuild(nodes: Sequence[StoppedNode], survivor_id: int | None = None, s
 
     The caller must check that the former quorum is down. Raises StartError.
     """
-    interrupted_decisions(nodes, "quorum")
+    if (earlier := interrupted_decisions(nodes, "quorum", node=survivor_id, metadata=source)) is not None:
+        survivor_id, source = earlier["node"], earlier["metadata"]
     repair = Repair()
     found = survey(repair, nodes, survivor_id, source)
     survivor = found.survivor
@@ -106,7 +107,7 @@ def plan_rebuild(nodes: Sequence[StoppedNode], survivor_id: int | None = None, s
             f"metadata: while node {survivor.id} is unreachable, such controllers could form the former quorum again."
         )
     repair.next_steps[:0] = instructions
-    return track(repair, nodes, "quorum")
+    return track(repair, nodes, "quorum", node=survivor.id, metadata=source)
 
 
 def require_controller(node: StoppedNode) -> None:
@@ -169,13 +170,14 @@ def plan_rejoin(nodes: Sequence[StoppedNode], cluster_id: str | None = None) -> 
     If `cluster_id` is given, it replaces the nodes' cluster ID. It must be the ID of a cluster that `recover copy`
     created from the nodes' current cluster. Raises StartError.
     """
-    is_continued = interrupted_decisions(nodes, "rejoin") is not None
+    if (earlier := interrupted_decisions(nodes, "rejoin", cluster_id=cluster_id)) is not None:
+        cluster_id = earlier["cluster_id"]
     repair = Repair()
     for node in nodes:
         if not node.log_dirs:
             continue
         stored = read_metadata(node)
-        if (stored.found.voters.ids or node.static_voters.ids) == {node.id} and not (cluster_id or is_continued):
+        if (stored.found.voters.ids or node.static_voters.ids) == {node.id} and not (cluster_id or earlier):
             raise StartError(
                 f"cannot clear the metadata of node {node.id}: it is the only voter, so it could not fetch the metadata"
                 " from another node. If you rebuilt the quorum on this node, run `blumfeld recover rejoin` on the other"
@@ -192,4 +194,4 @@ def plan_rejoin(nodes: Sequence[StoppedNode], cluster_id: str | None = None) -> 
             repair.changes.append(f"Change the cluster id of node {node.id} from {node.cluster_id} to {cluster_id}")
             repair.steps.append(partial(node.set_cluster_id, cluster_id))
         repair.next_steps.append(f"Start node {node.id} while the quorum is running.")
-    return track(repair, nodes, "rejoin")
+    return track(repair, nodes, "rejoin", cluster_id=cluster_id)

@@ -40,7 +40,8 @@ def plan_restore(all_nodes: Sequence[StoppedNode], topics: Collection[str] = (),
 
     If `new_name` is given, the logs are restored under that topic name. Raises StartError.
     """
-    if (earlier := interrupted_decisions(all_nodes, "strays")) is not None:
+    options = {"topic": sorted(set(topics)) or None, "as": new_name}
+    if (earlier := interrupted_decisions(all_nodes, "strays", **options)) is not None:
         return _continue_restore(all_nodes, earlier)
     repair = Repair()
     groups = _by_topic([node for node in all_nodes if node.log_dirs], topics)
@@ -82,7 +83,7 @@ def plan_restore(all_nodes: Sequence[StoppedNode], topics: Collection[str] = (),
     moves = [(move.node.id, move.stray.path, *move.restored.key) for move in draft.moves]
     topic_ids = {name: draft.topic_ids[name].hex() for _, _, name, _ in moves}
     decisions = {"moves": moves, "topic_ids": topic_ids, "foreign": sorted(draft.foreign), "can_rewrite": can_rewrite}
-    return _add_steps(repair, found, decisions)
+    return _add_steps(repair, found, decisions | options)
 
 
 def _continue_restore(nodes: Sequence[StoppedNode], decisions: Mapping[str, Any]) -> Repair:

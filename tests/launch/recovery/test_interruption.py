@@ -122,3 +122,45 @@ def test_nothing_else_runs_on_a_half_repaired_directory(stopped: Path, tmp_path:
         in CliRunner().invoke(cli, ["recover", "quorum", "--data", data]).stderr
     )
     assert "has not finished" in failed_start_output("--data", data)
+
+
+def interrupt(monkeypatch, *arguments: str) -> None:
+    """Run `recover` until it has recorded the repair."""
+    with monkeypatch.context() as patch:
+        apply = Repair.apply
+        patch.setattr(Repair, "apply", lambda repair: apply(Repair(steps=[*repair.steps[:2], fill_disk])))
+        assert "The repair is incomplete" in CliRunner().invoke(cli, ["recover", *arguments, "--execute"]).stderr
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("name", "first", "other"),
+    [
+        ("quorum", ["--node", "2"], ["--node", "1"]),
+        ("quorum", ["--metadata", "data/2/__cluster_metadata-0"], ["--metadata", "data/1/__cluster_metadata-0"]),
+        ("strays", ["--topic", "lost"], ["--topic", "orders"]),
+        ("strays", ["--topic", "lost", "--as", "found"], ["--topic", "lost", "--as", "other"]),
+        ("copy", ["--cluster-id", NEW_ID], ["--cluster-id", "A" + NEW_ID[1:]]),
+    ],
+)
+def test_a_second_run_keeps_the_options_of_the_first(stopped: Path, tmp_path: Path, monkeypatch, name, first, other):
+    shutil.copytree(stopped, tmp_path / "data")
+    monkeypatch.chdir(tmp_path)
+
+    def plan(*options: str) -> list[str]:
+        lines = CliRunner().invoke(cli, ["recover", name, "--data", "data", *options]).output.splitlines()
+        return [line for line in lines if "port(s)" not in line]
+
+    interrupt(monkeypatch, name, "--data", "data", *first)
+    assert plan() == plan(*first)
+    assert "Continuing an interrupted" in plan()[0]
+    assert "was interrupted with other options" in plan(*other)[0]
+
+
+@pytest.mark.slow
+def test_a_second_rejoin_keeps_the_cluster_id(stopped: Path, tmp_path: Path, monkeypatch):
+    log_dir = shutil.copytree(stopped / "2", tmp_path / "2")
+    arguments = ["rejoin", "--set", f"log.dirs={log_dir}", "--set", "node.id=2"]
+    interrupt(monkeypatch, *arguments, "--cluster-id", NEW_ID)
+    assert CliRunner().invoke(cli, ["recover", *arguments, "--execute"]).exit_code == 0
+    assert f"cluster.id={NEW_ID}" in (log_dir / "meta.properties").read_text()
