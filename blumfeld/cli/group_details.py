@@ -159,7 +159,9 @@ async def _members(cluster: ClusterClient, group: str) -> tuple[Member, ...]:
     try:
         return (await group_members.group(cluster, group)).members
     except RequestFailed as error:
-        if error.code not in (ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.GROUP_AUTHORIZATION_FAILED):
+        if error.code in (ErrorCode.GROUP_AUTHORIZATION_FAILED, ErrorCode.TOPIC_AUTHORIZATION_FAILED):
+            click.echo(f"Warning: the members of {_printable(group)} are unknown ({error.code.name}).", err=True)
+        elif error.code != ErrorCode.GROUP_ID_NOT_FOUND:
             raise
         return ()
 

@@ -51,6 +51,31 @@ def test_members_of_a_group_that_has_never_committed(shell: Shell, kafka: Kafka,
         consumer.close()
 
 
+@pytest.mark.slow
+def test_the_lag_is_shown_if_a_member_reads_a_topic_that_the_user_may_not_describe():
+    confluent_kafka = pytest.importorskip("confluent_kafka")
+    config = {
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "allow.everyone.if.no.acl.found": "true",
+    }
+    with Cluster(config=config) as cluster:
+        shell, kafka = Shell(cluster), cluster.kafka
+        visible, hidden = kafka.topic(partitions=1), kafka.topic(partitions=1)
+        kafka.produce(visible, "a", "b")
+        commit(shell.servers, "billing", visible, 1)
+        settings = {"group.id": "billing", "group.protocol": "consumer", "enable.auto.commit": False}
+        consumer = confluent_kafka.Consumer({"bootstrap.servers": shell.servers, **settings})
+        try:
+            consumer.subscribe([visible, hidden])
+            kafka.wait_until(lambda: consumer.poll(0.05) or consumer.assignment())
+            shell("acls", "add", "other", "--operation", "describe", "--topic", hidden)
+            done = blumfeld("groups", "billing", bootstrap=shell.servers)
+        finally:
+            consumer.close()
+    assert (done.returncode, done.stdout.splitlines()[1:]) == (0, [f"{visible}\t0\t1\t2\t1"]), done.stderr
+    assert "the members of billing are unknown" in done.stderr
+
+
 @pytest.mark.full
 def test_offsets_of_an_offline_partition_are_unknown_and_a_group_can_be_named_list():
     with Cluster(brokers=3) as cluster:
