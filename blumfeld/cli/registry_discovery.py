@@ -11,6 +11,7 @@ Invariants:
 from __future__ import annotations
 
 import asyncio
+import re
 from contextlib import closing, suppress
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
@@ -33,6 +34,8 @@ if TYPE_CHECKING:
 
 TIMEOUT_S: Final = 3.0
 """The time limit of each request to a broker or to the registry."""
+_WORD: Final = r"[\w.:%~/-]+"
+"""The form of an advertised host and path. Hints show the URL as an option that users paste into a shell."""
 
 
 class UnusableRegistry(click.ClickException):
@@ -104,7 +107,7 @@ def resolve_url(advertised: str, broker_host: str) -> str:
         host, port = url.hostname, url.port
     except ValueError:
         host = port = None
-    if not host or url.scheme not in ("http", "https") or "," in advertised or not advertised.isprintable():
+    if not host or url.scheme not in ("http", "https") or "," in advertised or not re.fullmatch(_WORD, host + url.path):
         raise UnusableRegistry(f"The broker config {URL_PROPERTY} is not one HTTP URL. Correct it, or use --registry.")
     with suppress(ValueError):
         host = broker_host if ip_address(host).is_unspecified else host

@@ -36,6 +36,12 @@ def test_an_invalid_url_is_refused(advertised):
         resolve_url(advertised, "kafka")
 
 
+@pytest.mark.parametrize("advertised", ["http://a/$(id)", "http://a;id", "http://a/ --raw", "http://a/b@c"])
+def test_a_url_that_is_not_one_word_in_a_hint_is_refused(advertised):
+    with pytest.raises(UnusableRegistry, match="not one HTTP URL"):
+        resolve_url(advertised, "kafka")
+
+
 def test_a_cluster_without_a_registry(kafka_broker):
     assert discover(kafka_broker.bootstrap_servers) is None
 
