@@ -39,26 +39,17 @@ def test_the_list_names_existing_modules_once() -> None:
     assert [name for name in MODULES if not (PACKAGE.parent / f"{name.replace('.', '/')}.py").exists()] == []
 
 
-def test_nested_functions_do_not_keep_the_data_of_requests_in_memory() -> None:
-    """Compiled, each nested `def` is a reference cycle. The permitted ones run rarely, or capture only a few names."""
-    found = {
-        f"{outer.name}.{inner.name}"
-        for name in MODULES
-        for outer in ast.walk(ast.parse((PACKAGE.parent / f"{name.replace('.', '/')}.py").read_bytes()))
-        if isinstance(outer, ast.FunctionDef | ast.AsyncFunctionDef)
-        for inner in ast.walk(outer)
-        if isinstance(inner, ast.FunctionDef | ast.AsyncFunctionDef) and inner is not outer
-    }
-    assert found <= {
-        "__init__.make_machine",
-        "_decoder.start",
-        "_delete.make_error",
-        "_new_shard.cancel",
-        "_new_shard.schedule",
-        "grace_period_ms.classic_ms",
-        "load_nonblocking.read",
-        "share_groups_of.is_share_group",
-    }
+def test_no_nested_function_captures_another() -> None:
+    """Compiled, the two would form a reference cycle, which keeps a request's data in memory."""
+    functions = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
+    captured = set()
+    for module in MODULES:
+        tree = ast.parse((PACKAGE.parent / f"{module.replace('.', '/')}.py").read_bytes())
+        for outer in (node for node in ast.walk(tree) if isinstance(node, functions)):
+            nested = [node for node in ast.walk(outer) if isinstance(node, functions) and node is not outer]
+            used = {node.id for inner in nested for node in ast.walk(inner) if isinstance(node, ast.Name)}
+            captured |= {f"{module}: {inner.name}" for inner in nested if getattr(inner, "name", None) in used}
+    assert captured == set()
 
 
 def test_the_interpreted_form_needs_no_package_of_mypy(tmp_path: Path) -> None:

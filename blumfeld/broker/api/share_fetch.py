@@ -13,7 +13,6 @@ omits partitions with nothing to report.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Generator, Hashable, Iterable
-from functools import partial
 from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar, cast
 
 from blumfeld.broker.metadata.leader_hints import leader_of, node_endpoints
@@ -45,11 +44,9 @@ if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context, Reply
     from blumfeld.broker.share.share_partition import SharePartition
     from blumfeld.broker.share.share_session_cache import ShareSessionCache, TopicPartition
-    from blumfeld.cluster.metadata.topics import TopicsImage
     from blumfeld.cluster.replica.read_result import PartitionReadResult
     from blumfeld.protocol.frame import EncodedResponse
     from blumfeld.protocol.primitives import Buffer
-    from blumfeld.security.authorizer import Permissions
 
 FetchedPartitions: TypeAlias = "dict[TopicPartition, ShareFetchResponsePartition]"
 T = TypeVar("T")
@@ -157,12 +154,14 @@ def topic_read_check(broker: Broker, context: Context) -> Callable[[bytes], bool
     Return None for an unrestricted client.
     """
     access, topics = context.access, broker.image.topics
-    return None if access is None else partial(_can_read, access, topics)
+    if access is None:
+        return None
 
+    def can_read(topic_id: bytes) -> bool:
+        topic = topics.get_by_id(topic_id)
+        return topic is None or access.may_read(topic.name)  # an unknown ID reveals nothing
 
-def _can_read(access: Permissions, topics: TopicsImage, topic_id: bytes) -> bool:
-    topic = topics.get_by_id(topic_id)
-    return topic is None or access.may_read(topic.name)  # an unknown ID reveals nothing
+    return can_read
 
 
 def _error_response(error: ErrorCode, message: str | None = None) -> ShareFetchResponse:

@@ -166,13 +166,14 @@ class SharePartition:
 
     def _initialize_start(self, start: int) -> None:
         """Persist the group's initial start offset for this partition, then start delivering."""
-        self._when(self._states.write(self.key, self._change(start, 0, ())), partial(self._start_written, start))
 
-    def _start_written(self, start: int, result: WriteResult) -> None:
-        if result.error_code:
-            self.close(_member_error(ErrorCode(result.error_code)))
-        else:
-            self._begin(start, None)
+        def written(result: WriteResult) -> None:
+            if result.error_code:
+                self.close(_member_error(ErrorCode(result.error_code)))
+            else:
+                self._begin(start, None)
+
+        self._when(self._states.write(self.key, self._change(start, 0, ())), written)
 
     def _begin(self, start: int, state: ReadResult | None) -> None:
         batches = () if state is None else state.state_batches
@@ -198,15 +199,16 @@ class SharePartition:
 
     def load_records(self, offset: int, committed_only: bool, read: Callable[[], LogReadResult]) -> None:
         """Run a blocking read in a worker thread, and keep its result in `cold_read` for the next fetch."""
-        self.is_reading = True
-        self._when(run_in_thread(read), partial(self._records_loaded, offset, committed_only))
 
-    def _records_loaded(self, offset: int, committed_only: bool, result: LogReadResult) -> None:
-        self.is_reading = False
-        if len(result.records) or result.error:  # An empty result means that the read must be repeated.
-            self.cold_read = ColdRead(offset, committed_only, result)
-        self._wake(self.signal)
-        self._notify_if_idle()
+        def done(result: LogReadResult) -> None:
+            self.is_reading = False
+            if len(result.records) or result.error:  # An empty result means that the read must be repeated.
+                self.cold_read = ColdRead(offset, committed_only, result)
+            self._wake(self.signal)
+            self._notify_if_idle()
+
+        self.is_reading = True
+        self._when(run_in_thread(read), done)
 
     def release(self, member: str) -> None:
         """Release the records of a member whose share session has ended."""

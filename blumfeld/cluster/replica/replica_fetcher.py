@@ -15,7 +15,6 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Iterator
-from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from blumfeld.cluster.replica.follower_fetch_state import FollowerFetchState
@@ -284,13 +283,13 @@ class ReplicaFetcher:
 
     def _start_flush(self, partition: Partition, offset: int) -> None:
         """Flush a partition up to `offset`, as its flush policy requires, and resume fetching it afterwards."""
-        self._flush(partition, offset).add_done_callback(
-            partial(self._end_flush, asyncio.get_running_loop(), partition)
-        )
+        loop = asyncio.get_running_loop()
 
-    def _end_flush(self, loop: asyncio.AbstractEventLoop, partition: Partition, flush: Future[int]) -> None:
-        if flush.exception() is None:  # After a failed flush, the records must not be acknowledged.
-            loop.call_soon_threadsafe(self._on_flushed, partition)
+        def done(flush: Future[int]) -> None:
+            if flush.exception() is None:  # After a failed flush, the records must not be acknowledged.
+                loop.call_soon_threadsafe(self._on_flushed, partition)
+
+        self._flush(partition, offset).add_done_callback(done)
 
     def _on_flushed(self, partition: Partition) -> None:
         self._fetch_state.on_flushed(partition)

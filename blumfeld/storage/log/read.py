@@ -436,18 +436,18 @@ def preload_aborted(log: Log, start: int, result: ReadResult) -> Callable[[], Re
     read = result.blocking_read
     if read is None and (not len(result.records) or not _has_unloaded_index(log, start, result.next_offset)):
         return None
-    return partial(_preload_in_thread, log, start, result, read)
 
+    def in_thread() -> ReadResult:
+        found = result if read is None else read()
+        if len(found.records):
+            with suppress(OSError):  # The event loop will hit the same error and handle it.
+                for index in _transaction_indexes(log, start):
+                    index.preload()
+                    if index.reaches(found.next_offset):
+                        break
+        return found
 
-def _preload_in_thread(log: Log, start: int, result: ReadResult, read: Callable[[], ReadResult] | None) -> ReadResult:
-    found = result if read is None else read()
-    if len(found.records):
-        with suppress(OSError):  # The event loop will hit the same error and handle it.
-            for index in _transaction_indexes(log, start):
-                index.preload()
-                if index.reaches(found.next_offset):
-                    break
-    return found
+    return in_thread
 
 
 def _has_unloaded_index(log: Log, start: int, end: int) -> bool:
