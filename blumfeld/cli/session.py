@@ -10,6 +10,7 @@ import re
 import signal
 import sys
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from difflib import get_close_matches
 from threading import current_thread, main_thread
 from typing import Any, TypeVar
@@ -20,6 +21,8 @@ from click.core import ParameterSource
 from blumfeld.cli.client_config import bootstrap_servers_in, build_client_security, read_client_config
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError, NoBroker, NoKafka, OutOfReach, RequestFailed
+from blumfeld.client.start_times import parse_time
+from blumfeld.env.clock import SystemClock
 from blumfeld.env.environment import Env
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.rpc.node_client import Closed, HandshakeFailed, LoginFailed, NodeConnectionError
@@ -59,6 +62,17 @@ def parse_escapes(text: str) -> bytes:
         return _ESCAPES[name] if name in _ESCAPES else bytes.fromhex(name[1:].decode())
 
     return re.sub(rb"\\([tnr0\\]|x[0-9a-fA-F]{2})", byte, os.fsencode(text))
+
+
+def parse_timestamp(given: str) -> int:
+    """Convert a date or an age to Unix milliseconds. A plain number is always in that unit."""
+    with suppress(ValueError):
+        if 0 <= int(given) < 1 << 63:
+            return int(given)
+    try:
+        return parse_time(given, SystemClock().time_ms())
+    except ValueError as error:
+        raise click.BadParameter(f"{error}, or Unix milliseconds") from error
 
 
 json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON instead of text.")

@@ -16,15 +16,13 @@ from blumfeld.cli.commands.completion import complete_groups, complete_topics
 from blumfeld.cli.progress import ProgressBar
 from blumfeld.cli.record_selection import RecordSelector
 from blumfeld.cli.registry_options import RegistryOptions, registry_options
-from blumfeld.cli.session import EMPTY_CELL, client_command, parse_escapes
+from blumfeld.cli.session import EMPTY_CELL, client_command, parse_escapes, parse_timestamp
 from blumfeld.client import exact_json
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consumer
 from blumfeld.client.consumer.filters import Filter
 from blumfeld.client.errors import CorruptRecords
 from blumfeld.client.record_json import text, to_fields
-from blumfeld.client.start_times import parse_time
-from blumfeld.env.clock import SystemClock
 
 FIELDS = "{topic} {partition} {offset} {timestamp} {key} {value} {headers}"
 LINE_END = b"\n"
@@ -58,17 +56,6 @@ def parse_template(given: str) -> Template:
             f"{given!r} is not a valid format: {error}. The available fields are {FIELDS}."
         ) from error
     return Template(template, template.endswith("\n") and not given.endswith("\n"))
-
-
-def parse_timestamp(given: str) -> int:
-    """Convert a `--timestamp` value to Unix milliseconds. A plain number is always in that unit."""
-    with suppress(ValueError):
-        if 0 <= int(given) < 1 << 63:
-            return int(given)
-    try:
-        return parse_time(given, SystemClock().time_ms())
-    except ValueError as error:
-        raise click.BadParameter(f"{error}, or Unix milliseconds") from error
 
 
 def parse_offset_ranges(given: str) -> dict[int, range]:
