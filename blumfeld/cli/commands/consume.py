@@ -84,6 +84,15 @@ def parse_offset_ranges(given: str) -> dict[int, range]:
     ),
 )
 @click.option(
+    "--until",
+    type=parse_timestamp,
+    metavar="TIME",
+    help=(
+        "End time, written like --timestamp: stop each partition before its first record at or after TIME, or at its "
+        "current end. The default start is then the earliest offset. For an end offset, use --ranges."
+    ),
+)
+@click.option(
     "--tail",
     type=Integer(min=1),
     metavar="N",
@@ -93,10 +102,10 @@ def parse_offset_ranges(given: str) -> dict[int, range]:
     "--ranges",
     type=parse_offset_ranges,
     metavar="PARTITION:FIRST-LAST,…",
-    help="Print only these offsets of one topic, such as 0:120-179,1:0-54, merged by timestamp.",
+    help="Print one topic from a start offset to an end offset, such as 0:120-179,1:0-54, merged by timestamp.",
 )
 @click.option("--newest-first", is_flag=True, help="Print the records of --ranges in reverse order.")
-@click.option("-p", "--partition", type=int, help="Consume only this partition.")
+@click.option("-p", "--partition", type=int, multiple=True, help="Consume only this partition; repeatable.")
 @click.option(
     "-g",
     "--group",
@@ -113,7 +122,7 @@ def parse_offset_ranges(given: str) -> dict[int, range]:
     default=None,
     help=(
         "Keep waiting for new records at the end of the topic.  [default: follow, unless --from-start, --offset, "
-        "--timestamp or --tail is given]"
+        "--timestamp, --until or --tail is given]"
     ),
 )
 @click.option(
@@ -157,10 +166,11 @@ async def command(
     from_start: bool,
     offset: int | None,
     timestamp: int | None,
+    until: int | None,
     tail: int | None,
     ranges: dict[int, range] | None,
     newest_first: bool,
-    partition: int | None,
+    partition: tuple[int, ...],
     group: str | None,
     count: int | None,
     follow: bool | None,
@@ -183,11 +193,13 @@ async def command(
       blumfeld consume orders --from-start
       blumfeld consume orders refunds --tail 10 --follow
       blumfeld consume orders --timestamp 15m --format '{offset}\\t{value}'
+      blumfeld consume orders --timestamp 2h --until 1h
+      blumfeld consume orders --ranges 0:120-179
       blumfeld consume orders --group billing --count 10
     """
     if raw and (as_json or template is not None or with_headers):
         raise click.UsageError("--raw prints only values and cannot be combined with --json, --format or --headers.")
-    if group is not None and (partition is not None or offset is not None or timestamp is not None or follow is False):
+    if group is not None and (partition or offset is not None or timestamp is not None or follow is False):
         raise click.UsageError(
             "--group resumes from the committed offsets and keeps waiting, so it cannot be combined with "
             "--partition, --offset, --timestamp or --no-follow."
@@ -198,8 +210,13 @@ async def command(
         )
     if tail is not None and (from_start or (offset, timestamp, group) != (None, None, None)):
         raise click.UsageError("--tail cannot be combined with --from-start, --offset, --timestamp or --group.")
+    if until is not None and (follow or (tail, ranges, group) != (None, None, None)):
+        raise click.UsageError("--until cannot be combined with --follow, --tail, --ranges or --group.")
+    if until is not None and timestamp is not None and until < timestamp:
+        raise click.UsageError("--until is earlier than --timestamp. Give the start time with --timestamp.")
+    from_start = from_start or (until is not None and offset is None and timestamp is None)
     topics = tuple(dict.fromkeys(topic))
-    has_other_start = from_start or any(given is not None for given in (offset, timestamp, tail, partition, group))
+    has_other_start = from_start or partition or any(given is not None for given in (offset, timestamp, tail, group))
     if ranges and (has_other_start or follow or len(topics) > 1):
         raise click.UsageError("--ranges takes one topic, and no other option that selects partitions or offsets.")
     if newest_first and not ranges:
@@ -252,7 +269,7 @@ async def command(
                     await show(record)
         return
     consumer = Consumer(cluster, read_committed=read_committed)
-    partitions = None if partition is None else [partition]
+    partitions = sorted(set(partition)) or None
     ends = {name: await consumer.offsets(name, partitions, LATEST) for name in topics}
     if from_start and offset is None:
         offset = 0
@@ -278,6 +295,13 @@ async def command(
         bar = stack.enter_context(ProgressBar("consuming", total, "records", enabled=shows_progress))
         async for record in consumer.records_of(positions, stop_at=ends if stops_at_end else None):
             bar.advance()
+            if until is not None:
+                # ListOffsets cannot find this end: it may return an out-of-order record that precedes the start.
+                stop_at = ends[record.topic]
+                if record.timestamp >= until:
+                    stop_at[record.partition] = min(stop_at[record.partition], record.offset)
+                if record.offset >= stop_at[record.partition]:
+                    continue
             await show(record)
             if printed == count:
                 break

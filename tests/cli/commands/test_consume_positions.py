@@ -119,3 +119,17 @@ def test_tombstones_and_purging(shell: Shell, kafka: Kafka):
     assert "has no value" in shell.fails("produce", topic, "--tombstone", "--key", "a", "value")
     assert "cleanup.policy does not include delete" in shell.fails("topics", "purge", compacted, topic)
     assert (kafka.consume(topic), kafka.offsets(topic), newest(kafka, [topic], 5)) == ([], {0: 3}, [])
+
+
+def test_until_stops_each_partition_at_its_first_later_record(shell: Shell, kafka: Kafka):
+    topic = kafka.topic(partitions=3)
+    times = {0: (1000, 5000, 2000, 3000, 1500), 1: (2500,), 2: (1200,)}
+    kafka.produce_messages(topic, [Message(b"%d" % at, None, (), at, index) for index in times for at in times[index]])
+
+    def consume(*options):
+        return sorted(map(int, shell("consume", topic, *options).split()))
+
+    assert consume("--until", "1970-01-01T00:00:03") == [1000, 1200, 2500]
+    assert consume("--until", "3000", "--offset", "2") == [2000]
+    assert consume("--until", "1h", "--timestamp", "1100", "-p", "1", "-p", "2", "-p", "1") == [1200, 2500]
+    assert "earlier than --timestamp" in shell.fails("consume", topic, "--timestamp", "1h", "--until", "2h")
