@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Awaitable, Callable, Sequence
-from functools import partial
 
 import click
 
@@ -25,6 +24,7 @@ from blumfeld.cli.session import (
     explain_client_error,
     json_option,
     parse_pair,
+    parse_timestamp,
     show,
 )
 from blumfeld.cli.topic_deletion import confirm_deletion
@@ -204,49 +204,88 @@ async def delete(cluster: ClusterClient, name: tuple[str, ...], yes: bool, as_js
     Example:
       blumfeld topics delete orders
     """
+
+    async def delete_one(topic: str) -> str:
+        await cluster.delete_topic(topic)
+        return f"Deleted topic {topic}"
+
     if not confirm_deletion(name, may_ask=not yes):
         raise click.ClickException("No topic was deleted.")
-    await _for_each(cluster, name, cluster.delete_topic, "Deleted topic", as_json=as_json)
+    await _for_each(cluster, name, delete_one, as_json=as_json)
 
 
 @command.command("purge")
 @click.argument("name", nargs=-1, required=True, metavar="NAME…", shell_complete=topics_like)
+@click.option("-p", "--partition", type=int, multiple=True, help="Purge only this partition; repeatable.")
+@click.option(
+    "--before-offset", type=Integer(min=0), metavar="OFFSET", help="Keep this offset and later ones in each partition."
+)
+@click.option(
+    "--before",
+    type=parse_timestamp,
+    metavar="TIME",
+    help=(
+        "Keep each partition from its first record at or after TIME: a date such as 2026-01-31T18:00 (UTC), an age "
+        "such as 7d, or Unix milliseconds."
+    ),
+)
 @click.option("-y", "--yes", is_flag=True, help="Do not ask before purging an internal topic or _schemas.")
 @json_option
 @client_command
-async def purge(cluster: ClusterClient, name: tuple[str, ...], yes: bool, as_json: bool) -> None:
-    """Delete all records of topics, but keep the topics, their configs and the offsets of their groups.
+async def purge(
+    cluster: ClusterClient,
+    name: tuple[str, ...],
+    partition: tuple[int, ...],
+    before_offset: int | None,
+    before: int | None,
+    yes: bool,
+    as_json: bool,
+) -> None:
+    """Delete all records of topics, or those before an offset or a time.
+
+    The topics, their configs and the offsets of their groups are kept.
 
     The topic's cleanup.policy must include delete. Purging an internal topic or _schemas prints a warning, and asks for
     confirmation on a terminal.
 
     \b
-    Example:
+    Examples:
       blumfeld topics purge orders
+      blumfeld topics purge orders --before 7d
+      blumfeld topics purge orders --partition 0 --before-offset 120
     """
     from blumfeld.client.admin.purge import purge_topic
 
+    async def purge_one(topic: str) -> str:
+        partitions = sorted(set(partition)) or None
+        ends = await purge_topic(cluster, topic, partitions, before_offset=before_offset, before_ms=before)
+        if (partitions, before_offset, before) == (None, None, None):
+            return f"Deleted all records of {topic}"
+        return "\n".join(f"Purged {topic}-{index} before offset {ends[index]}" for index in sorted(ends))
+
+    if before_offset is not None and before is not None:
+        raise click.UsageError("--before cannot be combined with --before-offset.")
     if not confirm_deletion(name, may_ask=not yes, verb="Purge"):
         raise click.ClickException("No records were deleted.")
-    await _for_each(cluster, name, partial(purge_topic, cluster), "Deleted all records of", as_json=as_json)
+    await _for_each(cluster, name, purge_one, as_json=as_json)
 
 
 async def _for_each(
-    cluster: ClusterClient, topics: Sequence[str], action: Callable[[str], Awaitable[None]], done: str, *, as_json: bool
+    cluster: ClusterClient, topics: Sequence[str], action: Callable[[str], Awaitable[str]], *, as_json: bool
 ) -> None:
-    """Apply `action` to each topic and print the results. If any topic fails, exit with code 1 after the others."""
+    """Apply `action` to each topic and print its result. If any topic fails, exit with code 1 after the others."""
     succeeded = []
     failed = False
     for topic in dict.fromkeys(topics):
         try:
-            await action(topic)
+            result = await action(topic)
         except RequestFailed as error:
             failed = True
             click.echo(f"Error: {await explain_client_error(cluster, error)}", err=True)
             continue
         succeeded.append(topic)
         if not as_json:
-            click.echo(f"{done} {topic}")
+            click.echo(result)
     if as_json:
         show([(topic,) for topic in succeeded], ("topic",), as_json=True)
     if failed:

@@ -133,3 +133,18 @@ def test_until_stops_each_partition_at_its_first_later_record(shell: Shell, kafk
     assert consume("--until", "3000", "--offset", "2") == [2000]
     assert consume("--until", "1h", "--timestamp", "1100", "-p", "1", "-p", "2", "-p", "1") == [1200, 2500]
     assert "earlier than --timestamp" in shell.fails("consume", topic, "--timestamp", "1h", "--until", "2h")
+
+
+def test_purging_up_to_an_offset_or_a_time(shell: Shell, kafka: Kafka):
+    topic = kafka.topic(partitions=2, config={"retention.ms": "-1"})
+    times = {0: (1000, 1100, 5000, 2000), 1: (1200, 1300)}
+    kafka.produce_messages(topic, [Message(b"%d" % at, None, (), at, index) for index in times for at in times[index]])
+
+    def left_after(*options):
+        shell("topics", "purge", topic, *options)
+        return sorted(int(record.value) for record in kafka.consume(topic))
+
+    assert f"{topic}-1 ends at offset 2" in shell.fails("topics", "purge", topic, "--before-offset", "3")
+    assert left_after("-p", "0", "--before-offset", "1") == [1100, 1200, 1300, 2000, 5000]
+    assert left_after("--before-offset", "0") == left_after("--before", "0") == [1100, 1200, 1300, 2000, 5000]
+    assert left_after("--before", "3000") == [2000, 5000]
