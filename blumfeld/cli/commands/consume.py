@@ -7,6 +7,7 @@ import shlex
 import sys
 from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
 from contextlib import ExitStack, aclosing, contextmanager, suppress
+from functools import partial
 from typing import Any, NamedTuple
 
 import click
@@ -112,7 +113,8 @@ def parse_offset_ranges(given: str) -> dict[int, range]:
     metavar="NAME",
     shell_complete=complete_groups,
     help=(
-        "Join this consumer group, resume from its committed offsets, and commit the offsets of the printed records."
+        "Join this consumer group, resume from its committed offsets, and commit the offsets of the printed records. "
+        "With --no-follow, exit at the end of the assigned partitions."
     ),
 )
 @click.option("-n", "--count", type=Integer(min=1), help="Exit after printing this many records.")
@@ -195,14 +197,14 @@ async def command(
       blumfeld consume orders --timestamp 15m --format '{offset}\\t{value}'
       blumfeld consume orders --timestamp 2h --until 1h
       blumfeld consume orders --ranges 0:120-179
-      blumfeld consume orders --group billing --count 10
+      blumfeld consume orders --group billing --from-start --no-follow
     """
     if raw and (as_json or template is not None or with_headers):
         raise click.UsageError("--raw prints only values and cannot be combined with --json, --format or --headers.")
-    if group is not None and (partition or offset is not None or timestamp is not None or follow is False):
+    if group is not None and (partition or offset is not None or timestamp is not None):
         raise click.UsageError(
-            "--group resumes from the committed offsets and keeps waiting, so it cannot be combined with "
-            "--partition, --offset, --timestamp or --no-follow."
+            "--group resumes from the committed offsets, so it cannot be combined with --partition, --offset or "
+            "--timestamp."
         )
     if group is not None and where:
         raise click.UsageError(
@@ -262,7 +264,9 @@ async def command(
     if group is not None:
         reset = EARLIEST if from_start else LATEST
         async with aclosing(
-            _consume_in_group(cluster, topics, group, reset, count, read_committed=read_committed)
+            _consume_in_group(
+                cluster, topics, group, reset, count, follow=follow is not False, read_committed=read_committed
+            )
         ) as group_records:
             with _explain_corruption(group):
                 async for record in group_records:
@@ -357,31 +361,58 @@ def _explain_corruption(group: str | None = None) -> Iterator[None]:
 
 
 async def _consume_in_group(
-    cluster: ClusterClient, topics: Sequence[str], group: str, reset: int, count: int | None, *, read_committed: bool
+    cluster: ClusterClient,
+    topics: Sequence[str],
+    group: str,
+    reset: int,
+    count: int | None,
+    *,
+    follow: bool,
+    read_committed: bool,
 ) -> AsyncGenerator[Consumed, None]:
     """Consume `topics` as a member of `group` and yield their records.
 
-    Stop after `count` records, or continue indefinitely if `count` is None. Offsets are committed after the caller has
-    processed each batch.
+    Stop after `count` records or, without `follow`, once the group has committed the offsets at which the assigned
+    partitions ended at the start. Offsets are committed after the caller has processed each batch.
     """
     from blumfeld.client.consumer.group_consumer import MAX_RECORDS, GroupConsumer
     from blumfeld.client.errors import Rebalanced
 
+    is_assigned = False  # A member without partitions is finished, unless the group is still rebalancing.
+
+    async def set_assigned(value: bool, _: object) -> None:
+        nonlocal is_assigned
+        is_assigned = value
+
+    ends: dict[tuple[str, int], int] = {}
     for topic in topics:
         await cluster.topic(topic, leading=())
-    if sys.stdout.isatty() and sys.stderr.isatty():
+        if not follow:
+            found = await Consumer(cluster, read_committed=read_committed).offsets(topic, None, LATEST)
+            ends |= {(topic, index): end for index, end in found.items()}
+    if follow and sys.stdout.isatty() and sys.stderr.isatty():
         click.echo(f"Waiting for records in group {group}. Press Ctrl-C to stop.", err=True)
     remaining, committed = count, dict[tuple[str, int], int]()
-    async with GroupConsumer(cluster, group, topics, reset=reset, read_committed=read_committed) as consumer:
+    async with GroupConsumer(
+        cluster,
+        group,
+        topics,
+        reset=reset,
+        read_committed=read_committed,
+        on_assigned=partial(set_assigned, True),
+        on_revoked=partial(set_assigned, False),
+    ) as consumer:
         while remaining is None or remaining > 0:
             records = await consumer.poll(max_records=MAX_RECORDS if remaining is None else min(remaining, MAX_RECORDS))
             for record in records:
                 yield record
             # Commit even without records, so that the group does not miss records produced later.
-            if consumer.positions != committed:
-                committed = consumer.positions
+            if (positions := consumer.positions) != committed:
                 with suppress(Rebalanced):  # the partition's new owner receives these records again
-                    await consumer.commit()
+                    await consumer.commit(positions)
+                    committed = positions
+            if not follow and is_assigned and all(committed.get(at, -1) >= ends.get(at, 0) for at in consumer.owned):
+                return
             remaining = None if remaining is None else remaining - len(records)
 
 

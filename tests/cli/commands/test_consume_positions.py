@@ -148,3 +148,12 @@ def test_purging_up_to_an_offset_or_a_time(shell: Shell, kafka: Kafka):
     assert left_after("-p", "0", "--before-offset", "1") == [1100, 1200, 1300, 2000, 5000]
     assert left_after("--before-offset", "0") == left_after("--before", "0") == [1100, 1200, 1300, 2000, 5000]
     assert left_after("--before", "3000") == [2000, 5000]
+
+
+def test_a_group_reads_to_the_end_commits_and_exits(shell: Shell, kafka: Kafka):
+    topic, group = kafka.topic(partitions=2), unique_name("group")
+    kafka.produce_messages(topic, [Message(b"%d" % n, partition=0) for n in range(600)])
+    assert shell("consume", topic, "-g", group, "--from-start", "--no-follow").split() == list(map(str, range(600)))
+    assert kafka.committed(group) == {(topic, 0): 600, (topic, 1): 0}
+    kafka.produce_messages(topic, [Message(b"late", partition=1)])
+    assert shell("consume", topic, "-g", group, "--no-follow") == "late\n"
