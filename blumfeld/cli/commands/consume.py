@@ -8,6 +8,7 @@ import sys
 from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
 from contextlib import ExitStack, aclosing, contextmanager, suppress
 from functools import partial
+from string import Formatter
 from typing import Any, NamedTuple
 
 import click
@@ -29,6 +30,7 @@ FIELDS = "{topic} {partition} {offset} {timestamp} {key} {value} {headers}"
 LINE_END = b"\n"
 MAX_RANGE_BYTES = 512 << 20
 """The limit on the records that `--ranges` holds in memory to merge them."""
+_FORMAT_ERRORS = (LookupError, AttributeError, ValueError, TypeError, OverflowError, MemoryError)
 
 
 class Template(NamedTuple):
@@ -37,6 +39,33 @@ class Template(NamedTuple):
     text: str
     ends_line: bool
     """Whether the template ends with an escaped newline, which replaces the default delimiter."""
+
+    def render(self, record: Consumed) -> str:
+        """Format a record. Raises ClickException if the template cannot be applied to its fields."""
+        fields = to_fields(record)
+        with suppress(*_FORMAT_ERRORS):
+            return self.text.format(**fields)  # much faster than a Formatter
+        try:
+            return _NullFormatter().format(self.text, **fields)
+        except _FORMAT_ERRORS as error:
+            raise click.ClickException(
+                f"--format cannot print {record.topic}-{record.partition} at offset {record.offset}: "
+                f"{str(error) or 'the result is too large'}. Change the format, or use --json."
+            ) from error
+
+
+class _NullFormatter(Formatter):
+    """A formatter that treats a null or missing part of a record as the text `None`, which a plain `{key}` prints."""
+
+    def get_field(self, field_name: str, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
+        try:
+            value, name = super().get_field(field_name, args, kwargs)
+        except (LookupError, AttributeError, TypeError):
+            value, name = None, field_name
+        return value, name
+
+    def format_field(self, value: Any, format_spec: str) -> str:
+        return format("None" if value is None else value, format_spec)
 
 
 def parse_template(given: str) -> Template:
@@ -52,7 +81,7 @@ def parse_template(given: str) -> Template:
     template = re.sub(r"(\\+)([tn])", unescape, given)
     try:
         template.format(**to_fields(Consumed("topic", 0, 0, 0, b"key", b"value", ())))
-    except (LookupError, AttributeError, ValueError, TypeError) as error:
+    except _FORMAT_ERRORS as error:
         raise click.BadParameter(
             f"{given!r} is not a valid format: {error}. The available fields are {FIELDS}."
         ) from error
@@ -246,7 +275,7 @@ async def command(
         if as_json:
             line = _render_json(to_fields(record) | fields)
         elif template is not None:
-            line = template.text.format(**to_fields(decoded))
+            line = template.render(decoded)
         else:
             line = _render(decoded, with_topic=len(topics) > 1, with_headers=with_headers)
         click.echo(line, nl=end == LINE_END)

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import json
 
+import click
 import pytest
 
 from blumfeld.cli.commands.consume import parse_template
-from blumfeld.client.consumer.consumer import LATEST, Consumer
+from blumfeld.client.consumer.consumer import LATEST, Consumed, Consumer
 from blumfeld.client.consumer.newest import newest_records
 from blumfeld.client.producing import Message
 from blumfeld.client.start_times import parse_time
@@ -157,3 +158,12 @@ def test_a_group_reads_to_the_end_commits_and_exits(shell: Shell, kafka: Kafka):
     assert kafka.committed(group) == {(topic, 0): 600, (topic, 1): 0}
     kafka.produce_messages(topic, [Message(b"late", partition=1)])
     assert shell("consume", topic, "-g", group, "--no-follow") == "late\n"
+
+
+def test_format_handles_null_and_short_fields():
+    record = Consumed("orders", 0, 7, NOW_MS, None, b"a", ())
+    assert parse_template("{key:>6}|{key}|{key!r}|{key[0]}|{value[3]}|{offset:03}").render(record) == (
+        "  None|None|None|None|None|007"
+    )
+    with pytest.raises(click.ClickException, match="cannot print orders-0 at offset 7"):
+        parse_template("{timestamp:c}").render(record)
