@@ -105,7 +105,8 @@ async def _show_offsets(
         for lag in lags
     }
     committed = {(lag.topic, lag.partition) for lag in lags if lag.committed >= 0}
-    backlogs = await Backlogs(cluster).of({*_assigned(members), *task_by_partition}, committed)
+    lookup = Backlogs(cluster)
+    backlogs = await lookup.of({*_assigned(members), *task_by_partition}, committed)
     columns = ["topic", "partition", "committed", "end", "lag"]
     if verbose or (backlogs and _is_for_people(as_json)):
         rows = {partition: [*row, EMPTY_CELL] for partition, row in rows.items()}
@@ -131,6 +132,12 @@ async def _show_offsets(
         as_json=as_json,
         empty_message="The group has no committed offsets or assigned partitions.",
     )
+    for lag in lags if _is_for_people(as_json) else ():
+        if 0 <= lag.committed < (start := lookup.start_of(lag.topic, lag.partition) or 0):
+            click.echo(
+                f"{lag.topic}-{lag.partition}: the committed offset is below the log start offset {start}, so the lag "
+                f"includes {start - lag.committed} deleted offset(s)."
+            )
 
 
 async def show_members(cluster: ClusterClient, group: str, *, as_json: bool) -> None:

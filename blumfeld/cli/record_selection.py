@@ -6,6 +6,7 @@ record has a schema ID.
 
 from __future__ import annotations
 
+import re
 import sys
 from typing import TYPE_CHECKING, Any
 
@@ -22,6 +23,24 @@ if TYPE_CHECKING:
     from blumfeld.cli.record_decoding import RecordDecoder
     from blumfeld.client.cluster import ClusterClient
     from blumfeld.protocol.records import Record
+
+_METADATA_OPTIONS = {
+    "offset": "--offset or --ranges",
+    "partition": "--partition",
+    "timestamp": "--timestamp or --until",
+}
+
+
+def metadata_hint(where: Filter) -> str | None:
+    """Return a hint if a filter seems to compare a record's offset, partition or timestamp, which it cannot do."""
+    unquoted = re.sub(r'"(?:[^"\\]|\\.)*"', '""', where.text)
+    found = re.search(rf"(?:^|[\s(])-?({'|'.join(_METADATA_OPTIONS)})\s*(?:[<>=:]|!=)", unquoted)
+    if found is None:
+        return None
+    return (
+        f"Hint: --where searches for {found[1]!r} as text. Use {_METADATA_OPTIONS[found[1]]} to select by {found[1]}, "
+        f"or .{found[1]} for a JSON field."
+    )
 
 
 class RecordSelector:

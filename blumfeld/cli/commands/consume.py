@@ -16,7 +16,7 @@ import click
 from blumfeld.cli.broker_options import Integer
 from blumfeld.cli.commands.completion import complete_groups, complete_topics
 from blumfeld.cli.progress import ProgressBar
-from blumfeld.cli.record_selection import RecordSelector
+from blumfeld.cli.record_selection import RecordSelector, metadata_hint
 from blumfeld.cli.registry_options import RegistryOptions, registry_options
 from blumfeld.cli.session import EMPTY_CELL, client_command, parse_escapes, parse_timestamp
 from blumfeld.client import exact_json
@@ -246,6 +246,8 @@ async def command(
     if until is not None and timestamp is not None and until < timestamp:
         raise click.UsageError("--until is earlier than --timestamp. Give the start time with --timestamp.")
     from_start = from_start or (until is not None and offset is None and timestamp is None)
+    if where and (hint := metadata_hint(where)):
+        click.echo(hint, err=True)
     topics = tuple(dict.fromkeys(topic))
     has_other_start = from_start or partition or any(given is not None for given in (offset, timestamp, tail, group))
     if ranges and (has_other_start or follow or len(topics) > 1):
@@ -322,7 +324,11 @@ async def command(
             if printed and (stops_at_end or printed == count):
                 return
         if sys.stdout.isatty() and sys.stderr.isatty():
-            _print_start_hint(", ".join(topics), reads_existing=reads_existing, is_empty=stops_at_end and not total)
+            if stops_at_end and not total:
+                await _explain_no_records(consumer, ends, shows_offsets=offset is not None and timestamp is None)
+            elif not reads_existing:
+                hint = "Waiting for new records. Use --from-start to print existing records. Press Ctrl-C to stop."
+                click.echo(hint, err=True)
         stack.enter_context(_explain_corruption())
         shows_progress = stops_at_end and tail is None and not sys.stdout.isatty()
         bar = stack.enter_context(ProgressBar("consuming", total, "records", enabled=shows_progress))
@@ -445,13 +451,15 @@ async def _consume_in_group(
             remaining = None if remaining is None else remaining - len(records)
 
 
-def _print_start_hint(topic: str, *, reads_existing: bool, is_empty: bool) -> None:
-    if is_empty:
-        click.echo(f"No records found in {topic}. Use --follow to wait for new records.", err=True)
-    elif not reads_existing:
-        click.echo(
-            "Waiting for new records. Use --from-start to print existing records. Press Ctrl-C to stop.", err=True
-        )
+async def _explain_no_records(
+    consumer: Consumer, ends: Mapping[str, Mapping[int, int]], *, shows_offsets: bool
+) -> None:
+    ranges = []
+    for topic, end in ends.items() if shows_offsets else ():
+        starts = sorted((await consumer.offsets(topic, end, EARLIEST)).items())
+        ranges += [f"{topic}-{index} has offsets {at} to {end[index] - 1}" for index, at in starts if at < end[index]]
+    hint = ", ".join(ranges[:5]) + (", …" if ranges[5:] else ".") if ranges else "Use --follow to wait for new records."
+    click.echo(f"No records found in {', '.join(ends)}. {hint}", err=True)
 
 
 def _render_json(fields: Mapping[str, Any]) -> str:

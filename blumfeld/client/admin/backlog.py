@@ -39,6 +39,11 @@ class Backlogs:
         self._cluster = cluster
         self._topics: dict[str, Topic | None] = {}
 
+    def start_of(self, name: str, index: int) -> int | None:
+        """Return the log start offset of a partition, or None if `of` has not read it."""
+        topic = self._topics.get(name)
+        return topic.extents[index].start if topic is not None and index in topic.extents else None
+
     async def of(self, assigned: Collection[Partition], committed: Collection[Partition]) -> dict[Partition, Backlog]:
         """Return the uncommitted partitions of each topic in which a group has an assignment or a committed offset."""
         backlogs = dict.fromkeys(assigned, Backlog(None, None))

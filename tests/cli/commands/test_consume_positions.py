@@ -8,12 +8,14 @@ import click
 import pytest
 
 from blumfeld.cli.commands.consume import parse_template
+from blumfeld.cli.record_selection import metadata_hint
 from blumfeld.client.consumer.consumer import LATEST, Consumed, Consumer
+from blumfeld.client.consumer.filters import Filter
 from blumfeld.client.consumer.newest import newest_records
 from blumfeld.client.producing import Message
 from blumfeld.client.start_times import parse_time
 from blumfeld.testing import Kafka, unique_name
-from tests.cli.shell import Shell, in_terminal
+from tests.cli.shell import Shell, commit, in_terminal
 
 NOW_MS = 1_800_000_000_000
 
@@ -167,3 +169,25 @@ def test_format_handles_null_and_short_fields():
     )
     with pytest.raises(click.ClickException, match="cannot print orders-0 at offset 7"):
         parse_template("{timestamp:c}").render(record)
+
+
+def test_a_filter_on_record_metadata_gets_a_hint():
+    assert "--offset or --ranges" in metadata_hint(Filter("offset>1"))
+    assert "--partition" in metadata_hint(Filter("tea (-partition=1)"))
+    assert not any(metadata_hint(Filter(text)) for text in (".offset>1", '"an offset>1"', "offset", "utc-offset=1"))
+
+
+@pytest.mark.slow
+def test_a_terminal_explains_offsets_outside_the_log(shell: Shell, kafka: Kafka):
+    topic, group = kafka.topic(), unique_name("group")
+    kafka.produce(topic, "a", "b", "c", "d")
+    commit(shell.servers, group, topic, 1)
+    shell("topics", "purge", topic, "--before-offset", "2")
+    assert shell("groups", group).splitlines()[1:] == [f"{topic}\t0\t1\t4\t3"]
+    for arguments, expected in (
+        (("groups", group), "below the log start offset 2, so the lag includes 1 deleted"),
+        (("consume", topic, "--offset", "100"), f"{topic}-0 has offsets 2 to 3."),
+    ):
+        with in_terminal(*arguments, bootstrap=shell.servers) as terminal:
+            assert terminal.wait() == 0
+            assert expected in terminal.text
