@@ -221,6 +221,8 @@ async def change_group(
     )
     if moves and not changes["execute"]:
         click.echo("Nothing was changed. Add --execute to reset the offsets.", err=True)
+    elif moves:
+        click.echo(f"Committed the new offsets of group {group}.", err=True)
 
 
 async def _remove_member(cluster: ClusterClient, group: str, name: str) -> None:

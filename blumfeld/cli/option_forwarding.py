@@ -11,6 +11,18 @@ from typing import Any
 import click
 from click.core import ParameterSource
 
+_KCAT_HINTS = {
+    ("consume", "-o"): "Start with --from-start, --offset, --timestamp or --tail, and end with --until or --ranges.",
+    ("consume", "-e"): "A start position such as --from-start exits at the end. With --group, use --no-follow.",
+    ("consume", "-K"): "Use --format, such as '{key}:{value}'.",
+    ("consume", "-c"): "Use --count.",
+    ("consume", "-G"): "Use --group.",
+    ("consume", "-t"): "Give the topic as a positional argument.",
+    ("produce", "-K"): "Use --key-separator.",
+    ("produce", "-t"): "Give the topic as a positional argument.",
+}
+"""The replacement for each of kcat's common options, by command and option."""
+
 
 class ForwardingGroup(click.Group):
     """A command group that forwards its own options to its subcommands.
@@ -36,6 +48,8 @@ class ForwardingGroup(click.Group):
         try:
             return super().invoke(ctx)
         except click.NoSuchOption as error:
+            if error.ctx is not None and (hint := _KCAT_HINTS.get((error.ctx.command.name or "", error.option_name))):
+                error.ctx.fail(f"No such option {error.option_name!r}. {hint}")
             arguments = [] if error.ctx is None else error.ctx.command.params
             name = error.option_name.lstrip("-")
             if error.ctx is None or not any(isinstance(a, click.Argument) and a.name == name for a in arguments):

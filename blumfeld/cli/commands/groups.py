@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections import deque
 from difflib import get_close_matches
 from typing import Any
@@ -18,9 +19,18 @@ from blumfeld.client.groups import CLASSIC, Groups
 from blumfeld.config.group_options import DEAD_LETTER_TOPIC
 
 MAX_DEAD_LETTERS = 10_000
+_GUESSED_SUBCOMMANDS = {
+    "describe": "",
+    "show": "",
+    "members": " --members",
+    "delete": " --delete",
+    "reset": " --reset",
+    "seek": " --reset",
+}
+"""Subcommands of other tools, and the option that replaces each."""
 
 
-@click.command("groups")
+@click.command("groups", context_settings={"allow_extra_args": True})
 @click.argument("group", required=False, shell_complete=groups_like)
 @click.option(
     "--dead-letters",
@@ -62,6 +72,11 @@ async def command(
       blumfeld groups billing --reset --to-earliest --execute
       blumfeld groups workers --dead-letters
     """
+    if extra := click.get_current_context().args:
+        if group not in _GUESSED_SUBCOMMANDS:
+            raise click.UsageError(f"Got unexpected extra arguments ({' '.join(extra)}). Give one GROUP.")
+        suggestion = f"blumfeld groups {shlex.quote(extra[0])}{_GUESSED_SUBCOMMANDS[group]}"
+        raise click.UsageError(f"`groups` has no subcommand {group!r}. Use `{suggestion}`.")
     if members and (group is None or lists_dead_letters or given_options(changes)):
         raise click.UsageError("--members needs a GROUP and cannot be combined with --dead-letters or with changes.")
     if lists_dead_letters:

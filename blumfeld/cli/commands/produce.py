@@ -246,6 +246,7 @@ async def command(
             raise click.ClickException(
                 f"The registry has no subject {topic}-value or {topic}-key. Select a schema with --value-schema."
             )
+    is_new_topic = sys.stderr.isatty() and not quiet and await _check_missing(cluster, topic)
     if from_json:
         partitions = len((await cluster.topic(topic, create=True, leading=())).partitions)
         to_message = _from_json(partition, partitions, quiet, (encoder or record_json).from_fields)
@@ -284,8 +285,6 @@ async def command(
             else "Each line is sent as a record. Press Ctrl-D to finish.",
             err=True,
         )
-    if sys.stderr.isatty() and not quiet:
-        await _warn_of_similar_topic(cluster, topic)
     try:
         await _send_all(_argument_lines(values) if values else _read_lines(lines, quiet=quiet), to_message, sender)
     except Stopped as stopped:
@@ -299,6 +298,8 @@ async def command(
         raise
     finally:
         await hint.close(waits=not sys.exc_info()[0])
+        if is_new_topic and (sender.sent or from_json):
+            click.echo(f"Created topic {topic} with the cluster's defaults", err=True)
         if not quiet and (sender.sent or not (failures or sys.exc_info()[0])):
             records = f"{sender.sent} {'tombstone' if tombstone else 'record'}{'' if sender.sent == 1 else 's'}"
             schema = f" with {encoder.encoders['value'].title}" if encoder and "value" in encoder.encoders else ""
@@ -312,15 +313,13 @@ async def command(
         raise click.exceptions.Exit(1)
 
 
-async def _warn_of_similar_topic(cluster: ClusterClient, topic: str) -> None:
-    """Warn if `topic` looks like a misspelling of an existing topic.
-
-    The warning is printed only if `topic` itself does not exist.
-    """
+async def _check_missing(cluster: ClusterClient, topic: str) -> bool:
+    """Return whether `topic` is missing. If so, warn if it looks like a misspelling of an existing topic."""
     known = {found.name or "" for found in (await cluster.retry(cluster.metadata)).topics}
     close_matches = get_close_matches(topic, known, n=1, cutoff=0.8)
     if close_matches and topic not in known:
         click.echo(f"Topic {topic} does not exist yet. Did you mean {close_matches[0]}?", err=True)
+    return topic not in known
 
 
 LineConverter = Callable[[bytes], Message | None]

@@ -92,7 +92,7 @@ async def list_topics(cluster: ClusterClient, as_json: bool, internal: bool) -> 
 
 
 @command.command("create")
-@click.argument("name")
+@click.argument("name", nargs=-1, required=True, metavar="NAME…")
 @click.option("-p", "--partitions", default=-1, help="Number of partitions.  [default: the cluster's num.partitions]")
 @click.option(
     "-r",
@@ -113,24 +113,32 @@ async def list_topics(cluster: ClusterClient, as_json: bool, internal: bool) -> 
 @client_command
 async def create(
     cluster: ClusterClient,
-    name: str,
+    name: tuple[str, ...],
     partitions: int,
     replication_factor: int,
     configs: tuple[tuple[str, str], ...],
     as_json: bool,
 ) -> None:
-    """Create a topic and wait until its partition leaders are ready.
+    """Create topics and wait until their partition leaders are ready. If one fails, the others are still created.
 
     \b
     Example:
       blumfeld topics create orders --partitions 3 --config retention.ms=86400000
     """
-    await cluster.create_topic(name, partitions, replication_factor, dict(configs))
-    if as_json:
-        created = (await cluster.topic(name)).partitions
-        show([(name, len(created), len(created[0].replica_nodes))], ("topic", "partitions", "replicas"), as_json=True)
-    else:
-        click.echo(f"Created topic {name}")
+    rows = []
+
+    async def create_one(topic: str) -> str:
+        await cluster.create_topic(topic, partitions, replication_factor, dict(configs))
+        if as_json:
+            created = (await cluster.topic(topic)).partitions
+            rows.append((topic, len(created), len(created[0].replica_nodes)))
+        return f"Created topic {topic}"
+
+    try:
+        await _for_each(cluster, name, create_one, as_json=as_json, lists_names=False)
+    finally:
+        if rows:
+            show(rows, ("topic", "partitions", "replicas"), as_json=True)
 
 
 @command.command("alter")
@@ -271,7 +279,12 @@ async def purge(
 
 
 async def _for_each(
-    cluster: ClusterClient, topics: Sequence[str], action: Callable[[str], Awaitable[str]], *, as_json: bool
+    cluster: ClusterClient,
+    topics: Sequence[str],
+    action: Callable[[str], Awaitable[str]],
+    *,
+    as_json: bool,
+    lists_names: bool = True,
 ) -> None:
     """Apply `action` to each topic and print its result. If any topic fails, exit with code 1 after the others."""
     succeeded = []
@@ -286,7 +299,7 @@ async def _for_each(
         succeeded.append(topic)
         if not as_json:
             click.echo(result)
-    if as_json:
+    if as_json and lists_names:
         show([(topic,) for topic in succeeded], ("topic",), as_json=True)
     if failed:
         raise click.exceptions.Exit(1)

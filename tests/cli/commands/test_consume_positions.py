@@ -15,7 +15,7 @@ from blumfeld.client.consumer.newest import newest_records
 from blumfeld.client.producing import Message
 from blumfeld.client.start_times import parse_time
 from blumfeld.testing import Kafka, unique_name
-from tests.cli.shell import Shell, commit, in_terminal
+from tests.cli.shell import Shell, blumfeld, commit, in_terminal
 
 NOW_MS = 1_800_000_000_000
 
@@ -191,3 +191,15 @@ def test_a_terminal_explains_offsets_outside_the_log(shell: Shell, kafka: Kafka)
         with in_terminal(*arguments, bootstrap=shell.servers) as terminal:
             assert terminal.wait() == 0
             assert expected in terminal.text
+
+
+@pytest.mark.slow
+def test_changes_are_confirmed(shell: Shell, kafka: Kafka):
+    existing, first, second, third = kafka.topic(), *(unique_name("orders") for _ in range(3))
+    done = blumfeld("topics", "create", first, existing, second, "--json", bootstrap=shell.servers)
+    assert (done.returncode, [row["topic"] for row in json.loads(done.stdout)]) == (1, [first, second])
+    reset = ("groups", unique_name("group"), "--reset", "--to-earliest", "--topic", first, "--execute")
+    assert "Committed the new offsets" in blumfeld(*reset, bootstrap=shell.servers).stderr
+    for topic in (first, third):
+        with in_terminal("produce", topic, "tea", bootstrap=shell.servers) as terminal:
+            assert (terminal.wait(), "Created topic" in terminal.text) == (0, topic == third)
