@@ -272,6 +272,12 @@ class _ChaosPlugin:
             f"--kafka-chaos={self._plan.seed}",
             yellow=not self._fault_count,
         )
+        if not (self._fault_count or self._is_shared or self._plan.replay is not None):
+            terminalreporter.write_line(
+                "Chaos spares the `kafka` fixture's own client, so a test needs a client of its own that writes, "
+                "fetches or commits, and is not exempt.",
+                yellow=True,
+            )
 
 
 def _merge(plan: ChaosPlan, first: Mapping[str, Any], second: Mapping[str, Any]) -> dict[str, Any]:

@@ -131,3 +131,10 @@ def test_shrinking_prints_a_command_that_replays_one_fault(tmp_path: Path, worke
 )
 def test_invalid_options_are_usage_errors(tmp_path: Path, arguments: list[str], message: str) -> None:
     assert message in run(tmp_path, *arguments)
+
+
+@pytest.mark.slow
+def test_a_run_without_faults_says_why(tmp_path: Path) -> None:
+    (tmp_path / "test_suite.py").write_text("def test_orders(kafka): kafka.produce(kafka.topic(), 'tea')")
+    output = run(tmp_path, "--kafka-chaos=1")
+    assert "into 0 test(s) with --kafka-chaos=1\nChaos spares the `kafka` fixture's own client" in output
