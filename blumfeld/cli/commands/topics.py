@@ -292,9 +292,10 @@ async def _for_each(
     for topic in dict.fromkeys(topics):
         try:
             result = await action(topic)
-        except RequestFailed as error:
+        except (RequestFailed, ValueError) as error:
             failed = True
-            click.echo(f"Error: {await explain_client_error(cluster, error)}", err=True)
+            message = error if isinstance(error, ValueError) else await explain_client_error(cluster, error)
+            click.echo(f"Error: {message}", err=True)
             continue
         succeeded.append(topic)
         if not as_json:
