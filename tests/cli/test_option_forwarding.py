@@ -68,8 +68,8 @@ def test_json_option_works_before_a_subcommand(shell: Shell) -> None:
 
 
 def test_inapplicable_global_option_is_reported() -> None:
-    refused = blumfeld("--bootstrap", "127.0.0.1:1", "config")
+    refused = blumfeld("--bootstrap", "127.0.0.1:1", "completion", "bash")
     assert refused.returncode == 2
-    assert "--bootstrap does not apply to `config`" in refused.stderr
+    assert "--bootstrap does not apply to `completion`" in refused.stderr
     warned = blumfeld("--json", "completion", "bash")
     assert (warned.returncode, warned.stderr) == (0, "Warning: --json does not apply to `completion`\n")
