@@ -48,12 +48,17 @@ def records_of(messages: Sequence[Message], now_ms: int) -> list[Record]:
         Record(
             delta,
             message.timestamp if message.timestamp is not None else now_ms,
-            message.key,
-            message.value,
-            tuple(Header(*header) for header in message.headers),
+            _as_bytes(message.key),
+            _as_bytes(message.value),
+            tuple(Header(name, _as_bytes(value)) for name, value in message.headers),
         )
         for delta, message in enumerate(messages)
     ]
+
+
+def _as_bytes(data: bytes | None) -> bytes | None:
+    """Convert any buffer to bytes, which compiled code requires. Unlike `bytes()`, this rejects a number."""
+    return None if data is None else b"".join((data,))
 
 
 class Producer:

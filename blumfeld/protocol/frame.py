@@ -14,6 +14,7 @@ from struct import Struct
 from struct import error as struct_error
 from typing import Final
 
+from blumfeld.kernel import mypyc_attr
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.keys import ApiKey, request_class, response_class
 from blumfeld.protocol.messages.header import RequestHeader
@@ -24,6 +25,8 @@ SIZE: Final = Struct(">i")
 """The size prefix of a frame, which counts the bytes that follow it."""
 
 _REQUEST_HEADER: Final = Struct(">hhih")
+_unpack_request_header: Final = _REQUEST_HEADER.unpack_from
+_CLIENT_ID_AT: Final = _REQUEST_HEADER.size
 _REQUEST_START: Final = Struct(">ihhih")
 _RESPONSE_START: Final = Struct(">ii")
 _FLEXIBLE_RESPONSE_START: Final = Struct(">iib")
@@ -37,7 +40,7 @@ A larger body is written as a separate buffer, which is cheaper than copying it.
 _MAX_HEADER_TAGS: Final = 64
 """The maximum number of tagged fields in a header. Kafka currently defines none."""
 
-_flexible_from: dict[int, int] = {}
+_flexible_from: Final[dict[int, int]] = {}
 """A cache of the first flexible request version of each API key."""
 
 
@@ -78,18 +81,17 @@ def decode_request_header(frame: Buffer) -> tuple[RequestHeader, memoryview]:
     for an unknown API key or a malformed header.
     """
     view = memoryview(frame)
-    header = RequestHeader.__new__(RequestHeader)
-    header.unknown_tagged_fields = None
     try:
-        key, version, header.correlation_id, size = _REQUEST_HEADER.unpack_from(view, 0)
-        header.request_api_key, header.request_api_version = key, version
-        position = _REQUEST_HEADER.size
+        fields: tuple[int, ...] = _unpack_request_header(view)
+        key, version, correlation_id, size = fields
+        header = RequestHeader(
+            request_api_key=key, request_api_version=version, correlation_id=correlation_id, client_id=None
+        )
+        position = _CLIENT_ID_AT
         if size >= 0:
-            header.client_id = str(view[position : position + size], "utf-8")
+            header.client_id = view[position : position + size].tobytes().decode()
             position += size
-        elif size == -1:
-            header.client_id = None
-        else:
+        elif size != -1:
             raise ProtocolError(f"request header: invalid client id length {size}")
         if request_header_version(key, version) == 2:
             if view[position]:
@@ -110,6 +112,7 @@ def _read_tags(view: memoryview, position: int) -> tuple[dict[int, bytes], int]:
     return read_tagged_fields(view, position, count)
 
 
+@mypyc_attr(serializable=True)  # allows `copy`
 class EncodedResponse:
     """An immutable response that is encoded once for one API version and can be sent to many clients."""
 

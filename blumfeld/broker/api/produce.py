@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Final
 
 from blumfeld.broker.metadata.leader_hints import leader_of, node_endpoints
 from blumfeld.broker.produce.record_validation import Reply, Validated, is_small, validate_and_append
+from blumfeld.broker.produce.sliced_produce import is_large, produce_in_parts
 from blumfeld.cluster.replica.purgatory import EXPIRED
 from blumfeld.protocol.batch import is_torn
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
@@ -137,11 +138,8 @@ def produce(
 
 def _produce_validated(broker: Broker, context: Context, request: ProduceRequest, validated: Validated) -> Reply:
     topics = request.topic_data
-    if len(topics) != 1 or len(topics[0].partition_data) > 1:
-        from blumfeld.broker.produce.sliced_produce import is_large, produce_in_parts
-
-        if is_large(request):
-            return produce_in_parts(broker, request, lambda part: _produce(broker, context, part, validated))
+    if (len(topics) != 1 or len(topics[0].partition_data) > 1) and is_large(request):
+        return produce_in_parts(broker, request, lambda part: _produce(broker, context, part, validated))
     return _produce(broker, context, request, validated)
 
 

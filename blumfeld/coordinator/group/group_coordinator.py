@@ -288,12 +288,10 @@ class GroupCoordinator:
         The caller must have checked that the partitions exist, and must have set both the name and the ID of each
         topic.
         """
-        from blumfeld.coordinator.group.offsets import commit_response
-
         return self.submit(
             request.group_id,
             lambda machine, ticket, now_ms: machine.commit(request, version, ticket, now_ms),
-            lambda error: commit_response(request, error),
+            lambda error: _commit_error(request, error),
         )
 
     def fetch_offsets(self, request: OffsetFetchRequest.Group, *, require_stable: bool) -> Reply[OffsetFetchResponse]:
@@ -427,3 +425,9 @@ def fetch_error(group_id: str, error: ErrorCode) -> OffsetFetchResponse:
     if error is ErrorCode.COORDINATOR_NOT_AVAILABLE:
         error = ErrorCode.NOT_COORDINATOR
     return OffsetFetchResponse(groups=[OffsetFetchResponse.Group(group_id=group_id, topics=[], error_code=error)])
+
+
+def _commit_error(request: OffsetCommitRequest, error: ErrorCode) -> OffsetCommitResponse:
+    from blumfeld.coordinator.group.offsets import commit_response
+
+    return commit_response(request, error)
