@@ -10,7 +10,9 @@ RUN apt-get update && apt-get install --yes --no-install-recommends gcc libc6-de
     || echo "Cannot install a C compiler: Blumfeld will process records in pure Python."
 COPY pyproject.toml hatch_build.py README.md LICENSE ./
 COPY blumfeld ./blumfeld
-RUN if command -v gcc && [ "$BLUMFELD_KERNEL" != interpreted ]; then export BLUMFELD_REQUEST_PATH=compiled; fi \
+RUN if command -v gcc && ls /usr/local/include/python3*/Python.h && [ "$BLUMFELD_KERNEL" != interpreted ]; then \
+        export BLUMFELD_REQUEST_PATH=compiled; \
+    fi \
     && pip install --no-cache-dir --prefix=/install '.[oauth,patterns,schemas,tls]'
 
 FROM python:3.13-slim

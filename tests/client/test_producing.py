@@ -212,3 +212,14 @@ async def test_cancelled_append_stops_the_sender(world: World) -> None:
     assert not delivery._tasks
     assert not delivery._states
     leader.host.resume()
+
+
+@simulated(brokers=1)
+async def test_keys_and_values_may_be_any_buffer(world: World) -> None:
+    cluster = client_of(world)
+    await cluster.create_topic(TOPIC, 1)
+    message = Message(memoryview(b"value"), key=bytearray(b"key"), headers=[("trace", bytearray(b"7"))])
+    await Producer(cluster).send(TOPIC, [message], partition=0)
+    [record] = await read(cluster, TOPIC)
+    assert (record.key, record.value, list(record.headers)) == (b"key", b"value", [("trace", b"7")])
+    await cluster.close()
