@@ -219,7 +219,7 @@ async def test_keys_and_values_may_be_any_buffer(world: World) -> None:
     cluster = client_of(world)
     await cluster.create_topic(TOPIC, 1)
     message = Message(memoryview(b"value"), key=bytearray(b"key"), headers=[("trace", bytearray(b"7"))])
-    await Producer(cluster).send(TOPIC, [message], partition=0)
+    await Producer(cluster).send(TOPIC, [message], now_ms=1)
     [record] = await read(cluster, TOPIC)
     assert (record.key, record.value, list(record.headers)) == (b"key", b"value", [("trace", b"7")])
     await cluster.close()
