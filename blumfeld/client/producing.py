@@ -56,9 +56,9 @@ def records_of(messages: Sequence[Message], now_ms: int) -> list[Record]:
     ]
 
 
-def _as_bytes(data: bytes | None) -> bytes | None:
-    """Convert any buffer to bytes, which compiled code requires. Unlike `bytes()`, this rejects a number."""
-    return None if data is None else b"".join((data,))
+def _as_bytes(data: bytes | bytearray | memoryview | None) -> bytes | None:
+    """Convert a mutable buffer or a view to bytes, which compiled code requires."""
+    return bytes(data) if isinstance(data, bytearray | memoryview) else data
 
 
 class Producer:

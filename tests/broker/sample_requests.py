@@ -54,7 +54,7 @@ def build(kind: type[Request], **fields: Any) -> Request:
 
 def named(scene: BrokerHarness, kind: type[Any], version: int, by_id: int, **fields: Any) -> Any:
     """Build a topic entry that uses the topic ID from version `by_id` on and the name before that."""
-    field = "topic" if "topic" in kind.__slots__ else "name"
+    field = "topic" if any(field.name == "topic" for field in kind.fields) else "name"
     identity = {"topic_id": scene.topic_id} if version >= by_id else {field: scene.topic}
     return kind(**identity, **fields)
 
