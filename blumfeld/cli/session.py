@@ -68,6 +68,8 @@ def parse_timestamp(given: str) -> int:
     """Convert a date or an age to Unix milliseconds. A plain number is always in that unit."""
     with suppress(ValueError):
         if 0 <= int(given) < 1 << 63:
+            if len(given) == 10:
+                click.echo(f"{given} is read as milliseconds, in January 1970. For seconds, use {given}000.", err=True)
             return int(given)
     try:
         return parse_time(given, SystemClock().time_ms())

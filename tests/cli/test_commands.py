@@ -243,6 +243,7 @@ def test_unknown_group_error_suggests_similar_names(shell: Shell, kafka: Kafka) 
         (("consume", "--topic", "t"), "No such option '--topic'. Give the topic as a positional argument"),
         (("groups", "--group", "g"), "Give the group as a positional argument"),
         (("consume", "t", "-o", "beginning"), "No such option '-o'. Start with --from-start"),
+        (("topics", "create", "t", "3"), "Use --partitions 3"),
         (("produce", "t", "-K:"), "No such option '-K'. Use --key-separator"),
         (("groups", "delete", "billing"), "Use `blumfeld groups billing --delete`"),
         (("groups", "billing", "audit", "--delete"), "unexpected extra arguments (audit)"),

@@ -85,6 +85,8 @@ def parse_template(given: str) -> Template:
         raise click.BadParameter(
             f"{given!r} is not a valid format: {error}. The available fields are {FIELDS}."
         ) from error
+    if "{" not in template and re.search("%[kopstT]", template):
+        click.echo(f"--format prints % literally. Its fields are {FIELDS}.", err=True)
     return Template(template, template.endswith("\n") and not given.endswith("\n"))
 
 

@@ -125,6 +125,8 @@ async def create(
     Example:
       blumfeld topics create orders --partitions 3 --config retention.ms=86400000
     """
+    if len(name) > 1 and name[-1].isdecimal():
+        raise click.UsageError(f"Use --partitions {name[-1]}, or create a topic with a number as its name separately.")
     rows = []
 
     async def create_one(topic: str) -> str:

@@ -9,6 +9,7 @@ import pytest
 
 from blumfeld.cli.commands.consume import parse_template
 from blumfeld.cli.record_selection import metadata_hint
+from blumfeld.cli.session import parse_timestamp
 from blumfeld.client.consumer.consumer import LATEST, Consumed, Consumer
 from blumfeld.client.consumer.filters import Filter
 from blumfeld.client.consumer.newest import newest_records
@@ -169,6 +170,15 @@ def test_format_handles_null_and_short_fields():
     )
     with pytest.raises(click.ClickException, match="cannot print orders-0 at offset 7"):
         parse_template("{timestamp:c}").render(record)
+
+
+def test_seconds_and_kcat_formats_get_a_hint(capsys):
+    assert (parse_timestamp("1798348231000"), parse_template("{key} 5%s").text) == (1798348231000, "{key} 5%s")
+    assert not capsys.readouterr().err
+    assert (parse_timestamp("1798348231"), parse_template("%k %s").text) == (1798348231, "%k %s")
+    hints = capsys.readouterr().err
+    assert "use 1798348231000" in hints
+    assert "{key} {value}" in hints
 
 
 def test_a_filter_on_record_metadata_gets_a_hint():
