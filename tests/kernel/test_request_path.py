@@ -14,6 +14,7 @@ import pytest
 import blumfeld
 from blumfeld.kernel import REQUEST_PATH_FORM
 from blumfeld.kernel.build import request_path_modules
+from blumfeld.kernel.naming import REQUEST_PATH_LIBRARY
 from blumfeld.testing import Cluster
 
 PACKAGE = Path(blumfeld.__file__).parent
@@ -53,7 +54,8 @@ def test_no_nested_function_captures_another() -> None:
 
 
 def test_the_interpreted_form_needs_no_package_of_mypy(tmp_path: Path) -> None:
-    script = f"import sys; sys.modules.update(librt=None, mypy_extensions=None){PRINT_FORMS}"
+    missing = dict.fromkeys(["librt", "mypy_extensions", REQUEST_PATH_LIBRARY])
+    script = f"import sys; sys.modules.update({missing}){PRINT_FORMS}"
     assert run(script, tmp_path) == "interpreted"
     assert "request path cannot be used" in run(script, tmp_path, BLUMFELD_REQUEST_PATH="compiled")
 
