@@ -34,8 +34,7 @@ is_msvc = sys.platform == "win32"  # MSVC runs out of memory on one large file
 modules = mypycify([*options, *files], opt_level=level or "0", debug_level="0", group_name=group, multi_file=is_msvc)
 if not is_msvc:
     for module in modules:
-        # -w overrides mypyc's -Werror. Hidden functions are called directly, and can be inlined.
-        module.extra_compile_args = [*module.extra_compile_args, "-w", "-fvisibility=hidden", "-fno-plt"]
+        module.extra_compile_args = [*module.extra_compile_args, "-w"]  # overrides mypyc's -Werror
         module.extra_link_args = ["-Wl,-x"]  # strips the local symbols
 if level:
     setup(name="kernel", packages=[], ext_modules=modules, script_args=["--quiet", "build_ext", "--inplace"])
