@@ -104,7 +104,7 @@ def _rolled(cluster: Cluster) -> bool:
     return cluster.kafka.consume("compacted")[0].offset > 0
 
 
-def _write(directory: Path, kind: str) -> dict[str, Any]:
+def write_cluster(directory: Path, kind: str) -> dict[str, Any]:
     port, brokers = FIRST_PORTS[kind], 3 if kind == "three" else 1
     plan = Plan.create(brokers=brokers, port=port, data=str(directory), profile="test")
     nodes = tuple(replace(node, controller_port=port + 50 + node.id) for node in plan.nodes)
@@ -120,7 +120,7 @@ def _write(directory: Path, kind: str) -> dict[str, Any]:
 
 def write(archive: str) -> None:
     """Create the archive."""
-    write_archive(archive, FIRST_PORTS, _write)
+    write_archive(archive, FIRST_PORTS, write_cluster)
 
 
 def read(directory: str) -> None:

@@ -94,10 +94,15 @@ def contents(cluster: Cluster, directory: Path) -> dict[str, Any]:
         "topics": {topic: topic_contents(cluster.kafka, topic) for topic in VALUES},
         "decoded": {topic: [record.value for record in cluster.kafka.consume(topic, decode=True)] for topic in VALUES},
         "settings": {name: configs[name].value for name in (*SAVED_SETTINGS, SET_BY_PROFILE)},
-        "stray logs": {
-            file.relative_to(directory).as_posix(): hashlib.sha256(file.read_bytes()).hexdigest()
-            for file in directory.glob("*/*-stray/*")
-        },
+        "stray logs": stray_files(directory),
+    }
+
+
+def stray_files(directory: Path) -> dict[str, str]:
+    """Return the digest of each file in a cluster's stray logs."""
+    return {
+        file.relative_to(directory).as_posix(): hashlib.sha256(file.read_bytes()).hexdigest()
+        for file in directory.glob("*/*-stray/*")
     }
 
 
@@ -127,7 +132,7 @@ def _open(directory: Path) -> Cluster:
     return Cluster(len(list(directory.glob("*/meta.properties"))), data=directory, registry=True, timeout_s=TIMEOUT_S)
 
 
-def _write(directory: Path, kind: str) -> dict[str, Any]:
+def write_cluster(directory: Path, kind: str) -> dict[str, Any]:
     with new_cluster(directory, kind, FIRST_PORTS[kind], profile=PROFILE, config=SAVED_SETTINGS):
         pass
     _add_foreign_log(directory / "1")
@@ -141,7 +146,7 @@ def _write(directory: Path, kind: str) -> dict[str, Any]:
 
 def write(archive: str) -> None:
     """Create the archive."""
-    write_archive(archive, FIRST_PORTS, _write)
+    write_archive(archive, FIRST_PORTS, write_cluster)
 
 
 def read(directory: str) -> None:

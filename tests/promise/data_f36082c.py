@@ -193,7 +193,7 @@ def _topic_id(cluster: Cluster) -> bytes:
     return send(cluster, 1, MetadataRequest(topics=[MetadataRequest.Topic(name="sarama")])).topics[0].topic_id
 
 
-def _write(directory: Path, kind: str) -> dict[str, Any]:
+def write_cluster(directory: Path, kind: str) -> dict[str, Any]:
     small = {"log.index.size.max.bytes": "4096"}
     with new_cluster(directory, kind, FIRST_PORTS[kind], config=small, seed=ADMINISTRATOR) as cluster:
         brokers = len(cluster.brokers)
@@ -213,7 +213,7 @@ def _write(directory: Path, kind: str) -> dict[str, Any]:
 
 def write(archive: str) -> None:
     """Create the archive."""
-    write_archive(archive, FIRST_PORTS, _write)
+    write_archive(archive, FIRST_PORTS, write_cluster)
 
 
 def _search_by_time(cluster: Cluster) -> list[list[int]]:

@@ -1,4 +1,4 @@
-"""Tests that data stored by release 0.1.0 opens without loss."""
+"""Tests that data stored since release 0.1.0 opens without loss."""
 
 from __future__ import annotations
 
@@ -12,9 +12,16 @@ from tests.promise.data import FIRST_PORTS
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.parametrize(("kind", "how"), [*((kind, "read") for kind in FIRST_PORTS), ("one", "read-by-name")])
-def test_data_of_a_release_opens_without_loss(kind: str, how: str, tmp_path: Path) -> None:
-    stored = unpack("0.1.0", tmp_path)[kind]
+@pytest.mark.parametrize(
+    ("release", "kind", "how"),
+    [
+        *(("0.1.0", kind, "read") for kind in FIRST_PORTS),
+        ("0.1.0", "one", "read-by-name"),
+        ("a2913049", "logs", "read"),
+    ],
+)
+def test_data_of_a_release_opens_without_loss(release: str, kind: str, how: str, tmp_path: Path) -> None:
+    stored = unpack(release, tmp_path)[kind]
     opened, opened_again = run_reader("data", how, tmp_path / kind)
     assert opened == stored
     assert opened_again == stored

@@ -1,4 +1,4 @@
-"""Tests that the schemas, saved settings and stray logs stored by commit 633ba604 open without loss."""
+"""Tests that the schemas, saved settings and stray logs stored since commit 633ba604 open without loss."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from tests.promise.data_633ba604 import FIRST_PORTS, STRAY_VALUES
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("kind", FIRST_PORTS)
-def test_data_opens_without_loss(kind: str, tmp_path: Path) -> None:
-    stored = unpack("633ba604", tmp_path)[kind]
+@pytest.mark.parametrize(("release", "kind"), [*(("633ba604", kind) for kind in FIRST_PORTS), ("a2913049", "schemas")])
+def test_data_opens_without_loss(release: str, kind: str, tmp_path: Path) -> None:
+    stored = unpack(release, tmp_path)[kind]
     results = run_reader("data_633ba604", "read", tmp_path / kind)
 
     assert results["contents"] == [stored, stored]

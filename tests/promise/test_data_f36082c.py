@@ -1,4 +1,4 @@
-"""Tests that data stored by commit f36082c opens without loss and that its clients can resume."""
+"""Tests that data stored since commit f36082c opens without loss and that its clients can resume."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from tests.promise.data_f36082c import FIRST_PORTS, UNSET_CODECS, UNSET_RECORDS
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("kind", FIRST_PORTS)
-def test_data_opens_without_loss_and_clients_resume(kind: str, tmp_path: Path) -> None:
-    stored = unpack("f36082c", tmp_path)[kind]
+@pytest.mark.parametrize(("release", "kind"), [*(("f36082c", kind) for kind in FIRST_PORTS), ("a2913049", "secured")])
+def test_data_opens_without_loss_and_clients_resume(release: str, kind: str, tmp_path: Path) -> None:
+    stored = unpack(release, tmp_path)[kind]
     results = run_reader("data_f36082c", "read", tmp_path / kind)
 
     assert results["contents"] == [stored, stored]
