@@ -20,10 +20,9 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from blumfeld.cli import run_audit, run_chaos
 from blumfeld.cli.commands import up
 from blumfeld.env.platform import system
-from blumfeld.launch.evidence import AUDIT_VARIABLE
+from blumfeld.launch.evidence import AUDIT_VARIABLE, run_audit, run_chaos
 from blumfeld.launch.healthcheck import READY_FILE
 from blumfeld.launch.processes.proxy_bypass import loopback_bypass
 from blumfeld.launch.processes.registry_environment import OWN_URL, with_registry

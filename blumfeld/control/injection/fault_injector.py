@@ -26,7 +26,7 @@ from blumfeld.protocol.keys import ApiKey
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
     from blumfeld.broker.dispatch import AnyResponse, Handler
-    from blumfeld.control.endpoints.chaos import Chaos
+    from blumfeld.control.evidence.chaos import Chaos
     from blumfeld.control.injection.fault import Fault
     from blumfeld.control.injection.request_log import RequestLog
     from blumfeld.control.node import Node

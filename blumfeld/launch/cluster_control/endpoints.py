@@ -18,11 +18,11 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from blumfeld.control import routes
-from blumfeld.control.injection.chaos_plan import ChaosPlan
+from blumfeld.control.evidence.chaos_plan import ChaosPlan
 from blumfeld.control.node import BadRequest
 from blumfeld.launch.cluster_control import snapshots
-from blumfeld.launch.cluster_control.chaos import ChaosRun
 from blumfeld.launch.cluster_control.client import Control, ControlError
+from blumfeld.launch.evidence.chaos import ChaosRun
 from blumfeld.launch.processes.broker import StartFailed
 
 if TYPE_CHECKING:

@@ -1,4 +1,4 @@
-"""The analysis of observed client behaviour: the explanations of chaos failures and the findings of the audit."""
+"""Chaos mode and the audit outside the brokers: running them, and analysing the observed client behaviour."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""Merge the brokers' events and describe the clients in them. `control/injection/observer.py` lists the events."""
+"""Merge the brokers' events and describe the clients in them. `control/evidence/observer.py` lists the events."""
 
 from __future__ import annotations
 

@@ -22,8 +22,8 @@ from zlib import crc32
 
 import pytest
 
-from blumfeld.control.injection.chaos_plan import ChaosPlan
-from blumfeld.launch.cluster_control import chaos
+from blumfeld.control.evidence.chaos_plan import ChaosPlan
+from blumfeld.launch.evidence import chaos
 from blumfeld.testing.faults import broker_events
 from blumfeld.testing.pytest_support import chaos_options
 
@@ -234,7 +234,7 @@ class _ChaosPlugin:
             self._shrink(time.monotonic() - started_s)
 
     def _shrink(self, duration_s: float) -> None:
-        from blumfeld.launch.cluster_control import chaos_shrink
+        from blumfeld.launch.evidence import chaos_shrink
 
         invocation = self._config.invocation_params
         arguments = [*map(str, invocation.args)]

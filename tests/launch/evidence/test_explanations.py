@@ -7,9 +7,9 @@ import pytest
 from aiokafka import AIOKafkaProducer
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
-from blumfeld.control.injection.chaos_plan import ChaosPlan
-from blumfeld.control.injection.observer import MAX_EVENTS, MAX_ITEMS
-from blumfeld.launch.cluster_control.chaos import ChaosRun, format_report
+from blumfeld.control.evidence.chaos_plan import ChaosPlan
+from blumfeld.control.evidence.observer import MAX_EVENTS, MAX_ITEMS
+from blumfeld.launch.evidence.chaos import ChaosRun, format_report
 from blumfeld.launch.evidence.explanations import analyse, explain
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.testing import Cluster

@@ -19,8 +19,8 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from blumfeld.control.injection.chaos_plan import ChaosPlan, FaultGroup, Kind
-from blumfeld.control.injection.chaos_schedule import Target, remember
+from blumfeld.control.evidence.chaos_plan import ChaosPlan, FaultGroup, Kind
+from blumfeld.control.evidence.chaos_schedule import Target, remember
 from blumfeld.control.injection.error_injection import affected_partitions, name_of
 from blumfeld.control.injection.fault import is_internal_client
 from blumfeld.control.injection.request_log import MAX_NAME_LENGTH

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from blumfeld.launch.cluster_control.chaos_shrink import MAX_RERUNS, Inconclusive, Outcome, shrink
+from blumfeld.launch.evidence.chaos_shrink import MAX_RERUNS, Inconclusive, Outcome, shrink
 
 
 def faults(count):

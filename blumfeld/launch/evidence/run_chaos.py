@@ -18,8 +18,8 @@ from typing import Any, Final
 
 import click
 
-from blumfeld.control.injection.chaos_plan import ChaosPlan
-from blumfeld.launch.cluster_control import chaos, chaos_shrink
+from blumfeld.control.evidence.chaos_plan import ChaosPlan
+from blumfeld.launch.evidence import chaos, chaos_shrink
 
 VARIABLES: Final = (chaos.SEED_VARIABLE, chaos.RUN_VARIABLE)
 """The variables that the command must not inherit from an enclosing `blumfeld run --chaos`."""

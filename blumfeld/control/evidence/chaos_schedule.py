@@ -20,7 +20,7 @@ from dataclasses import dataclass, field
 from hashlib import sha256
 from typing import Final, NamedTuple, TypeVar
 
-from blumfeld.control.injection.chaos_plan import ChaosPlan, FaultGroup, Kind, Selector
+from blumfeld.control.evidence.chaos_plan import ChaosPlan, FaultGroup, Kind, Selector
 from blumfeld.env.entropy import SeededEntropy
 
 MAX_STREAMS: Final = 1_000

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from blumfeld.control.injection.observer import Observer
+from blumfeld.control.evidence.observer import Observer
 from blumfeld.control.node import BadRequest
 
 if TYPE_CHECKING:

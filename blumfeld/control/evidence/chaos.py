@@ -1,6 +1,6 @@
 """The `chaos` endpoints, which inject seeded faults that a correct Kafka application must survive.
 
-`injection/chaos_targets.py` finds the requests that may get a fault, and `injection/chaos_schedule.py` chooses the
+`chaos_targets.py` finds the requests that may get a fault, and `chaos_schedule.py` chooses the
 faults. This module carries out and records each fault, either by changing the outcome of a request or by causing a real
 cluster event such as a leader move.
 
@@ -22,13 +22,13 @@ from blumfeld.broker.metadata.published_image import wait_for_metadata
 from blumfeld.broker.metadata.response_cache import maybe_await
 from blumfeld.client.admin.leaders import Leaders
 from blumfeld.control.endpoints.waiting import cluster_client
-from blumfeld.control.injection.chaos_plan import ChaosPlan, FaultGroup, Kind
-from blumfeld.control.injection.chaos_schedule import ChaosSchedule, Choice, Target
-from blumfeld.control.injection.chaos_targets import APIS, ChaosTargets, next_leader
+from blumfeld.control.evidence.chaos_plan import ChaosPlan, FaultGroup, Kind
+from blumfeld.control.evidence.chaos_schedule import ChaosSchedule, Choice, Target
+from blumfeld.control.evidence.chaos_targets import APIS, ChaosTargets, next_leader
+from blumfeld.control.evidence.observer import Observer
 from blumfeld.control.injection.error_injection import errors_in, fail_request, inject_error
 from blumfeld.control.injection.fault import Fault
 from blumfeld.control.injection.fault_injector import FaultInjector
-from blumfeld.control.injection.observer import Observer
 from blumfeld.control.node import BadRequest
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.keys import ApiKey

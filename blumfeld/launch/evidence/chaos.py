@@ -2,7 +2,7 @@
 
 `pytest --kafka-chaos` and `blumfeld run --chaos` use this module.
 
-The brokers choose and inject the faults; see `control/endpoints/chaos.py`. A broker keeps its list of faults in memory,
+The brokers choose and inject the faults; see `control/evidence/chaos.py`. A broker keeps its list of faults in memory,
 so the list is collected before the broker is stopped.
 """
 
@@ -17,7 +17,7 @@ from contextlib import suppress
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final
 
-from blumfeld.control.injection.chaos_plan import ChaosPlan
+from blumfeld.control.evidence.chaos_plan import ChaosPlan
 
 if TYPE_CHECKING:
     from blumfeld.launch.cluster_control.client import Control

@@ -12,8 +12,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final, NamedTuple
 
-from blumfeld.control.injection.chaos_plan import ANY_RESOURCE, MAX_ITEMS, ChaosPlan, Selector
-from blumfeld.launch.cluster_control import chaos
+from blumfeld.control.evidence.chaos_plan import ANY_RESOURCE, MAX_ITEMS, ChaosPlan, Selector
+from blumfeld.launch.evidence import chaos
 
 MAX_RERUNS: Final = 20
 """The maximum number of reruns for one failure."""

@@ -7,8 +7,8 @@ from itertools import pairwise
 
 import pytest
 
-from blumfeld.control.injection.chaos_plan import ChaosPlan, FaultGroup, Kind, Selector
-from blumfeld.control.injection.chaos_schedule import MAX_STREAMS, ChaosSchedule, Target
+from blumfeld.control.evidence.chaos_plan import ChaosPlan, FaultGroup, Kind, Selector
+from blumfeld.control.evidence.chaos_schedule import MAX_STREAMS, ChaosSchedule, Target
 
 WRITE = Target(
     api="PRODUCE",
