@@ -5,7 +5,7 @@ Invariant: a batch covers a prefix of the requested offsets, and at least one of
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -43,7 +43,8 @@ class DeadLetterBatch(NamedTuple):
 
     data: bytes
     last_offset: int
-    records: int
+    offsets: list[int]
+    """The source offset of each record in the batch."""
     not_copied: int
     """The number of records whose key and value are omitted although the group copies records."""
 
@@ -55,15 +56,20 @@ def build_dead_letter_batch(
     max_bytes: int,
     now_ms: int,
     batch_bytes: int = BATCH_BYTES,
+    refused: Container[int] = (),
 ) -> DeadLetterBatch:
     """Build one batch for as many of the dead letters as fit in `batch_bytes`.
 
     A record has only headers if `originals` is None or lacks it, or if its copy would exceed `max_bytes`, the queue's
-    `max.message.bytes`.
+    `max.message.bytes`. The batch covers the offsets in `refused` but has no records for them, so it can be empty.
     """
     records: list[Record] = []
+    offsets: list[int] = []
     size, last_offset, not_copied = HEADER_SIZE, -1, 0
     for origin, original in _with_originals(source, letters, originals):
+        if origin.offset in refused:
+            last_offset = origin.offset
+            continue
         record = Record(len(records), now_ms, None, None, origin.headers())
         if original is not None:
             copy = record._replace(key=original.key, value=original.value)
@@ -75,9 +81,10 @@ def build_dead_letter_batch(
         if records and size > min(max_bytes, batch_bytes):
             break
         records.append(record)
+        offsets.append(origin.offset)
         last_offset = origin.offset
         not_copied += originals is not None and original is None
-    return DeadLetterBatch(build_batch(records), last_offset, len(records), not_copied)
+    return DeadLetterBatch(build_batch(records) if records else b"", last_offset, offsets, not_copied)
 
 
 def _with_originals(

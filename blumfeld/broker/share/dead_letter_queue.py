@@ -4,6 +4,7 @@ A share-partition has at most one write in progress, and archives the records th
 
 Invariants:
 - A record is reported as handled only after all in-sync replicas of the queue have it, or after an error is logged.
+- A record that the queue refuses does not fail the other records of its batch.
 - At most `MAX_CONCURRENT_BATCHES` batches are in memory. A write that waits to retry holds none.
 - Records are decoded and encoded in a thread.
 """
@@ -25,8 +26,8 @@ from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
 from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType
 from blumfeld.concurrency.backoff import Backoff
 from blumfeld.concurrency.executor import ThreadPool, run_in_thread
+from blumfeld.config.dead_letters import AUTO_CREATE, COPY_RECORDS, PREFIX, TOPIC_ENABLE, queue_name_error
 from blumfeld.config.group_options import DEAD_LETTER_TOPIC
-from blumfeld.config.topics import topic_name_error
 from blumfeld.coordinator.broker_pool import BrokerPool
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
@@ -40,11 +41,6 @@ if TYPE_CHECKING:
     from blumfeld.cluster.replica.partition import Partition
 
 _log = logging.getLogger("blumfeld.broker.dead_letter_queue")
-
-COPY_RECORDS: Final = "errors.deadletterqueue.copy.record.enable"
-TOPIC_ENABLE: Final = "errors.deadletterqueue.group.enable"
-AUTO_CREATE: Final = "errors.deadletterqueue.auto.create.topics.enable"
-PREFIX: Final = "errors.deadletterqueue.topic.name.prefix"
 
 MAX_CONCURRENT_BATCHES: Final = 8
 REQUEST_TIMEOUT_MS: Final = 15_000
@@ -144,17 +140,8 @@ class DeadLetterQueues:
                     deadline = clock.monotonic() + RETRY_TIMEOUT_S
                 if not error.is_retriable or clock.monotonic() >= deadline:
                     counts.failures += 1
-                    _log.error(
-                        "Share group %r archives %d record(s) of %s-%d, from offset %d to %d, without writing them to "
-                        "its dead letter queue: %s",
-                        source.group_id,
-                        sum(part.last - part.first + 1 for part in letters),
-                        source.topic,
-                        source.partition,
-                        letters[0].first,
-                        letters[-1].last,
-                        error,
-                    )
+                    count = sum(part.last - part.first + 1 for part in letters)
+                    _log_loss(source, count, letters[0].first, letters[-1].last, str(error))
                     return letters[-1].last
             await asyncio.sleep(backoff.next_delay_s())
 
@@ -168,24 +155,34 @@ class DeadLetterQueues:
             if originals is None:
                 return None
         now_ms, max_bytes, batch_bytes = self._broker.env.clock.time_ms(), queue.max_bytes, BATCH_BYTES
+        refused: dict[int, str] = {}
         while True:
             batch = await self._thread.do(
-                build_dead_letter_batch, source, letters, originals, max_bytes, now_ms, batch_bytes
+                build_dead_letter_batch, source, letters, originals, max_bytes, now_ms, batch_bytes, refused
             )
+            if not batch.offsets:
+                break
             counts.produces += 1
             try:
-                await self._produce(queue, batch.data)
-                break
+                if not (errors := await self._produce(queue, batch.data, len(batch.offsets))):
+                    break
+                refused |= {batch.offsets[index]: cause for index, cause in errors.items()}
             except _QueueError as error:
                 # The leader's limit can be lower, for example because of segment.bytes. A batch that exceeds
                 # `max_bytes` is a single record without a copy, which cannot shrink.
                 if not error.is_too_large or len(batch.data) > max_bytes:
                     raise
-                if batch.records > 1:
+                if len(batch.offsets) > 1:
                     batch_bytes = len(batch.data) // 2
                 else:
                     max_bytes = len(batch.data) - 1
-        counts.records += batch.records
+        counts.records += len(batch.offsets)
+        if lost := sorted(offset for offset in refused if offset <= batch.last_offset):
+            counts.failures += 1
+            cause = (
+                f"topic {queue.topic} refuses them: {refused[lost[0]]}. `blumfeld doctor` shows how to fix the queue"
+            )
+            _log_loss(source, len(lost), lost[0], lost[-1], cause)
         if batch.not_copied:
             _log.warning(
                 "Share group %r wrote %d record(s) of %s-%d, between offsets %d and %d, to %s without key and value. "
@@ -207,11 +204,8 @@ class DeadLetterQueues:
         image, config = self._broker.replicas.image, self._broker.replicas.config
         group_configs = image.configs.of(ConfigResource(ConfigResourceType.GROUP, source.group_id))
         name, prefix = group_configs.get(DEAD_LETTER_TOPIC, "").strip(), config.optional_str(PREFIX) or ""
-        reason = "names that start with __ are reserved" if name.startswith("__") else topic_name_error(name)
-        if reason is not None:
-            raise _QueueError(f"the group's {DEAD_LETTER_TOPIC} is invalid: {reason}")
-        if not name.startswith(prefix):
-            raise _QueueError(f"topic {name} does not start with {prefix!r}. Use another topic, or change {PREFIX}")
+        if (reason := queue_name_error(name, prefix)) is not None:
+            raise _QueueError(f"{reason}. Set the group's {DEAD_LETTER_TOPIC} to another topic")
         topic = image.topics.get(name)
         if topic is None:
             if not config.bool(AUTO_CREATE):
@@ -253,7 +247,8 @@ class DeadLetterQueues:
 
     # Producing.
 
-    async def _produce(self, queue: _Queue, batch: bytes) -> None:
+    async def _produce(self, queue: _Queue, batch: bytes, count: int) -> dict[int, str]:
+        """Write a batch of `count` records, or write nothing and return the error of each invalid record by index."""
         data = ProduceRequest.Topic.Partition(index=queue.partition, records=memoryview(bytearray(batch)))
         request = ProduceRequest(
             acks=ALL_ACKS,
@@ -269,9 +264,15 @@ class DeadLetterQueues:
         error = ErrorCode(result.error_code)
         if error is ErrorCode.TOPIC_AUTHORIZATION_FAILED:
             raise _QueueError(f"producing to {target} is not authorized. Allow the brokers' principal to write to it")
-        if error:
+        causes = {
+            each.batch_index: each.batch_index_error_message or error.text
+            for each in result.record_errors
+            if error and 0 <= each.batch_index < count
+        }
+        if error and not causes:
             message = f"producing to {target} failed with {error.name}: {result.error_message or error.text}"
             raise _QueueError(message, is_retriable=error.retriable, is_too_large=error in _TOO_LARGE)
+        return causes
 
     async def _send(self, leader: int, request: ProduceRequest) -> Any:
         # ACLs apply only to requests on a connection, and must not depend on which broker leads the queue.
@@ -286,6 +287,14 @@ class DeadLetterQueues:
         while isinstance(reply, Awaitable):
             reply = await reply
         return reply
+
+
+def _log_loss(source: Source, count: int, first: int, last: int, cause: str) -> None:
+    text = (
+        "Share group %r archives %d record(s) of %s-%d, from offset %d to %d, without writing them to its dead letter "
+        "queue: %s"
+    )
+    _log.error(text, source.group_id, count, source.topic, source.partition, first, last, cause)
 
 
 async def _read_originals(partition: Partition, letters: Sequence[DeadLetters]) -> Originals | None:

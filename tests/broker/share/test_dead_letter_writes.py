@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable
 from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 
+from blumfeld.broker.api.produce import TOPIC_ID_VERSION, produce
 from blumfeld.broker.share import dead_letter_queue
-from blumfeld.broker.share.dead_letter_queue import COPY_RECORDS, RETRY_TIMEOUT_S, TOPIC_ENABLE, DeadLetterQueues
+from blumfeld.broker.share.dead_letter_queue import RETRY_TIMEOUT_S, DeadLetterQueues
 from blumfeld.broker.share.delivery_state import DeadLetters
 from blumfeld.broker.share.share_partition_manager import SharePartitionManager
+from blumfeld.config.dead_letters import COPY_RECORDS, TOPIC_ENABLE
 from blumfeld.config.group_options import DEAD_LETTER_TOPIC
 from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.coordinator.broker_pool import BrokerPool
@@ -20,8 +22,8 @@ from blumfeld.env.environment import Env
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.metadata_log import ConfigRecord, FeatureLevelRecord
-from blumfeld.protocol.records import read_records
-from tests.cluster.fake_cluster import FakeCluster
+from blumfeld.protocol.records import Record, build_batch, read_records
+from tests.cluster.fake_cluster import FakeCluster, context
 
 AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
 
@@ -54,7 +56,7 @@ class Writer:
         error = ErrorCode.RECORD_LIST_TOO_LARGE if len(data) > self.max_bytes else self.error
         if not error:
             self.values += [record.value for batch in iterate_batches(data) for record in read_records(batch)]
-        result = SimpleNamespace(error_code=error, error_message=None)
+        result = SimpleNamespace(error_code=error, error_message=None, record_errors=[])
         return SimpleNamespace(responses=[SimpleNamespace(partition_responses=[result])])
 
     async def reject(self, *values, group="g"):
@@ -106,6 +108,44 @@ async def test_queue_that_accepts_no_record_ends_the_write(writer, caplog) -> No
     await writer.reject("a", "b")
     assert not writer.values
     assert "archives 2 record(s)" in caplog.text
+
+
+@pytest.fixture
+def queue(writer, monkeypatch):
+    """Let broker 2 handle the produce requests. Broker 1 follows the queue, and fetches only while a request waits."""
+    world = writer.world
+    world.change(topic="dlq.t", replicas=[2, 1], isr=[2, 1], directories=[bytes(16)] * 2)
+    world[2].with_purgatory()
+
+    async def send(pool, leader, request, timeout_ms):
+        reply = produce(world[leader].broker, context(request.KEY, TOPIC_ID_VERSION), request)
+        while isinstance(reply, Awaitable):
+            world.replicate()
+            reply = await reply
+        return reply
+
+    monkeypatch.setattr(BrokerPool, "send", send)
+    return world[2].partition(topic="dlq.t")
+
+
+async def test_record_is_handled_only_after_the_whole_isr_has_it(writer, queue) -> None:
+    await writer.reject("bad")
+    assert writer.world[1].partition(topic="dlq.t").log_end_offset == queue.high_watermark == 1
+
+
+@pytest.mark.parametrize("keys", ["-kk", "k-k", "kk-", "-k-", "---", "-" * 1_500 + "k"], ids=lambda keys: keys[-4:])
+async def test_compacted_queue_refuses_only_the_records_without_a_key(writer, queue, caplog, keys) -> None:
+    queue.log.config = replace(queue.log.config, cleanup_policy=("compact",))
+    source = writer.world[1].partition()
+    records = [Record(n, 1, b"k" if key == "k" else None, b"%d" % n) for n, key in enumerate(keys)]
+    source.append_as_leader(bytearray(build_batch(records)), acks=1, now=0, now_ms=1)
+    assert await writer.queues.write("g", source, [DeadLetters(0, len(keys) - 1, 1, True)]) == len(keys) - 1
+    written = [
+        record.value for batch in iterate_batches(queue.log.read(0, 1 << 20).records) for record in read_records(batch)
+    ]
+    assert written == [record.value for record in records if record.key]
+    assert (writer.queues.counts["g"].records, writer.queues.counts["g"].failures) == (keys.count("k"), 1)
+    assert f"archives {keys.count('-')} record(s)" in caplog.text
 
 
 async def test_acls_apply_if_the_broker_leads_the_queue_itself(writer, caplog) -> None:
