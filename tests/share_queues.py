@@ -5,6 +5,8 @@ from __future__ import annotations
 from contextlib import closing
 from typing import Any
 
+import pytest
+
 from blumfeld.testing import Kafka, unique_name
 from tests.interop.clients.shares import ConfluentMember, Member, set_group_config, take
 
@@ -40,10 +42,12 @@ def handle(member: Member, **kinds: str) -> None:
         assert member.commit() == {}
 
 
-def reject_one(kafka: Kafka) -> tuple[str, str, str]:
+def reject_one(kafka: Kafka, request: pytest.FixtureRequest) -> tuple[str, str, str]:
     """Put offset 1 of a new topic into a new queue, without copying it. Return the topic, the group and the queue."""
     topic, queue = kafka.topic(), kafka.topic(unique_name("dlq."), config=ENABLED)
     group = queue_group(kafka, queue, copy=False)
+    # The queue is deleted after the test, and `doctor` would then report the group to later tests of a shared broker.
+    request.addfinalizer(lambda: set_group_config(kafka.bootstrap_servers, group, errors_deadletterqueue_topic_name=""))
     kafka.produce(topic, "fine", "poison")
     with closing(share_member(kafka, group, topic)) as member:
         handle(member, fine="ACCEPT", poison="REJECT")

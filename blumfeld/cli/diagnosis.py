@@ -1,8 +1,8 @@
 """Connectivity checks for `blumfeld doctor`, which connect step by step as a client would.
 
 The steps are DNS lookup, TCP connection, security protocol, authentication, cluster metadata, advertised listeners,
-replication and clocks. Each step runs only if the previous one succeeds. Only the given addresses and those that the
-cluster advertises are contacted.
+replication, dead letter queues and clocks. Each step runs only if the previous one succeeds. Only the given addresses
+and those that the cluster advertises are contacted.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld import __version__
 from blumfeld.cli.clock_check import check_clock, not_checked
+from blumfeld.cli.dead_letter_checks import check_dead_letter_queues
 from blumfeld.cli.replication_checks import Problem, ReplicationChecks
 from blumfeld.client.admin.nodes import quorum
 from blumfeld.client.admin.reassignments import list_reassignments
@@ -308,7 +309,7 @@ class Diagnosis:
         return Finding(address, "broker", f"{name} is reachable")
 
     async def _check_cluster(self, address: str, access: ClientSecurity) -> None:
-        """Report the problems of the quorum, the brokers and the partitions, and then the cluster's clock."""
+        """Report the problems of the quorum, the brokers, the partitions and the queues, and then the clock."""
         timeout_s = self._timeout_ms / 1000
         options = f"-b {shlex.quote(address)}"
         if self._command_config is not None:
@@ -333,14 +334,14 @@ class Diagnosis:
                 if self._env.clock.monotonic() >= deadline:
                     break
                 await asyncio.sleep(RECHECK_INTERVAL_S)
-            problems += found
+            problems += found + await check_dead_letter_queues(cluster, options)
         except (ClientError, NodeConnectionError, ProtocolError) as error:
             cure = "check the log of this broker, or allow more time with --timeout"
             problems = [Problem("replication", f"could not read the state of the partitions: {error}", cure)]
         finally:
             await cluster.close()
         for problem in problems:
-            self._report(Finding(problem.address or address, problem.check, problem.found, problem.fix))
+            self._report(Finding(problem.address or address, problem.check, problem.found, problem.fix, problem.caveat))
         self._report(Finding(address, "clock", clock.found, clock.fix, "" if clock.status == "ok" else clock.status))
 
     def _create_client(self, host: str, port: int, access: ClientSecurity) -> NodeClient:

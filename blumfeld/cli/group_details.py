@@ -151,12 +151,12 @@ def _show_members(members: Collection[Member], *, as_json: bool) -> None:
         by_topic = {topic: [index for _, index in has] for topic, has in groupby(member.has, key=lambda at: at[0])}
         text = " ".join(f"{topic}:{','.join(map(str, indexes))}" for topic, indexes in by_topic.items())
         cells = [member.id, member.instance_id, member.client_id, member.host]
-        rows.append([*cells, by_topic] if as_json else [_printable(cell or EMPTY_CELL) for cell in (*cells, text)])
+        rows.append([*cells, by_topic] if as_json else [printable(cell or EMPTY_CELL) for cell in (*cells, text)])
     columns = ("member", "instance", "client", "host", "partitions")
     show(rows, columns, as_json=as_json, headings=_HEADINGS, empty_message="The group has no members.")
 
 
-def _printable(text: str) -> str:
+def printable(text: str) -> str:
     """Escape control characters, because a client chooses its own IDs."""
     return text if text.isprintable() else text.encode("unicode_escape").decode()
 
@@ -167,7 +167,7 @@ async def _members(cluster: ClusterClient, group: str) -> tuple[Member, ...]:
         return (await group_members.group(cluster, group)).members
     except RequestFailed as error:
         if error.code in (ErrorCode.GROUP_AUTHORIZATION_FAILED, ErrorCode.TOPIC_AUTHORIZATION_FAILED):
-            click.echo(f"Warning: the members of {_printable(group)} are unknown ({error.code.name}).", err=True)
+            click.echo(f"Warning: the members of {printable(group)} are unknown ({error.code.name}).", err=True)
         elif error.code != ErrorCode.GROUP_ID_NOT_FOUND:
             raise
         return ()

@@ -23,13 +23,14 @@ INTERNAL_REPLICATION_FACTOR: Final = 3
 class Problem(NamedTuple):
     """A cluster problem that `blumfeld doctor` found, with a suggested fix.
 
-    `address` is the address of the affected broker, if there is one.
+    `address` is the address of the affected broker, if there is one. `caveat` is as in `Finding`.
     """
 
     check: str
     found: str
     fix: str
     address: str | None = None
+    caveat: str = ""
 
 
 class ReplicationChecks:

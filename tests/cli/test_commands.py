@@ -172,8 +172,8 @@ def test_groups_shows_lag_and_in_flight_records_of_a_share_group(shell: Shell, k
 
 
 @pytest.mark.slow
-def test_groups_lists_the_dead_letters_of_a_share_group(shell: Shell, kafka: Kafka) -> None:
-    topic, group, queue = reject_one(kafka)
+def test_groups_lists_the_dead_letters_of_a_share_group(shell: Shell, kafka: Kafka, request) -> None:
+    topic, group, queue = reject_one(kafka, request)
     kafka.produce(queue, "not a dead letter")
     source = {"topic": topic, "partition": 0, "offset": 1, "deliveries": 1, "cause": "rejected"}
     assert shell.json("groups", group, "--dead-letters") == [

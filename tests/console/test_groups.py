@@ -39,9 +39,9 @@ def run(command: list[str]) -> str:
 
 @pytest.mark.slow
 async def test_share_group_links_to_its_dead_letters_and_they_link_to_the_originals(
-    surfer: Surfer, kafka: Kafka
+    surfer: Surfer, kafka: Kafka, request
 ) -> None:
-    topic, group, queue = reject_one(kafka)
+    topic, group, queue = reject_one(kafka, request)
     page = await surfer.until(f"/groups/group?id={group}", lambda page: page.soup.select("#queue a"))
     for address in (page.soup.select("#queue a")[0]["href"], f"/topics/{queue}/messages/0/0"):
         page = await surfer.get(address)

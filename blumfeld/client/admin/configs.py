@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from blumfeld.client.errors import check
 from blumfeld.protocol.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResponse
 from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
+from blumfeld.protocol.messages.list_config_resources import ListConfigResourcesRequest
 
 if TYPE_CHECKING:
     from typing import Any
@@ -111,16 +112,27 @@ class Configs:
 
         return await self._cluster.retry(attempt)
 
-    async def describe_topics(self, topics: Iterable[str], keys: Iterable[str]) -> dict[str, dict[str, str | None]]:
-        """Return the values of the config `keys` for each topic.
+    async def configured_groups(self) -> list[str]:
+        """Return the IDs of the groups that have configs. Return none if the cluster lacks KIP-1142."""
+        if not await self._cluster.supports(ListConfigResourcesRequest, 1):
+            return []
+        request = ListConfigResourcesRequest(resource_types=[ConfigResourceType.GROUP])
+        response = await self._cluster.retry(partial(self._cluster.any_broker, request))
+        check(response.error_code, "group configs")
+        return [resource.resource_name for resource in response.config_resources]
 
-        Topics that do not exist, or that the client is not authorized to describe, are omitted.
+    async def describe_many(
+        self, resource_type: ConfigResourceType, names: Iterable[str], keys: Iterable[str]
+    ) -> dict[str, dict[str, str | None]]:
+        """Return the values of the config `keys` for each topic or group.
+
+        Those that do not exist, or that the client is not authorized to describe, are omitted.
         """
         config_keys = list(keys)
         resource_class = DescribeConfigsRequest.Resource
         resources = [
-            resource_class(resource_type=ConfigResourceType.TOPIC, resource_name=name, configuration_keys=config_keys)
-            for name in topics
+            resource_class(resource_type=resource_type, resource_name=name, configuration_keys=config_keys)
+            for name in names
         ]
         values = {}
         for start in range(0, len(resources), _TOPICS_PER_REQUEST):

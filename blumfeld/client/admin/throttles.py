@@ -144,7 +144,7 @@ async def remove_throttle(
 
 async def _read_lists(configs: Configs, topics: Iterable[str], unmarked: bool) -> dict[str, dict[str, _ReplicaList]]:
     """Return both lists of throttled replicas of each topic that the client can describe."""
-    described = await configs.describe_topics(topics, _LISTS)
+    described = await configs.describe_many(ConfigResourceType.TOPIC, topics, _LISTS)
     return {topic: _parse_lists(values, unmarked) for topic, values in described.items()}
 
 
