@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from blumfeld.control.evidence.observer import Observer
 from blumfeld.control.node import BadRequest
@@ -10,6 +10,7 @@ from blumfeld.control.node import BadRequest
 if TYPE_CHECKING:
     from collections.abc import Awaitable
 
+    from blumfeld.control.evidence.events import Log
     from blumfeld.control.node import Node
 
 _USER: Final = "audit"
@@ -22,7 +23,7 @@ def start(node: Node) -> None:
         observer.start(_USER)
 
 
-def read(node: Node, *, cursor: list[int] | None = None) -> Awaitable[dict[str, Any]]:
+def read(node: Node, *, cursor: list[int] | None = None) -> Awaitable[Log]:
     """Return the recorded client behaviour, or only what followed the `cursor` of an earlier response."""
     observer = node.component(Observer)
     if not observer.is_used_by(_USER):

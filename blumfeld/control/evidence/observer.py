@@ -4,21 +4,7 @@ The observer appends events to a bounded log and draws no conclusions; `launch/e
 only while chaos mode or an audit runs. It runs before injected faults, so an event's `error` is what the client saw. A
 second layer behind the faults notes the offsets of the writes that really happened.
 
-Every event has `kind`, `at_ms`, `sequence`, `connection`, `client_id`, `software`, `version`, `error` and `own`,
-which is true for Blumfeld's own clients.
-
-| Kind | Meaning | Other keys |
-|---|---|---|
-| `write` | A produced batch | `topic`, `partition`, `offset` (-1 if unknown), `count`, `acks`, `digests`, `keys`, ... |
-| `position` | A connection's first fetch of a partition, or its first after an error | `topic`, `partition`, `offset` |
-| `read` | A fetch that returned records or an error | `topic`, `partition`, `offset`, `end`, `read_committed` |
-| `latest` | ListOffsets for the end of a partition | `topic`, `partition`, `offset` |
-| `commit`, `committed` | An offset commit, and an OffsetFetch | `group`, `topic`, `partition`, `offset` |
-| `member`, `leave` | A member joined or was seen on a connection, or left | `group`, `member`, `static` |
-| `begin`, `end` | A transaction was extended, or ended | `transactional_id`, `committed` |
-| `created` | A topic was created automatically | `topic` |
-| `setting` | A client asked for a timeout or interval | `group`, `name`, `value` |
-| `closed` | A connection was found closed when the log was read | |
+`events.py` describes the events.
 
 Invariants:
 - A request's partitions are listed before it is handled, because later layers remove the partitions that they reject.
@@ -35,12 +21,31 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Se
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import count, islice
-from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, TypedDict, TypeVar, cast
 from zlib import crc32
 
 from blumfeld.broker.context import OrderedResponse
 from blumfeld.broker.middleware.chain import Layer, Middleware
 from blumfeld.concurrency.executor import ThreadPool
+from blumfeld.control.evidence.events import (
+    NO_RESPONSE,
+    Begin,
+    Closed,
+    Commit,
+    Committed,
+    Created,
+    End,
+    Event,
+    Latest,
+    Leave,
+    Log,
+    Member,
+    Position,
+    Read,
+    Setting,
+    Write,
+    to_json,
+)
 from blumfeld.control.injection.error_injection import name_of
 from blumfeld.control.injection.fault import is_internal_client
 from blumfeld.control.injection.request_log import MAX_NAME_LENGTH
@@ -57,7 +62,6 @@ if TYPE_CHECKING:
     from blumfeld.control.node import Node
 
 T = TypeVar("T")
-Event = dict[str, Any]
 OnResponse = Callable[[Any], None]
 """A function that receives a request's response, or None if the client got no response."""
 
@@ -71,15 +75,27 @@ MAX_SAMPLING_BYTES: Final = 32 << 20
 """The limit on the batches that wait for the worker thread, and on the decompressed size of one batch."""
 MAX_SCANNED_BYTES: Final = 32 << 10
 """The size up to which fetched batches are scanned for their end offset. Larger reads report the high watermark."""
-NO_RESPONSE: Final = "NO_RESPONSE"
 _LATEST_TIMESTAMP: Final = -1
 _GROUP_RESOURCE: Final = 32
 _OWN_CLIENT_ID: Final = re.compile(r"blumfeld(-(testing|console|registry|cli|tools|seed|doctor|completion))?")
 
 
+class _Identity(TypedDict):
+    connection: str
+    client_id: str
+    software: str
+    version: str
+    own: bool
+
+
+class _Common(_Identity):
+    at_ms: int
+    sequence: int
+
+
 @dataclass(slots=True)
 class _Connection:
-    identity: Event
+    identity: _Identity
     positions: dict[tuple[str, int], int] = field(default_factory=dict)
     """The latest fetch offset of each partition, which an incremental fetch does not repeat."""
     member: tuple[str, str] | None = None
@@ -87,11 +103,11 @@ class _Connection:
 
 @dataclass(slots=True)
 class _Exchange:
-    """One request and the keys that all its events share."""
+    """One request and the attributes that all its events share."""
 
     context: Context
     connection: _Connection
-    common: Event
+    common: _Common
 
 
 class _WrittenOffsets(Middleware):
@@ -163,21 +179,26 @@ class Observer(Middleware):
         """Return whether the observer was started on behalf of `user`."""
         return user in self._starts
 
-    def read(self, user: str, cursor: Sequence[int] | None = None) -> Awaitable[dict[str, Any]]:
+    def read(self, user: str, cursor: Sequence[int] | None = None) -> Awaitable[Log]:
         """Return the events since `user` started, or since the `cursor` of an earlier result."""
         self._record_closed_connections()
         first, skipped = cursor or self._starts[user]
         wanted = max(self._count - first, 0)
         events = list(islice(reversed(self._events), wanted))[::-1]
-        result = {
+        result: Log = {
             "log": self._id,
             "cluster_id": self._broker.cluster_id,
             "cursor": [self._count, self._skipped],
             "dropped": wanted - len(events) + self._skipped - skipped,
             "topics": list(islice(self._broker.image.topics.ids, MAX_ITEMS)),
-            "events": events,
+            "events": [],
         }
-        return self._thread.do(lambda: result)  # runs after the sampling of these events' batches
+
+        def serialize() -> Log:
+            result["events"] = [to_json(event) for event in events]
+            return result
+
+        return self._thread.do(serialize)  # runs after the sampling of these events' batches
 
     def wrap_handler(self, key: ApiKey, handler: Handler) -> Handler:
         observe = _OBSERVED.get(key)
@@ -220,20 +241,18 @@ class Observer(Middleware):
         self._connections[key] = connection
         return _Exchange(context, connection, self._common(connection))
 
-    def _common(self, connection: _Connection) -> Event:
+    def _common(self, connection: _Connection) -> _Common:
         return {**connection.identity, "at_ms": self._broker.env.clock.time_ms(), "sequence": next(self._sequence)}
 
-    def _add(self, common: Event, kind: str, error: str = "", **details: Any) -> Event:
-        event = {**common, "kind": kind, "error": error, **details}
+    def _add(self, event: Event) -> None:
         if self._starts:
             self._events.append(event)
             self._count += 1
-        return event
 
     def _record_closed_connections(self) -> None:
         peers = (peer for listener in self._node.listeners for peer in listener.peers)
         for key in sorted(self._connections.keys() - {(peer.listener, peer.connection_id) for peer in peers}):
-            self._add(self._common(self._connections.pop(key)), "closed")
+            self._add(Closed(**self._common(self._connections.pop(key))))
 
     def _limited(self, items: Iterable[T]) -> list[T]:
         found = list(islice(items, MAX_ITEMS + 1))
@@ -275,10 +294,9 @@ class Observer(Middleware):
                     batch = RecordBatch(data.records or b"")
                 except CorruptBatch:
                     continue
-                event = self._add(
-                    exchange.common,
-                    "write",
-                    _error(answered.get((topic, data.index))) if request.acks else "",
+                event = Write(
+                    **exchange.common,
+                    error=_error(answered.get((topic, data.index))) if request.acks else "",
                     topic=topic,
                     partition=data.index,
                     topic_id=found.id.hex() if found else "",
@@ -288,10 +306,9 @@ class Observer(Middleware):
                     acks=request.acks,
                     idempotent=batch.has_producer_id,
                     transactional_id=(request.transactional_id or "")[:MAX_NAME_LENGTH],
-                    digests=[],
-                    keys=[],
                 )
-                if not event["own"]:
+                self._add(event)
+                if not event.own:
                     self._sample_later(event, batch)
 
         self._written.listeners[id(exchange.context)] = lambda response: offsets.update(
@@ -299,7 +316,7 @@ class Observer(Middleware):
         )
         return on_response
 
-    def _sample_later(self, event: Event, batch: RecordBatch) -> None:
+    def _sample_later(self, event: Write, batch: RecordBatch) -> None:
         size = batch.length + 1024  # the queue's own memory, which limits the number of small batches
         if self._sampling_bytes + size > MAX_SAMPLING_BYTES:
             self._skipped += 1
@@ -317,14 +334,16 @@ class Observer(Middleware):
         name = request.transactional_id
         if not name:
             return None
-        details = {"transactional_id": name[:MAX_NAME_LENGTH], "api": request.KEY.name}
+        name, api = name[:MAX_NAME_LENGTH], request.KEY.name
 
         def on_response(response: Any) -> None:
             if request.KEY is ApiKey.ADD_OFFSETS_TO_TXN:
-                self._add(exchange.common, "begin", _error(response), **details)
+                self._add(Begin(**exchange.common, error=_error(response), transactional_id=name, api=api))
             else:
                 committed = getattr(request, "committed", False)
-                self._add(exchange.common, "end", _error(response), committed=committed, **details)
+                self._add(
+                    End(**exchange.common, error=_error(response), committed=committed, transactional_id=name, api=api)
+                )
 
         return on_response
 
@@ -340,7 +359,7 @@ class Observer(Middleware):
                     del positions[next(iter(positions))]
                     self._skipped += 1
                 self._add(
-                    exchange.common, "position", topic=topic, partition=wanted.partition, offset=wanted.fetch_offset
+                    Position(**exchange.common, topic=topic, partition=wanted.partition, offset=wanted.fetch_offset)
                 )
             positions[topic, wanted.partition] = wanted.fetch_offset
 
@@ -351,15 +370,16 @@ class Observer(Middleware):
                 if key in positions and (result.error_code or len(result.records or b"")):
                     found = self._broker.image.topics.get(topic)
                     self._add(
-                        common,
-                        "read",
-                        _error(result),
-                        topic=topic,
-                        topic_id=found.id.hex() if found else "",
-                        partition=result.partition_index,
-                        offset=positions.pop(key) if result.error_code else positions[key],
-                        end=_end_offset(result),
-                        read_committed=bool(request.isolation_level),
+                        Read(
+                            **common,
+                            error=_error(result),
+                            topic=topic,
+                            topic_id=found.id.hex() if found else "",
+                            partition=result.partition_index,
+                            offset=positions.pop(key) if result.error_code else positions[key],
+                            end=_end_offset(result),
+                            read_committed=bool(request.isolation_level),
+                        )
                     )
 
         return on_response
@@ -372,7 +392,7 @@ class Observer(Middleware):
             for topic, result in self._partitions(self._fields(response, "topics")):
                 if (topic, result.partition_index) in latest and not result.error_code:
                     self._add(
-                        exchange.common, "latest", topic=topic, partition=result.partition_index, offset=result.offset
+                        Latest(**exchange.common, topic=topic, partition=result.partition_index, offset=result.offset)
                     )
 
         return on_response
@@ -385,15 +405,16 @@ class Observer(Middleware):
             results = {(topic, result.partition_index): result for topic, result in answered}
             for topic, item in sent:
                 self._add(
-                    exchange.common,
-                    "commit",
-                    _error(results.get((topic, item.partition_index))),
-                    group=request.group_id[:MAX_NAME_LENGTH],
-                    member=request.member_id[:MAX_NAME_LENGTH],
-                    transactional_id=getattr(request, "transactional_id", "")[:MAX_NAME_LENGTH],
-                    topic=topic,
-                    partition=item.partition_index,
-                    offset=item.committed_offset,
+                    Commit(
+                        **exchange.common,
+                        error=_error(results.get((topic, item.partition_index))),
+                        group=request.group_id[:MAX_NAME_LENGTH],
+                        member=request.member_id[:MAX_NAME_LENGTH],
+                        transactional_id=getattr(request, "transactional_id", "")[:MAX_NAME_LENGTH],
+                        topic=topic,
+                        partition=item.partition_index,
+                        offset=item.committed_offset,
+                    )
                 )
 
         return on_response
@@ -405,13 +426,14 @@ class Observer(Middleware):
             group = groups[0].group_id if groups else request.group_id
             for topic, result in self._partitions(groups[0].topics if groups else getattr(response, "topics", ())):
                 self._add(
-                    exchange.common,
-                    "committed",
-                    _error(result),
-                    group=group[:MAX_NAME_LENGTH],
-                    topic=topic,
-                    partition=result.partition_index,
-                    offset=result.committed_offset,
+                    Committed(
+                        **exchange.common,
+                        error=_error(result),
+                        group=group[:MAX_NAME_LENGTH],
+                        topic=topic,
+                        partition=result.partition_index,
+                        offset=result.committed_offset,
+                    )
                 )
 
         return on_response
@@ -421,21 +443,23 @@ class Observer(Middleware):
         group, connection = request.group_id[:MAX_NAME_LENGTH], exchange.connection
         if request.KEY is ApiKey.LEAVE_GROUP or getattr(request, "member_epoch", 0) < 0:
             for leaving in self._limited(getattr(request, "members", None) or [request]):
-                self._add(exchange.common, "leave", group=group, member=leaving.member_id[:MAX_NAME_LENGTH])
+                self._add(Leave(**exchange.common, group=group, member=leaving.member_id[:MAX_NAME_LENGTH]))
             return None
 
         def on_response(response: Any) -> None:
             error = _error(response)
             if request.KEY is ApiKey.JOIN_GROUP and error in ("", "MEMBER_ID_REQUIRED", NO_RESPONSE):
                 self._add(
-                    exchange.common, "setting", group=group, name="session.timeout.ms", value=request.session_timeout_ms
+                    Setting(**exchange.common, group=group, name="session.timeout.ms", value=request.session_timeout_ms)
                 )
             member = (getattr(response, "member_id", None) or request.member_id)[:MAX_NAME_LENGTH]
             is_join = request.KEY is ApiKey.JOIN_GROUP or getattr(request, "member_epoch", None) == 0
             if error or is_join or connection.member != (group, member):
                 connection.member = None if error else (group, member)
                 static = bool(getattr(request, "group_instance_id", None) or getattr(request, "instance_id", None))
-                self._add(exchange.common, "member", error, group=group, member=member, static=static, is_join=is_join)
+                self._add(
+                    Member(**exchange.common, error=error, group=group, member=member, static=static, is_join=is_join)
+                )
 
         return on_response
 
@@ -450,7 +474,7 @@ class Observer(Middleware):
         def on_response(response: Any) -> None:
             for name in missing:
                 if self._broker.image.topics.get(name) is not None:
-                    self._add(exchange.common, "created", topic=name)
+                    self._add(Created(**exchange.common, topic=name))
 
         return on_response if missing else None
 
@@ -462,7 +486,7 @@ class Observer(Middleware):
             for group, config in self._limited((item.resource_name, c) for item in groups for c in item.configs):
                 if group in accepted and re.fullmatch(r"[0-9]{1,10}", config.value or ""):
                     name, value = config.name[:MAX_NAME_LENGTH], int(config.value)
-                    self._add(exchange.common, "setting", group=group[:MAX_NAME_LENGTH], name=name, value=value)
+                    self._add(Setting(**exchange.common, group=group[:MAX_NAME_LENGTH], name=name, value=value))
 
         return on_response
 
@@ -498,7 +522,7 @@ def _end_offset(result: Any) -> int:
     return end
 
 
-def _sample(event: Event, batch: RecordBatch) -> bool:
+def _sample(event: Write, batch: RecordBatch) -> bool:
     """Add the digests and keys of a batch's first records to its event, and return whether the batch could be read.
 
     A digest omits the timestamp, because kafkajs sets a new one for each retry.
@@ -506,9 +530,9 @@ def _sample(event: Event, batch: RecordBatch) -> bool:
     try:
         records = list(islice(read_records(batch, MAX_SAMPLING_BYTES), SAMPLED_RECORDS))
     except CorruptBatch:
-        return bool(event["error"])  # the broker rejected the batch too, so no evidence is lost
-    event["digests"] = [crc32(record.value or b"", crc32(record.key or b"")) for record in records]
-    event["keys"] = list(dict.fromkeys(_key_text(record.key) for record in records if record.key))
+        return bool(event.error)  # the broker rejected the batch too, so no evidence is lost
+    event.digests = [crc32(record.value or b"", crc32(record.key or b"")) for record in records]
+    event.keys = list(dict.fromkeys(_key_text(record.key) for record in records if record.key))
     return True
 
 

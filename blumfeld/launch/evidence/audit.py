@@ -13,14 +13,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
+from blumfeld.control.evidence.events import Log
 from blumfeld.launch.cluster_control.client import Control, ControlError
 from blumfeld.launch.evidence.events import printable
 from blumfeld.launch.evidence.findings import MAX_FACTS, NAMES, Audit, Finding, incomplete
 
 MAX_LISTED: Final = 5
 """The number of findings of one name that the summary lists."""
-_REGISTRY: Final = "blumfeld-registry"
-"""The client ID of the schema registry, which uses the cluster even if nothing else does."""
 
 
 @dataclass(slots=True)
@@ -71,7 +70,7 @@ class AuditRun:
     def collect(self) -> None:
         """Read the brokers' new events, and attribute them to the current test."""
         with self._lock:
-            logs = []
+            logs: list[Log] = []
             for source in self._sources.values():
                 try:
                     logs.append(source.control.call("evidence", cursor=source.cursor))
@@ -79,7 +78,7 @@ class AuditRun:
                 except ControlError:
                     source.is_current = False
             self._audit.add(logs, self._test)
-            self.has_clients |= any(event["client_id"] != _REGISTRY for log in logs for event in log["events"])
+            self.has_clients |= self._audit.has_clients
 
     def begin_test(self, test: str | None) -> None:
         """Attribute the events from now on to `test`."""

@@ -15,7 +15,7 @@ import threading
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from blumfeld.control.evidence.chaos_plan import ChaosPlan
 
@@ -91,7 +91,7 @@ class ChaosRun:
 
         for key in list(self._active):
             self.remove(key)
-        return self.report() | analyse([part["evidence"] for _, part in self._finished if part])
+        return {**self.report(), **analyse([part["evidence"] for _, part in self._finished if part])}
 
     def report(self) -> dict[str, Any]:
         """Return the chaos report: the seed, the number of injected faults, and the faults in order.
@@ -151,7 +151,7 @@ def format_report(report: Mapping[str, Any], seed: int, failure: str = "") -> st
     ranked with the help of `failure`, the message of the test's exception.
     """
     from blumfeld.launch.evidence.events import printable
-    from blumfeld.launch.evidence.explanations import explain
+    from blumfeld.launch.evidence.explanations import Analysis, explain
 
     listed = report["faults"][-MAX_LISTED_FAULTS:]
     heading = f"Chaos seed {seed} injected {report['count']} fault(s)"
@@ -168,7 +168,7 @@ def format_report(report: Mapping[str, Any], seed: int, failure: str = "") -> st
     ]
     lines += [f"  Did not fire: {selector}" for selector in report.get("unfired", ())]
     if report["count"] or report["missing"]:
-        causes = explain(report, failure)
+        causes = explain(cast(Analysis, report), failure)
     else:
         causes = ["No fault was injected. Check whether the test also fails without chaos, or after another failure."]
     return "\n".join([*causes, *map(printable, lines)])

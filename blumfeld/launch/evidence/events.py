@@ -1,14 +1,17 @@
-"""Merge the brokers' events and describe the clients in them. `control/evidence/observer.py` lists the events."""
+"""Merge the brokers' events and describe the clients in them. `control/evidence/events.py` lists the events."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
-from typing import Any, Final
+from typing import Final, Literal
 
-Event = Mapping[str, Any]
+from blumfeld.control.evidence.events import Event, Log, PartitionEvent, from_json
 
-_LIBRARIES: Final = {
+Library = Literal["", "librdkafka", "aiokafka", "kafka-python", "kafkajs", "sarama", "franz-go", "java"]
+SettingName = Literal["idempotence", "acks", "retries", "earliest", "read_committed", "murmur2", "session.timeout.ms"]
+
+_LIBRARIES: Final[Mapping[Library, str]] = {
     "librdkafka": r"librdkafka|confluent-kafka|rdkafka|node-rdkafka|rust-rdkafka",
     "aiokafka": r"aiokafka",
     "kafka-python": r"kafka-python",
@@ -18,7 +21,7 @@ _LIBRARIES: Final = {
     "java": r"apache-kafka-java",
 }
 """The start of each library's software name in ApiVersions, or of its default client ID."""
-_SETTINGS: Final[Mapping[str, Mapping[str, str]]] = {
+_SETTINGS: Final[Mapping[SettingName, Mapping[Library, str]]] = {
     "idempotence": {
         "": "enable.idempotence=true",
         "aiokafka": "enable_idempotence=True",
@@ -75,19 +78,19 @@ _SETTINGS: Final[Mapping[str, Mapping[str, str]]] = {
 """Each setting as the libraries spell it. The empty name stands for Apache Kafka's spelling."""
 
 
-def in_order(logs: Iterable[Mapping[str, Any]]) -> list[Event]:
+def in_order(logs: Iterable[Log]) -> list[Event]:
     """Return the events of several brokers in the order in which their requests arrived."""
-    events = ({**event, "cluster_id": log["cluster_id"], "log": log["log"]} for log in logs for event in log["events"])
-    return sorted(events, key=lambda event: (event["at_ms"], event["sequence"]))
+    events = (event for log in logs for event in from_json(log))
+    return sorted(events, key=lambda event: (event.at_ms, event.sequence))
 
 
-def library(event: Event) -> str:
+def library(event: Event) -> Library:
     """Return the name of a client's library, or an empty string if it is unknown."""
-    name = event["software"] or event["client_id"]
+    name = event.software or event.client_id
     return next((found for found, pattern in _LIBRARIES.items() if re.match(pattern, name)), "")
 
 
-def setting(event: Event, name: str) -> str:
+def setting(event: Event, name: SettingName) -> str:
     """Return a setting as the client's library spells it."""
     return _SETTINGS[name].get(library(event), _SETTINGS[name][""])
 
@@ -99,12 +102,12 @@ def printable(text: str) -> str:
 
 def client(event: Event) -> str:
     """Return a client's ID for use in a sentence."""
-    return f"`{printable(event['client_id'])}`" if event["client_id"] else "without a client ID"
+    return f"`{printable(event.client_id)}`" if event.client_id else "without a client ID"
 
 
-def partition(event: Event) -> str:
+def partition(event: PartitionEvent) -> str:
     """Return an event's partition in the form `orders-0`."""
-    return f"{printable(event['topic'])}-{event['partition']}"
+    return f"{printable(event.topic)}-{event.partition}"
 
 
 def offsets(start: int, end: int) -> str:

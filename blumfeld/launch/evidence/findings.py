@@ -13,19 +13,50 @@ from __future__ import annotations
 import re
 from bisect import bisect_left
 from collections import OrderedDict, defaultdict
-from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 from itertools import combinations
-from typing import Any, Final
+from typing import Final, Literal, TypedDict, TypeVar, get_args
 
-from blumfeld.launch.evidence.events import Event, client, in_order, offsets, partition, printable, setting
+from blumfeld.control.evidence.events import (
+    Begin,
+    Closed,
+    Committed,
+    Created,
+    End,
+    Event,
+    Latest,
+    Leave,
+    Log,
+    Member,
+    PartitionEvent,
+    Position,
+    Read,
+    Setting,
+    Write,
+)
+from blumfeld.launch.evidence.events import client, in_order, offsets, partition, printable, setting
 
-Finding = dict[str, Any]
+K = TypeVar("K")
+V = TypeVar("V")
+FindingName = Literal[
+    "mixed-partitioners",
+    "short-lived-producers",
+    "no-idempotence",
+    "weak-acks",
+    "missed-records",
+    "aborted-reads",
+    "open-transaction",
+    "no-leave-group",
+    "topic-typo",
+    "test-only-setting",
+    "incomplete-evidence",
+]
+_Place = tuple[str, str, int]
+"""A cluster ID, a topic and a partition."""
 
 INCOMPLETE: Final = "incomplete-evidence"
-NAMES: Final = (
-    *("mixed-partitioners", "short-lived-producers", "no-idempotence", "weak-acks", "missed-records", "aborted-reads"),
-    *("open-transaction", "no-leave-group", "topic-typo", "test-only-setting", INCOMPLETE),
-)
+NAMES: Final[tuple[FindingName, ...]] = get_args(FindingName)
 MAX_FACTS: Final = 20_000
 MAX_WRITERS_PER_KEY: Final = 8
 SHORT_LIVED_CONNECTIONS: Final = 10
@@ -39,6 +70,18 @@ KAFKA_MINIMUMS_MS: Final = {
     **{f"{kind}.heartbeat.interval.ms": 5_000 for kind in ("consumer", "share", "streams")},
 }
 """The lowest values that Apache Kafka accepts by default, for the settings whose minimum the test profile lowers."""
+_REGISTRY: Final = "blumfeld-registry"
+"""The client ID of the schema registry, which uses the cluster even if nothing else does."""
+
+
+class Finding(TypedDict):
+    """A finding, as the JSON report lists it."""
+
+    name: FindingName
+    client_id: str | None
+    test: str | None
+    evidence: str
+    fix: str
 
 
 def incomplete(evidence: str, fix: str = "Audit a smaller run, and let its brokers and workers finish.") -> Finding:
@@ -47,30 +90,71 @@ def incomplete(evidence: str, fix: str = "Audit a smaller run, and let its broke
     return {"name": INCOMPLETE, "client_id": None, "test": None, "evidence": evidence, "fix": fix}
 
 
-def _finding(name: str, event: Event, evidence: str, fix: str) -> Finding:
-    return {"name": name, "client_id": event["client_id"], "test": event["test"], "evidence": evidence, "fix": fix}
+def _finding(name: FindingName, event: Event, evidence: str, fix: str) -> Finding:
+    return {"name": name, "client_id": event.client_id, "test": event.test, "evidence": evidence, "fix": fix}
 
 
-def _place(event: Event) -> tuple[str, str, int]:
-    return event["cluster_id"], event["topic"], event["partition"]
+def _place(event: PartitionEvent) -> _Place:
+    return event.cluster_id, event.topic, event.partition
+
+
+class _Table(OrderedDict[K, V]):
+    """A table of facts that drops the oldest one when it is full."""
+
+    dropped = 0
+
+    def keep(self, key: K, value: V) -> V:
+        """Store a fact unless the table has one for this key, and return the stored fact."""
+        if key not in self and len(self) >= MAX_FACTS:
+            self.popitem(last=False)
+            self.dropped += 1
+        return self.setdefault(key, value)
+
+    def replace(self, key: K, value: V) -> None:
+        """Store a fact as the newest one."""
+        if key in self:
+            del self[key]
+        self.keep(key, value)
 
 
 class Audit:
     """The facts about the clients of any number of clusters."""
 
     def __init__(self) -> None:
-        self._tables: dict[str, OrderedDict[Any, Any]] = defaultdict(OrderedDict)
+        self._topics: _Table[tuple[str, str], None] = _Table()
+        self._written_topics: _Table[tuple[str, str], None] = _Table()
+        self._read_topics: _Table[tuple[str, str], Position] = _Table()
+        self._created_topics: _Table[tuple[str, str], Created] = _Table()
+        self._first_writes: _Table[tuple[_Place, str | None], Write] = _Table()
+        self._producers: _Table[tuple[str | None, str], tuple[Write, int]] = _Table()
+        self._unsafe: _Table[tuple[str | None, str, str, int], Write] = _Table()
+        self._keys: _Table[tuple[str, int, str], dict[tuple[str, str, int], Write]] = _Table()
+        self._transactional: _Table[tuple[str, int, _Place | None], Write | Begin] = _Table()
+        self._ends: _Table[tuple[str, int], End] = _Table()
+        self._latest: _Table[tuple[str, _Place], Latest] = _Table()
+        self._committed: _Table[tuple[_Place, str, int], None] = _Table()
+        self._positions: _Table[tuple[str, _Place], Position] = _Table()
+        self._started_at_latest: _Table[tuple[str, _Place], Position] = _Table()
+        self._reads: _Table[tuple[str, str, int, int], Read] = _Table()
+        self._members: _Table[tuple[str, str], Member] = _Table()
+        self._left: _Table[tuple[str, str, str], None] = _Table()
+        self._closed: _Table[str, None] = _Table()
+        self._settings: _Table[tuple[str | None, str, str, int], Setting] = _Table()
         self._dropped = 0
+        self.has_clients = False
+        """Whether any client other than the schema registry was observed."""
 
-    def add(self, logs: Sequence[Mapping[str, Any]], test: str | None = None) -> None:
+    def add(self, logs: Sequence[Log], test: str | None = None) -> None:
         """Add the responses of the brokers' `evidence` endpoints. `test` is the test that ran since the last call."""
         for log in logs:
             self._dropped += log["dropped"]
             for topic in log["topics"]:
-                self._keep("topics", (log["cluster_id"], topic), None)
+                self._topics.keep((log["cluster_id"], topic), None)
         for event in in_order(logs):
-            if not event["own"] or event["kind"] in ("write", "end", "leave"):
-                self._add({**event, "test": test})
+            self.has_clients |= event.client_id != _REGISTRY
+            if not event.own or isinstance(event, Write | End | Leave):
+                event.test = test
+                self._add(event)
 
     def findings(self) -> list[Finding]:
         """Return the findings, on the assumption that the clients have finished."""
@@ -80,82 +164,71 @@ class Audit:
             *self._unsafe_writes(),
             *self._missed_records(),
             *self._transactions(),
-            *self._members(),
+            *self._members_that_never_left(),
             *self._typos(),
-            *self._settings(),
+            *self._test_only_settings(),
         ]
-        if self._dropped:
-            found.append(incomplete(f"{self._dropped} observation(s) exceeded a limit and were dropped."))
+        tables = (table for table in vars(self).values() if isinstance(table, _Table))
+        if dropped := self._dropped + sum(table.dropped for table in tables):
+            found.append(incomplete(f"{dropped} observation(s) exceeded a limit and were dropped."))
         return list({tuple(finding.values()): finding for finding in found}.values())
 
     # --- Facts ---
 
-    def _keep(self, name: str, key: Hashable, value: Any) -> Any:
-        """Store a fact unless the table has one for this key, and return the stored fact."""
-        table = self._tables[name]
-        if key not in table and len(table) >= MAX_FACTS:
-            table.popitem(last=False)
-            self._dropped += 1
-        return table.setdefault(key, value)
-
-    def _replace(self, name: str, key: Hashable, value: Any) -> None:
-        self._tables[name].pop(key, None)
-        self._keep(name, key, value)
-
-    def _add(self, event: dict[str, Any]) -> None:
-        connection, cluster = event["connection"], event["cluster_id"]
-        match event["kind"]:
-            case "member" if event["error"] in ("UNKNOWN_MEMBER_ID", "FENCED_INSTANCE_ID"):
-                self._tables["members"].pop((connection, event["group"]), None)
-            case _ if event["error"]:
+    def _add(self, event: Event) -> None:
+        connection, cluster = event.connection, event.cluster_id
+        match event:
+            case Member() if event.error in ("UNKNOWN_MEMBER_ID", "FENCED_INSTANCE_ID"):
+                self._members.pop((connection, event.group), None)
+            case _ if event.error:
                 pass
-            case "write":
+            case Write():
                 self._add_write(event)
-            case "begin":
-                self._keep("transactional", (connection, event["sequence"]), event)
-            case "end":
-                self._keep("ends", (connection, event["sequence"]), event)
-            case "latest":
-                self._replace("latest", (connection, *_place(event)), event)
-            case "committed":
-                self._keep("committed", (*_place(event), event["client_id"], event["offset"]), None)
-            case "position":
-                self._keep("read topics", (cluster, event["topic"]), event)
-                key = connection, *_place(event)
-                latest = self._tables["latest"].get(key)
-                if self._keep("positions", key, event) is event and latest and latest["offset"] == event["offset"]:
-                    self._keep("started at latest", key, event)
-            case "read" if not event["read_committed"]:
-                reader = connection, event["topic_id"], event["partition"]
-                earlier = self._tables["reads"].pop((*reader, event["offset"]), event)
-                self._keep("reads", (*reader, event["end"]), {**earlier, "end": event["end"]})
-            case "member":
-                self._replace("members", (connection, event["group"]), event)
-            case "leave":
-                self._tables["members"].pop((connection, event["group"]), None)
-                self._keep("left", (cluster, event["group"], event["member"]), None)
-            case "closed":
-                self._keep("closed", connection, None)
-            case "created":
-                self._keep("created", (cluster, event["topic"]), event)
-            case "setting" if event["value"] < KAFKA_MINIMUMS_MS.get(event["name"], event["value"]):
-                self._keep("settings", (event["test"], event["client_id"], event["name"], event["value"]), event)
+            case Begin():
+                self._transactional.keep((connection, event.sequence, None), event)
+            case End():
+                self._ends.keep((connection, event.sequence), event)
+            case Latest():
+                self._latest.replace((connection, _place(event)), event)
+            case Committed():
+                self._committed.keep((_place(event), event.client_id, event.offset), None)
+            case Position():
+                self._read_topics.keep((cluster, event.topic), event)
+                key = connection, _place(event)
+                latest = self._latest.get(key)
+                if self._positions.keep(key, event) is event and latest and latest.offset == event.offset:
+                    self._started_at_latest.keep(key, event)
+            case Read() if not event.read_committed:
+                reader = connection, event.topic_id, event.partition
+                earlier = self._reads.pop((*reader, event.offset), event)
+                self._reads.keep((*reader, event.end), replace(earlier, end=event.end))
+            case Member():
+                self._members.replace((connection, event.group), event)
+            case Leave():
+                self._members.pop((connection, event.group), None)
+                self._left.keep((cluster, event.group, event.member), None)
+            case Closed():
+                self._closed.keep(connection, None)
+            case Created():
+                self._created_topics.keep((cluster, event.topic), event)
+            case Setting() if event.value < KAFKA_MINIMUMS_MS.get(event.name, event.value):
+                self._settings.keep((event.test, event.client_id, event.name, event.value), event)
 
-    def _add_write(self, event: dict[str, Any]) -> None:
-        keys = event.pop("keys")
-        del event["digests"]
-        self._keep("written topics", (event["cluster_id"], event["topic"]), None)
-        self._keep("first writes", (*_place(event), event["test"]), event)
-        if event["transactional_id"]:
-            self._keep("transactional", (event["connection"], event["sequence"], *_place(event)), event)
-        if event["own"]:
+    def _add_write(self, event: Write) -> None:
+        keys, event.keys, event.digests = event.keys, [], []  # the tables keep the event
+        self._written_topics.keep((event.cluster_id, event.topic), None)
+        self._first_writes.keep((_place(event), event.test), event)
+        if event.transactional_id:
+            self._transactional.keep((event.connection, event.sequence, _place(event)), event)
+        if event.own:
             return
-        self._keep("producers", (event["test"], event["connection"]), [event, 0])[1] += event["count"]
-        if not event["idempotent"]:
-            self._keep("unsafe", (event["test"], event["client_id"], event["software"], event["acks"]), event)
-        for key in keys if event["partition_count"] > 1 else ():
-            writers = self._keep("keys", (event["topic_id"], event["partition_count"], key), {})
-            identity = event["client_id"], event["software"], event["partition"]
+        first, count = self._producers.keep((event.test, event.connection), (event, 0))
+        self._producers[event.test, event.connection] = first, count + event.count
+        if not event.idempotent:
+            self._unsafe.keep((event.test, event.client_id, event.software, event.acks), event)
+        for key in keys if event.partition_count > 1 else ():
+            writers = self._keys.keep((event.topic_id, event.partition_count, key), {})
+            identity = event.client_id, event.software, event.partition
             if identity not in writers and len(writers) < MAX_WRITERS_PER_KEY:
                 writers[identity] = event
 
@@ -163,16 +236,16 @@ class Audit:
 
     def _mixed_partitioners(self) -> Iterator[Finding]:
         reported = set()
-        for (topic_id, _, key), writers in self._tables["keys"].items():
+        for (topic_id, _, key), writers in self._keys.items():
             # A producer that spreads one key by itself does not partition by key.
-            connections = [write["connection"] for write in writers.values()]
-            by_key = [write for write in writers.values() if connections.count(write["connection"]) == 1]
+            connections = [write.connection for write in writers.values()]
+            by_key = [write for write in writers.values() if connections.count(write.connection) == 1]
             for first, second in combinations(by_key, 2):
                 # With equal client IDs, only two connections to the same broker are evidence of two producers.
-                is_same_name = all(first[name] == second[name] for name in ("client_id", "software"))
-                is_other_client = not is_same_name or first["log"] == second["log"]
-                pair = topic_id, frozenset((first["client_id"], second["client_id"]))
-                if is_other_client and first["partition"] != second["partition"] and pair not in reported:
+                is_same_name = (first.client_id, first.software) == (second.client_id, second.software)
+                is_other_client = not is_same_name or first.log == second.log
+                pair = topic_id, frozenset((first.client_id, second.client_id))
+                if is_other_client and first.partition != second.partition and pair not in reported:
                     reported.add(pair)
                     fixes = " and ".join(sorted({setting(write, "murmur2") for write in (first, second)}))
                     yield _finding(
@@ -185,102 +258,93 @@ class Audit:
 
     def _short_lived_producers(self) -> Iterator[Finding]:
         groups = defaultdict(list)
-        for event, count in self._tables["producers"].values():
-            if count <= FEW_RECORDS and event["connection"] in self._tables["closed"]:
+        for event, count in self._producers.values():
+            if count <= FEW_RECORDS and event.connection in self._closed:
                 # Java and aiokafka number their default client IDs.
-                name = re.sub(r"\d+", "", event["client_id"])
-                groups[event["test"], event["log"], name, event["topic"]].append((event, count))
+                name = re.sub(r"\d+", "", event.client_id)
+                groups[event.test, event.log, name, event.topic].append((event, count))
         for found in groups.values():
-            first, times = found[0][0], [event["at_ms"] for event, _ in found]
+            first, times = found[0][0], [event.at_ms for event, _ in found]
             spans = [last - start for start, last in zip(times, times[SHORT_LIVED_CONNECTIONS - 1 :], strict=False)]
-            if spans and (first["test"] or min(spans) <= SHORT_LIVED_WINDOW_MS):
+            if spans and (first.test or min(spans) <= SHORT_LIVED_WINDOW_MS):
                 yield _finding(
                     "short-lived-producers",
                     first,
                     f"Producer {client(first)} opened {len(found)} connections to write "
-                    f"{sum(count for _, count in found)} records to {first['topic']}.",
+                    f"{sum(count for _, count in found)} records to {first.topic}.",
                     "Create one producer and reuse it.",
                 )
 
     def _unsafe_writes(self) -> Iterator[Finding]:
-        for event in self._tables["unsafe"].values():
-            start = f"Producer {client(event)} wrote to {printable(event['topic'])}"
+        for event in self._unsafe.values():
+            start = f"Producer {client(event)} wrote to {printable(event.topic)}"
             evidence = f"{start} without idempotence, so a retry can duplicate or reorder records."
             yield _finding("no-idempotence", event, evidence, f"Set {setting(event, 'idempotence')}.")
-            if event["acks"] >= 0:
-                evidence = f"{start} with acks={event['acks']}, so a leader failure can lose records."
+            if event.acks >= 0:
+                evidence = f"{start} with acks={event.acks}, so a leader failure can lose records."
                 yield _finding("weak-acks", event, evidence, f"Set {setting(event, 'acks')}.")
 
     def _missed_records(self) -> Iterator[Finding]:
-        for event in self._tables["started at latest"].values():
-            write = self._tables["first writes"].get((*_place(event), event["test"]))
-            is_resumed = (*_place(event), event["client_id"], event["offset"]) in self._tables["committed"]
-            if (
-                write
-                and not is_resumed
-                and write["at_ms"] <= event["at_ms"]
-                and max(write["offset"], 0) < event["offset"]
-            ):
+        for event in self._started_at_latest.values():
+            write = self._first_writes.get((_place(event), event.test))
+            is_resumed = (_place(event), event.client_id, event.offset) in self._committed
+            if write and not is_resumed and write.at_ms <= event.at_ms and max(write.offset, 0) < event.offset:
                 yield _finding(
                     "missed-records",
                     event,
                     f"Consumer {client(event)} started at the end of {partition(event)} and missed "
-                    f"{offsets(max(write['offset'], 0), event['offset'])}.",
+                    f"{offsets(max(write.offset, 0), event.offset)}.",
                     f"Set {setting(event, 'earliest')}, or wait for the consumer's first fetch before producing.",
                 )
 
     def _transactions(self) -> Iterator[Finding]:
         ends, reads = defaultdict(list), defaultdict(list)
-        for event in sorted(self._tables["ends"].values(), key=lambda event: event["at_ms"]):
-            ends[event["cluster_id"], event["transactional_id"]].append(event)
-        for event in self._tables["reads"].values():
-            reads[event["topic_id"], event["partition"]].append(event)
+        for ending in sorted(self._ends.values(), key=lambda event: event.at_ms):
+            ends[ending.cluster_id, ending.transactional_id].append(ending)
+        for read in self._reads.values():
+            reads[read.topic_id, read.partition].append(read)
         reported = set()
-        for event in self._tables["transactional"].values():
-            end = _end_of(event, ends[event["cluster_id"], event["transactional_id"]])
-            if end is None and not event["own"]:
+        for event in self._transactional.values():
+            end = _end_of(event, ends[event.cluster_id, event.transactional_id])
+            if end is None and not event.own:
                 yield _finding(
                     "open-transaction",
                     event,
-                    f"Producer {client(event)} left transaction `{printable(event['transactional_id'])}` open, which "
+                    f"Producer {client(event)} left transaction `{printable(event.transactional_id)}` open, which "
                     "blocks read_committed consumers until it times out.",
                     "Commit or abort the transaction on every path, including errors and shutdown.",
                 )
-            elif end is not None and not end["committed"] and event["kind"] == "write":
-                for read in reads[event["topic_id"], event["partition"]]:
-                    reader = read["test"], read["client_id"], event["topic_id"]
-                    if read["offset"] <= event["offset"] < read["end"] and reader not in reported:
+            elif end is not None and not end.committed and isinstance(event, Write):
+                for read in reads[event.topic_id, event.partition]:
+                    reader = read.test, read.client_id, event.topic_id
+                    if read.offset <= event.offset < read.end and reader not in reported:
                         reported.add(reader)
                         yield _finding(
                             "aborted-reads",
                             read,
-                            f"Consumer {client(read)} fetched offset {event['offset']} of {partition(event)} with "
-                            f"read_uncommitted, and its transaction `{printable(event['transactional_id'])}` aborted.",
+                            f"Consumer {client(read)} fetched offset {event.offset} of {partition(event)} with "
+                            f"read_uncommitted, and its transaction `{printable(event.transactional_id)}` aborted.",
                             f"Set {setting(read, 'read_committed')}.",
                         )
 
-    def _members(self) -> Iterator[Finding]:
-        members = sorted(self._tables["members"].values(), key=lambda event: event["at_ms"])
-        latest = {(event["cluster_id"], event["group"], event["member"]): event for event in members}
+    def _members_that_never_left(self) -> Iterator[Finding]:
+        members = sorted(self._members.values(), key=lambda event: event.at_ms)
+        latest = {(event.cluster_id, event.group, event.member): event for event in members}
         for key, event in latest.items():
-            if (
-                event["connection"] in self._tables["closed"]
-                and not event["static"]
-                and key not in self._tables["left"]
-            ):
+            if event.connection in self._closed and not event.static and key not in self._left:
                 yield _finding(
                     "no-leave-group",
                     event,
-                    f"Consumer {client(event)} disconnected without leaving group `{printable(event['group'])}`, so "
+                    f"Consumer {client(event)} disconnected without leaving group `{printable(event.group)}`, so "
                     "no member reads its partitions until its session expires.",
                     "Close the consumer at shutdown.",
                 )
 
     def _typos(self) -> Iterator[Finding]:
-        written, created = self._tables["written topics"], self._tables["created"]
-        intended = [*written, *(key for key in self._tables["topics"] if key not in created)]
+        written, created = self._written_topics, self._created_topics
+        intended = [*written, *(key for key in self._topics if key not in created)]
         for cluster, topic in created:
-            reader = self._tables["read topics"].get((cluster, topic))
+            reader = self._read_topics.get((cluster, topic))
             if reader is not None and (cluster, topic) not in written:
                 similar = next((name for at, name in intended if at == cluster and is_typo(topic, name)), None)
                 if similar is not None:
@@ -291,23 +355,24 @@ class Audit:
                         f"Check whether it should read {similar}.",
                     )
 
-    def _settings(self) -> Iterator[Finding]:
-        for event in self._tables["settings"].values():
-            name, minimum = event["name"], KAFKA_MINIMUMS_MS[event["name"]]
+    def _test_only_settings(self) -> Iterator[Finding]:
+        for event in self._settings.values():
+            name, minimum = event.name, KAFKA_MINIMUMS_MS[event.name]
+            spelling = setting(event, "session.timeout.ms") if name == "session.timeout.ms" else name
             yield _finding(
                 "test-only-setting",
                 event,
-                f"Client {client(event)} set {name}={event['value']} for group `{printable(event['group'])}`, which "
+                f"Client {client(event)} set {name}={event.value} for group `{printable(event.group)}`, which "
                 "Apache Kafka rejects by default.",
-                f"Set {setting(event, name) if name == 'session.timeout.ms' else name} to at least {minimum} ms.",
+                f"Set {spelling} to at least {minimum} ms.",
             )
 
 
-def _end_of(event: Event, ends: Sequence[Event]) -> Event | None:
+def _end_of(event: Event, ends: Sequence[End]) -> End | None:
     """Return the request that ended the transaction of an event. `ends` is sorted by time."""
-    for index in range(bisect_left(ends, event["at_ms"], key=lambda end: end["at_ms"]), len(ends)):
+    for index in range(bisect_left(ends, event.at_ms, key=lambda end: end.at_ms), len(ends)):
         end = ends[index]
-        if end["at_ms"] > event["at_ms"] or end["log"] != event["log"] or end["sequence"] > event["sequence"]:
+        if end.at_ms > event.at_ms or end.log != event.log or end.sequence > event.sequence:
             return end
     return None
 

@@ -114,12 +114,14 @@ def test_a_client_id_cannot_add_lines_to_a_report(cluster):
 
 def lines(*events, failure="", dropped=0):
     common = {"own": False, "error": "", "client_id": "app", "software": "", "version": "", "at_ms": 0}
-    numbered = [{**common, "sequence": number, **event} for number, event in enumerate(events)]
+    numbered = [{**common, "connection": "1", "sequence": number, **event} for number, event in enumerate(events)]
     return explain(analyse([{"cluster_id": "c", "log": "1", "dropped": dropped, "events": numbered}]), failure)
 
 
 COMMIT = {"kind": "commit", "group": "g", "topic": "t", "partition": 0, "offset": 1, "transactional_id": ""}
+COMMIT |= {"member": "m"}
 WRITE = {"kind": "write", "topic": "t", "partition": 0, "digests": [7], "idempotent": False}
+WRITE |= {"topic_id": "7", "partition_count": 1, "count": 1, "acks": -1, "transactional_id": ""}
 LOADING = {"error": "COORDINATOR_LOAD_IN_PROGRESS"}
 
 
@@ -139,6 +141,7 @@ def test_kafkajs_does_not_retry_end_txn():
 
 def test_the_exception_of_the_test_ranks_the_causes():
     read = {"kind": "read", "topic": "t", "partition": 0, "offset": 0, "end": 2}
+    read |= {"topic_id": "7", "read_committed": False}
     events = WRITE | {"offset": 0, "error": "NO_RESPONSE"}, WRITE | {"offset": 1}, read
     events += (COMMIT | {"error": "UNKNOWN_MEMBER_ID"},)
     assert "are the same record" in lines(*events, failure="assert 2 == 1")[0]
