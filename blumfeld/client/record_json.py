@@ -2,7 +2,8 @@
 
 `key`, `value` and `headers` hold text. Extra fields make the format lossless: `key_base64` and `value_base64` hold data
 that is not UTF-8, and `header_list` is added if a header name repeats or a header value is not UTF-8. When a record is
-parsed, these extra fields take precedence over the text fields.
+parsed, these extra fields take precedence over the text fields, and an object or array as `key` or `value`
+stands for its JSON text.
 """
 
 from __future__ import annotations
@@ -104,8 +105,8 @@ def from_fields(fields: dict[str, Any]) -> Message:
             f"unknown field {unknown[0]!r}: expected one of {', '.join(sorted(_CONTENT_FIELDS | _METADATA_FIELDS))}"
         )
     return Message(
-        value=_bytes(fields, "value"),
-        key=_bytes(fields, "key"),
+        value=_content(fields, "value"),
+        key=_content(fields, "key"),
         headers=_headers(fields),
         timestamp=_number(fields, "timestamp"),
         partition=_number(fields, "partition"),
@@ -130,6 +131,19 @@ def _number(fields: dict[str, Any], name: str) -> int | None:
     return number
 
 
+def _content(fields: dict[str, Any], name: str) -> bytes | None:
+    """Return a record's key or value, which unlike a header's value may be an object or an array."""
+    if isinstance(nested := fields.get(name), dict | list):
+        try:
+            encoded = exact_json.dumps(nested, separators=(",", ":"), ensure_ascii=False, allow_nan=False)
+        except RecursionError:
+            raise InvalidRecordJson(f"`{name}` is nested too deeply; encode it as a string") from None
+        except ValueError:
+            raise InvalidRecordJson(f"`{name}` contains NaN or Infinity, which JSON lacks; put it in quotes") from None
+        fields = {**fields, name: encoded}
+    return _bytes(fields, name)
+
+
 def _bytes(fields: dict[str, Any], name: str) -> bytes | None:
     encoded, plain = fields.get(name + _BASE64), fields.get(name)
     if encoded is not None:
@@ -143,9 +157,7 @@ def _bytes(fields: dict[str, Any], name: str) -> bytes | None:
     if plain is None:
         return None
     if not isinstance(plain, str):
-        raise InvalidRecordJson(
-            f"`{name}` must be a string, not {_describe_value(plain)}; encode nested JSON as a string"
-        )
+        raise InvalidRecordJson(f"`{name}` must be a string, not {_describe_value(plain)}; encode it as a string")
     try:
         return plain.encode("utf-8")
     except UnicodeEncodeError:

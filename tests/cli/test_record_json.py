@@ -116,6 +116,13 @@ def test_json_line_needs_only_a_value() -> None:
     assert from_line(b'{"value": null, "key": "k"}') == Message(None, b"k")
 
 
+@pytest.mark.parametrize("name", ["key", "value"])
+@pytest.mark.parametrize("text", ["{}", "[]", '{"to":"Grüße 上海","sums":[987654321098765.43,0.1,null,true]}'])
+def test_object_or_array_is_sent_as_json_text(name: str, text: str) -> None:
+    line = f'{{"value": null, "key": {text}}}' if name == "key" else f'{{"value": {text}}}'
+    assert getattr(from_line(line.encode()), name) == text.encode()
+
+
 @pytest.mark.parametrize(
     ("line", "said"),
     [
@@ -123,7 +130,12 @@ def test_json_line_needs_only_a_value() -> None:
         (b'{"value": "a"} {"value": "b"}', "invalid JSON"),
         (b'[{"value": "a"}]', "a JSON object was expected, not a list"),
         (b'{"id": 7}', "omit --json to send each line as a value"),
-        (b'{"value": {"id": 7}}', "`value` must be a string, not an object"),
+        (b'{"value": "a", "headers": {"n": {"id": 7}}}', "`value` must be a string, not an object"),
+        (b'{"value": "a", "header_list": [{"name": "n", "value": [7]}]}', "`value` must be a string, not a list"),
+        (b'{"value": {"id": NaN}}', "`value` contains NaN or Infinity"),
+        (b'{"value": ["\\ud800"]}', "lone surrogate"),
+        (b'{"value": {"id": 7}, "value_base64": "YQ=="}', "do not match"),
+        (b'{"value": true}', "`value` must be a string, not true"),
         (b'{"value": 7}', "`value` must be a string, not 7"),
         (b'{"value": "a", "header": {}}', "unknown field 'header': expected one of header_list, headers"),
         (b'{"value": "a", "headers": ["a", "b"]}', "`headers` must be an object"),

@@ -315,7 +315,7 @@ def _record(given: Any, location: str) -> Message:
     if not isinstance(given, Mapping):
         return Message(None if given is None else _text(given, location).encode("utf-8", "surrogateescape"))
     fields = dict(given)
-    for part in ("value", "key") if isinstance(fields.get("key"), Mapping) else ("value",):
+    for part in ("value", "key") if isinstance(fields.get("key"), Mapping | list) else ("value",):
         if not isinstance(fields.get(part), str | None):
             try:
                 fields[part] = to_json(fields[part])

@@ -77,6 +77,12 @@ def test_copying_undecoded_records_does_not_encode_them_again(shell: Shell, kafk
     assert "use --registry" in blumfeld("produce", topic, "--json", stdin=decoded, bootstrap=shell.servers).stderr
 
 
+def test_an_object_is_sent_as_json_to_a_topic_without_a_subject(shell: Shell, kafka: Kafka, registry: RegistryClient):
+    topic, value = kafka.topic(), '{"to":"Grüße","sum":987654321098765.43}'
+    shell("produce", topic, f"--registry={registry.url}", "--json", stdin=f'{{"key": [4], "value": {value}}}')
+    assert [(record.key, record.value) for record in kafka.consume(topic)] == [(b"[4]", value.encode())]
+
+
 def test_an_unreachable_registry_is_an_error(shell: Shell, kafka: Kafka):
     topic = kafka.topic()
     kafka.produce(topic, b"\0\0\0\0\1x")

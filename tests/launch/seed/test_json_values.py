@@ -53,3 +53,10 @@ def test_value_without_a_json_form(value: str, reason: str, tmp_path: Path) -> N
 def test_numbers_keep_their_digits(tmp_path, name, text):
     (tmp_path / name).write_text(text)
     assert read_seed(tmp_path / name).topics[0].records[0].value == b'{"total": 987654321098765.43}'
+
+
+def test_a_list_as_a_key_becomes_json(tmp_path):
+    file = tmp_path / "seed.yaml"
+    file.write_text("topics: {t: {records: [{key: [4, a], value: [4, a]}]}}")
+    (record,) = read_seed(file).topics[0].records
+    assert record.key == record.value == b'[4, "a"]'
