@@ -27,6 +27,7 @@ from blumfeld.launch.processes.broker import StartFailed
 
 if TYPE_CHECKING:
     from blumfeld.launch.evidence.audit import AuditRun
+    from blumfeld.launch.evidence.findings import Finding
     from blumfeld.launch.processes.broker import BrokerProcess
     from blumfeld.node.ready_file import Ready
 
@@ -253,7 +254,7 @@ class ClusterEndpoints:
             raise BadRequest(str(error)) from error
         self._running_audit().include(findings, has_clients=has_clients)
 
-    def stop_audit(self) -> list[dict[str, Any]]:
+    def stop_audit(self) -> list[Finding]:
         """Stop the audit and return its findings."""
         audit, self._audit = self._running_audit(), None
         return audit.stop()
