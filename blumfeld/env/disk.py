@@ -175,6 +175,32 @@ class Disk(Protocol):
         """Return the capacity, in bytes, of the file system that contains `path`."""
         ...
 
+    def free_inodes(self, path: str) -> int | None:
+        """Return the number of files that the file system of `path` can still create, or None if it has no limit."""
+        ...
+
+
+def lacks_inodes(disk: Disk, path: str) -> bool:
+    """Return whether the file system of `path` has free space but no inodes. Both shortages cause ENOSPC.
+
+    A few free inodes count as none, because the failed operation may have released its own. XFS also reports no free
+    inodes when it has no space.
+    """
+    try:
+        while not disk.exists(path) and path != paths.parent(path):
+            path = paths.parent(path)
+        inodes = disk.free_inodes(path)
+        return inodes is not None and inodes < 16 and disk.free_bytes(path) >= 1 << 20
+    except OSError:
+        return False
+
+
+def room_advice(disk: Disk, path: str) -> str:
+    """Return the advice for an ENOSPC at `path`, without a final period."""
+    if lacks_inodes(disk, path):
+        return f"The file system of {path} has run out of inodes. Remove unneeded files from it or give it more inodes"
+    return f"Free space on the file system of {path} or enlarge it"
+
 
 def write_file_atomically(disk: Disk, path: str, data: Buffer, sync: bool) -> None:
     """Replace a file's contents atomically by writing a temporary file and renaming it.
@@ -312,3 +338,6 @@ class RealDisk:
 
     def total_bytes(self, path: str) -> int:
         return system.disk_space(path)[1]
+
+    def free_inodes(self, path: str) -> int | None:
+        return system.free_inodes(path)

@@ -132,6 +132,10 @@ class TreeDisk(Generic[N]):
     def modified_ms(self, path: str) -> int:
         return self._file(path).modified_ms
 
+    def free_inodes(self, path: str) -> int | None:
+        del path
+        return None
+
     def list(self, path: str) -> list[str]:
         return sorted(self._directory(path).entries)
 

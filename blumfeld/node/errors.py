@@ -60,10 +60,10 @@ def explain_os_error(error: OSError) -> str:
             "system read-write, or choose another directory"
         )
     if error.errno in NO_SPACE_ERRNOS:
-        return (
-            f"{message}. Free space on that file system or enlarge it, then start the broker again. "
-            "The stored data is unchanged"
-        )
+        from blumfeld.env.disk import RealDisk, room_advice
+
+        advice = room_advice(RealDisk(), os.fsdecode(error.filename))
+        return f"{message}. {advice}, then start the broker again. The stored data is unchanged"
     if error.errno in WRONG_FILE_TYPE_ERRNOS:
         return (
             f"{message}. The path is a file where the broker needs a directory, or a directory where the broker needs "

@@ -114,7 +114,7 @@ class LogManager:
             except OSError as error:
                 if len(paths) == 1:
                     self._abort_startup()
-                    fix = _fix_for(path, error)
+                    fix = _fix_for(self._disk, path, error)
                     raise StorageError(f"log directory {path} cannot be used: {error}. {fix}") from error
                 directory.try_read_id()
                 directory.fail(error, "opening it")
@@ -195,7 +195,7 @@ class LogManager:
     def _check_online(self) -> None:
         if not self.online_directories():
             self.release()
-            causes = [f"{d.path}: {d.error}. {_fix_for(d.path, d.error)}" for d in self.directories if d.error]
+            causes = [f"{d.path}: {d.error}. {_fix_for(d.disk, d.path, d.error)}" for d in self.directories if d.error]
             raise StorageError(f"no directory in log.dirs can be used: {'. '.join(causes)}")
 
     def _adopt(self, log: Log) -> None:
@@ -525,9 +525,9 @@ class LogManager:
         self._futures = None
 
 
-def _fix_for(path: str, error: OSError) -> str:
+def _fix_for(disk: Disk, path: str, error: OSError) -> str:
     return (
-        full_disk_advice(path)
+        full_disk_advice(disk, path)
         if error.errno in DISK_FULL
         else "Repair the directory, or set log.dirs to a different one"
     )

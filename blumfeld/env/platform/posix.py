@@ -102,6 +102,12 @@ def disk_space(path: str) -> tuple[int, int]:
     return stat.f_bavail * stat.f_frsize, stat.f_blocks * stat.f_frsize
 
 
+def free_inodes(path: str) -> int | None:
+    """Return the number of files that the file system of `path` can still create, or None if it has no limit."""
+    stat = os.statvfs(path)
+    return stat.f_favail if stat.f_files else None
+
+
 def open_file_limit() -> int | None:
     """Return the limit on file descriptors, which include sockets, or None if there is no such limit."""
     limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]

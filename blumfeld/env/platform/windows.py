@@ -70,6 +70,11 @@ def disk_space(path: str) -> tuple[int, int]:
     return usage.free, usage.total
 
 
+def free_inodes(path: str) -> int | None:
+    del path
+    return None
+
+
 def open_file_limit() -> int | None:
     return None
 

@@ -19,6 +19,8 @@ from contextlib import suppress
 from sys import float_info
 from typing import TYPE_CHECKING
 
+from blumfeld.env.disk import room_advice
+
 if TYPE_CHECKING:
     from blumfeld.config.kafka_config import Config
     from blumfeld.env.clock import Clock
@@ -168,11 +170,12 @@ class LogCleaner:
         self._awaiting_space[log.topic, log.partition] = shortage.needed_bytes, self._clock.monotonic() + SPACE_RETRY_S
         _logger.warning(
             "Compaction of %s is waiting for disk space: its temporary copy needs up to %d bytes, but %s has %d bytes "
-            "free. The partition stays online. Free space on that file system or enlarge it, and compaction continues",
+            "free. The partition stays online. %s, and compaction continues",
             log.topic_partition,
             shortage.needed_bytes,
             log.log_dir.path,
             shortage.free_bytes,
+            room_advice(log.log_dir.disk, log.log_dir.path),
         )
 
     def _start_round(self, to_clean: LogToClean, now_ms: int) -> None:

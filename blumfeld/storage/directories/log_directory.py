@@ -16,6 +16,7 @@ import threading
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from blumfeld.env.disk import room_advice
 from blumfeld.kernel import mypyc_attr
 from blumfeld.storage.directories.strays import DISK_FULL, ExpiringStrays
 from blumfeld.storage.errors import SegmentAltered
@@ -36,10 +37,10 @@ _IN_USE = (errno.EACCES, errno.ENOTEMPTY)
 _DELETION_BACKOFF_MS = 60_000
 
 
-def full_disk_advice(path: str) -> str:
+def full_disk_advice(disk: Disk, path: str) -> str:
     """Return a sentence that tells the operator how to fix a full disk. Error messages include it."""
     return (
-        f"Free space on the file system of {path} or enlarge it, then start the broker again. Directories that end in "
+        f"{room_advice(disk, path)}, then start the broker again. Directories that end in "
         "-delete can be removed, and those that end in -stray can be moved elsewhere. Do not delete segment files"
     )
 
@@ -124,7 +125,7 @@ class LogDirectory:
             self.path,
             error,
             action,
-            f" {full_disk_advice(self.path)}." if error.errno in DISK_FULL else "",
+            f" {full_disk_advice(self.disk, self.path)}." if error.errno in DISK_FULL else "",
         )
         if self.on_failure is not None:
             self.on_failure(self)
