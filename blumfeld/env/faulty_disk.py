@@ -268,6 +268,7 @@ class FaultyFile:
 
     def write_at(self, position: int, data: Buffer) -> None:
         if self._check("write_at"):
+            self._disk.charge(min(len(data), max(position + len(data) - len(self._node.content), 0)), self.path)
             self._disk.touch(self._node)
             self._node.write(position, bytes(data))
 

@@ -20,11 +20,12 @@ class DeletionCause(Enum):
     REMOVED_REPLICA = "A log whose topic deletion or reassignment the broker has replayed, also for a test's `reset()`"
     MOVE = "The source of a finished move between log directories, or the destination of a cancelled one"
     SNAPSHOT = "Metadata segments and snapshots that a later snapshot covers"
-    UNFINISHED_WRITE = "The output of a failed append, or of an unfinished compaction, snapshot or backup"
+    UNFINISHED_WRITE = "The output of a failed append, or of an unfinished compaction, snapshot, backup or copy"
     MARKED = "Files named `.deleted` or `-delete` that one of these causes left behind before a restart"
     NO_RECORDS = "Indexes, producer snapshots, marker files, empty segments and preallocated space"
     SAVED = "Records that were first copied to a stray log or a metadata backup"
     EXPIRED = "Stray logs and metadata backups that have expired or exceed their limit"
+    NO_ROOM = "Records whose stray log does not fit on the disk, if it would expire or you have consented"
     IN_MEMORY = "Records that would become a stray log, on a broker without a data directory"
 
 

@@ -33,6 +33,10 @@ class IncompleteLog(CorruptLog):
     """A log's directory or its last segments are missing, but the remaining files show no damage."""
 
 
+class NoRoomForCopy(CorruptLog):
+    """A log cannot be repaired, because the disk has no room for a permanent stray log. Its records are unchanged."""
+
+
 class SegmentAltered(OSError):
     """Another program has changed the segment at `base_offset` of an open log. The disk itself has not failed."""
 

@@ -27,7 +27,11 @@ ALLOWED = {
     "storage/directories/log_directory.py": {"delete_due_files": Cause.MARKED},
     "storage/directories/log_loader.py": {"_handle_other_entry": Cause.MARKED},
     "storage/directories/managed_log_directory.py": {"_consume_clean_shutdown": Cause.NO_RECORDS},
-    "storage/directories/quarantine.py": {"take_files": Cause.NO_RECORDS, "take_segment": Cause.NO_RECORDS},
+    "storage/directories/quarantine.py": {
+        "take_files": Cause.NO_RECORDS,
+        "take_segment": Cause.NO_RECORDS,
+        **dict.fromkeys(("_write_copy", "_undo"), Cause.UNFINISHED_WRITE),
+    },
     "storage/directories/strays.py": {"_delete": Cause.EXPIRED},
     "storage/log/append.py": {"roll_back": Cause.UNFINISHED_WRITE},
     "storage/log/flush.py": {"_replace_file": Cause.NO_RECORDS},

@@ -28,7 +28,8 @@ def report_on_follower(partition: Partition, cause: str) -> None:
     name, offset = partition.log.topic_partition, partition.log_end_offset
     _log.error(
         "Cannot replicate %s from offset %d into %s: the leader has a corrupt batch (%s). Find the segment file by "
-        "running `blumfeld dump-log --verify` on the directory %s of broker %d. %s",
+        "running `blumfeld dump-log --verify` on the directory %s of broker %d. If that finds no damage, the fault is "
+        "in this replica or the network, so leave the leader's log in place. Otherwise: %s",
         name,
         offset,
         partition.log.directory,

@@ -8,6 +8,7 @@ Invariants:
   position is the one that was sent. Late and duplicate responses have no effect.
 - A diverging log is truncated to the last offset that it shares with the leader (KIP-595). It is discarded entirely
   only if it is empty or the leader's log starts at or above its end.
+- A failed truncation is a local error. It is never reported as a corrupt batch of the leader.
 - A partition-level error delays only that partition. A session error restarts the fetch session, and any other
   top-level error also delays every partition.
 - If the flush policy requires it, a partition is flushed before it is fetched again, because the leader treats the next
@@ -27,6 +28,7 @@ from blumfeld.cluster.replica.fetch_session_handler import FetchSessionHandler
 from blumfeld.cluster.replica.partition import Role
 from blumfeld.concurrency.backoff import Backoff
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.storage.errors import NoRoomForCopy
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -45,6 +47,9 @@ FIRST_DELAY_S: Final = 0.02
 It is short because most errors mean that the leader has not applied the latest metadata yet.
 """
 
+NO_ROOM_DELAY_S: Final = 10.0
+"""The delay before a truncation is tried again whose stray log did not fit on the disk."""
+
 SESSION_ERRORS: Final = frozenset(
     {
         ErrorCode.FETCH_SESSION_ID_NOT_FOUND,
@@ -62,6 +67,7 @@ class _PartitionFetchState:
         "backoff",
         "corrupt_offset",
         "is_throttled",
+        "lacks_room",
         "leader_epoch",
         "partition",
         "ready_at",
@@ -83,7 +89,9 @@ class _PartitionFetchState:
         self.corrupt_offset = -1
         """The fetch offset for which a corrupt batch was last reported."""
         self.truncated_to = -1
-        """The offset at which the log last diverged from this leader's."""
+        """The offset to which the log was last truncated because it diverged from this leader's."""
+        self.lacks_room = False
+        """Whether a lack of room for a stray log was reported."""
         self.ready_at: float | None = None
         """The time at which fetching resumes, or None if the partition is not delayed."""
 
@@ -340,15 +348,29 @@ class FollowerFetchState:
             self._report_corrupt(state, f"a batch at or after offset {truncation_offset} has a wrong leader epoch")
             self._delay(partition, now)
             return False
+        if not self._truncate(partition, truncation_offset, now):
+            return False
         state.truncated_to = truncation_offset
         _log.info(
-            "Truncating %r to offset %d because the leader's epoch %d ends at offset %d",
+            "Truncated %r to offset %d because the leader's epoch %d ends at offset %d",
             partition,
             truncation_offset,
             epoch,
             end_offset,
         )
-        return self._resume_after_truncation(partition, partition.truncate_to(truncation_offset), now)
+        return True
+
+    def _truncate(self, partition: Partition, offset: int, now: float) -> bool:
+        """Truncate a follower's log and resume fetching, or else try again later. Return whether it was truncated."""
+        try:
+            return self._resume_after_truncation(partition, partition.truncate_to(offset), now)
+        except NoRoomForCopy as error:
+            state = self._states[partition]
+            if not state.lacks_room:
+                _log.error("Cannot truncate %s to offset %d: %s", partition.log.directory, offset, error)
+            state.lacks_room, state.stale_request_number = True, self._session.request_number
+            self._delay_until(partition, now + NO_ROOM_DELAY_S)
+            return False
 
     def _resume_after_truncation(self, partition: Partition, truncated: bool, now: float) -> bool:
         """Resume fetching a partition after an attempt to truncate its log.
@@ -400,12 +422,13 @@ class FollowerFetchState:
             return False
         end = partition.log_end_offset
         if leader_end < end:
-            _log.warning(
-                "Truncating %r to the leader's log end offset %d; later records were lost in an unclean election",
-                partition,
-                leader_end,
-            )
-            return self._resume_after_truncation(partition, partition.truncate_to(leader_end), now)
+            if truncated := self._truncate(partition, leader_end, now):
+                _log.warning(
+                    "Truncated %r to the leader's log end offset %d; later records were lost in an unclean election",
+                    partition,
+                    leader_end,
+                )
+            return truncated
         if leader_start > end:
             _log.warning(
                 "Discarding the log of %r because it ends before the leader's log start offset %d",

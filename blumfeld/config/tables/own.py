@@ -25,6 +25,13 @@ OPTIONS = (
         Between(0),
     ),
     Option(
+        "blumfeld.stray.skip.partitions",
+        Type.LIST,
+        [],
+        "The partitions, such as orders-0, whose replica continues without a permanent stray log that does not fit on "
+        "the disk. The records of that stray log are lost. Any other replica stays offline until there is room.",
+    ),
+    Option(
         "blumfeld.max.open.files",
         Type.INT,
         16_384,

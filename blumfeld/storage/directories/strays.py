@@ -30,6 +30,9 @@ CAUSE_FILE: Final = "stray-cause"
 ADVICE: Final = "Restore the stray log with `blumfeld recover strays`, or delete it if its records are not needed"
 RECORD_SUFFIXES: Final = (LOG_SUFFIX, ".checkpoint")
 DISK_FULL: Final = (errno.ENOSPC, errno.EDQUOT)
+SKIP_PROPERTY: Final = "blumfeld.stray.skip.partitions"
+HEADROOM_BYTES: Final = 1 << 20
+"""The space that a copy leaves free, so that the checkpoints and indexes of other logs can still be written."""
 _EXPIRY_MS: Final = 7 * 86_400_000
 _EXPIRY: Final = re.compile(rf"-expires-([0-9]{{1,14}})({STRAY})?$")
 _MAX_NAME_LENGTH: Final = 255
@@ -115,6 +118,10 @@ class ExpiringStrays:
         self.root = root
         self.max_bytes = 1 << 30
         """The size limit. As with retention.bytes, the oldest stray log is deleted if the others reach the limit."""
+        self.skippable: frozenset[str] = frozenset()
+        """The partitions that may continue without a permanent stray log that does not fit."""
+        self.copying = threading.Lock()
+        """Held by a recovery thread while it copies and truncates, so that no two copies count on the same room."""
         self._strays: dict[str, _Expiring] = {}
         self._deleting = threading.Lock()
 
@@ -168,10 +175,15 @@ class ExpiringStrays:
             else:
                 return
 
-    def abandon(self, path: str) -> None:
-        """Delete an unfinished stray log that would expire, because it has filled the disk."""
-        assert expiry_ms(path) is not None, f"{path} is permanent"
-        self._delete(path, logging.WARNING, "the disk is full")
+    def make_room(self, directory: str, size_bytes: int) -> None:
+        """Raise ENOSPC unless `directory` has room for `size_bytes`. Delete stray logs first if that helps."""
+
+        def check(reclaimable_bytes: int = 0) -> None:
+            if self._disk.free_bytes(directory) + reclaimable_bytes < size_bytes + HEADROOM_BYTES:
+                raise OSError(errno.ENOSPC, "No space left on device", directory)
+
+        check(sum(stray.size_bytes for stray in self._strays.copy().values()))
+        self.retry_if_full(check)
 
     def _delete(self, path: str, level: int, reason: str) -> None:
         with self._deleting:

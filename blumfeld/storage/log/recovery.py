@@ -300,11 +300,14 @@ def _remove_below_start(log: Log, segments: list[Segment], start_offset: int) ->
     if log.segments and log.log_end_offset < start_offset:
         cause = StrayCause.ENDS_BELOW_START
         segments = [*segments, *log.segments][::-1]  # Newest first, so that a crash leaves no hole.
-        log.segments.clear()
-        log.epochs.clear()
-        log.snapshots.remove_above(-1)
-        log.producers.clear(start_offset)
     with Quarantine.of(log, cause) as quarantine:
+        if any(segment.size for segment in segments):
+            quarantine.prepare()
+        if cause is StrayCause.ENDS_BELOW_START:
+            log.segments.clear()
+            log.epochs.clear()
+            log.snapshots.remove_above(-1)
+            log.producers.clear(start_offset)
         for segment in segments:
             segment.data.close()
             quarantine.take_files(segment.paths())
@@ -509,25 +512,27 @@ def _truncate_at_damage(
             "flushed, and only a backup or another replica can restore them",
             intact_offset=segment.base_offset,
         )
-    level = logging.ERROR if end_offset < high_watermark else logging.WARNING
-    _logger.log(level, "Truncating to offset %d because %s is damaged %s", end_offset, segment.data.path, damage)
     kept = index if segment.base_offset < end_offset and not damage.position else index + 1
     cause = StrayCause.COMMITTED_DAMAGE if end_offset < high_watermark else StrayCause.INVALID_TAIL
-    with Quarantine.of(log, cause) as quarantine:
+    with log.log_dir.strays.copying, Quarantine.of(log, cause) as quarantine:
         if kept > index:  # Intact batches get a file of their own, so that they can be read and restored.
             position, offset = find_intact_batch(segment, damage.position + 1) or (segment.size, end_offset)
             suffix = _OVERLAPPING if any(later.base_offset == offset for later in log.segments[kept:]) else ""
-            quarantine.copy(segment, damage.position, position, f"{end_offset:020}{LOG_SUFFIX}{_DAMAGED}")
-            quarantine.copy(segment, position, segment.size, f"{offset:020}{LOG_SUFFIX}{suffix}")
+            damaged = (damage.position, position, f"{end_offset:020}{LOG_SUFFIX}{_DAMAGED}")
+            quarantine.copy(segment, [damaged, (position, segment.size, f"{offset:020}{LOG_SUFFIX}{suffix}")])
+        if any(later.size for later in log.segments[kept:]):
+            quarantine.prepare()
+        level = logging.ERROR if end_offset < high_watermark else logging.WARNING
+        _logger.log(level, "Truncating to offset %d because %s is damaged %s", end_offset, segment.data.path, damage)
         while len(log.segments) > kept:
             quarantine.take_files(log.segments.pop().paths())
             log.log_dir.disk.sync_directory(log.directory)  # Remove from the end, so that a crash leaves no hole.
-    if kept > index:
-        segment.data.use().truncate(damage.position)
-        segment.size = damage.position
-        if not segment.size:
-            segment.reset_indexes()
-        segment.data.close()
+        if kept > index:
+            segment.data.use().truncate(damage.position)
+            segment.size = damage.position
+            if not segment.size:
+                segment.reset_indexes()
+            segment.data.close()
 
 
 def _set_offsets(log: Log, clean: bool, log_start_offset: int) -> None:

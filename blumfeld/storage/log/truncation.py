@@ -31,7 +31,7 @@ def truncate_to(log: Log, offset: int, cause: StrayCause | None) -> bool:
     """Remove the batches that contain or follow `offset`, and return whether the log was truncated.
 
     The default cause depends on whether the batches are committed. A disk error takes the log directory offline and
-    raises OSError.
+    raises OSError. `NoRoomForCopy` leaves the log unchanged and its directory online.
     """
     assert offset >= 0, f"cannot truncate {log.topic_partition} to the negative offset {offset}"
     if offset >= log.log_end_offset:
@@ -44,20 +44,24 @@ def truncate_to(log: Log, offset: int, cause: StrayCause | None) -> bool:
     if offset < first or (offset == first and cause not in UNSYNCED):
         truncate_and_start_at(log, offset, cause)
         return True
-    _logger.info("Truncating %s from log end offset %d to offset %d", log.topic_partition, log.log_end_offset, offset)
     try:
         with log.files_lock, Quarantine.of(log, cause) as quarantine:
-            _begin_truncation(log, _end_before(log, offset))
-            while log.active.base_offset > offset:
-                _remove_active(log, quarantine)
-            active = log.active
-            position, header = active.find(offset) or (active.size, (offset,))
+            holder = next(segment for segment in reversed(log.segments) if segment.base_offset <= offset)
+            position, header = holder.find(offset) or (holder.size, (offset,))
             # The first segment's name is the only record of a start offset above 0, and replacing it needs a sync.
-            if not position and active.size and (len(log.segments) > 1 or not first):
-                quarantine.take_segment(active)
-                log.segments[-1] = _create_segment(log, active.base_offset)
-            else:
-                quarantine.copy(active, position, active.size, f"{header[BASE_OFFSET]:020}{LOG_SUFFIX}")
+            is_moved = not position and holder.size and (holder is not log.segments[0] or not first)
+            if not is_moved:
+                quarantine.copy(holder, [(position, holder.size, f"{header[BASE_OFFSET]:020}{LOG_SUFFIX}")])
+            if is_moved or any(segment.size for segment in log.segments if segment.base_offset > offset):
+                quarantine.prepare()
+            message = "Truncating %s from log end offset %d to offset %d"
+            _logger.info(message, log.topic_partition, log.log_end_offset, offset)
+            _begin_truncation(log, holder.end_below(offset))
+            while log.active is not holder:
+                _remove_active(log, quarantine)
+            if is_moved:
+                quarantine.take_segment(holder)
+                log.segments[-1] = _create_segment(log, holder.base_offset)
             log.log_end_offset = log.active.truncate_to(offset)
             flush.mark_truncated(log)
             _finish_truncation(log)
@@ -71,12 +75,14 @@ def truncate_to(log: Log, offset: int, cause: StrayCause | None) -> bool:
 def truncate_and_start_at(log: Log, offset: int, cause: StrayCause) -> None:
     """Remove all records from a log, and set its start offset and end offset to `offset`.
 
-    A disk error takes the log directory offline and raises OSError.
+    This fails in the same ways as `truncate_to`.
     """
-    _logger.info("Truncating %s to an empty log that starts at offset %d", log.topic_partition, offset)
     try:
         new_logs.create_on_disk(log)
         with log.files_lock, Quarantine.of(log, cause) as quarantine:
+            if log.size:
+                quarantine.prepare()
+            _logger.info("Truncating %s to an empty log that starts at offset %d", log.topic_partition, offset)
             _begin_truncation(log, min(offset, log.segments[0].base_offset))
             while log.segments:
                 _remove_active(log, quarantine)
@@ -91,12 +97,6 @@ def truncate_and_start_at(log: Log, offset: int, cause: StrayCause) -> None:
     except OSError as error:
         log.log_dir.fail(error, f"truncating {log.topic_partition}")
         raise
-
-
-def _end_before(log: Log, offset: int) -> int:
-    """Return the log end offset that results from truncating to `offset`."""
-    holder = next(segment for segment in reversed(log.segments) if segment.base_offset <= offset)
-    return holder.end_below(offset)
 
 
 def _begin_truncation(log: Log, offset: int) -> None:

@@ -1,14 +1,20 @@
 """Records without a cause for deletion go to a stray log, which expires unless the records were committed."""
 
 import errno
+from contextlib import suppress
+from itertools import count
+from unittest.mock import Mock
 
 import pytest
 
-from blumfeld.env.faulty_disk import FaultyDisk
+from blumfeld.env.faulty_disk import FaultyDisk, PowerCut
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.causes import StrayCause
 from blumfeld.storage.directories import checkpoint
 from blumfeld.storage.directories.strays import CAUSE_FILE, expiry_ms, list_strays
+from blumfeld.storage.errors import NoRoomForCopy
+from blumfeld.storage.log import flush
+from tests.sim.full_disk.capacity import leave_free, needed_bytes
 from tests.sim.start_checks import batches_to_keep, check_kept, files_of
 from tests.storage.builders import sized_batch
 from tests.storage.manager_harness import ID_A, LogManagerHarness, all_offsets, fill
@@ -132,7 +138,7 @@ def test_an_ordinary_truncation_syncs_only_once_per_removed_segment(harness, off
 
 def test_a_truncation_at_a_base_offset_moves_the_segment(harness):
     log = filled(harness)
-    harness.disk.inject(errno.EIO, "write_at", "-stray")
+    harness.disk.inject(errno.EIO, "write_at", "stray")
     log.truncate_to(6)
     assert [stray.size_bytes for stray in list_strays(harness.disk, "/a")] == [3000]
 
@@ -197,23 +203,104 @@ def test_a_full_disk_deletes_stray_logs_before_it_takes_the_directory_offline(ha
 def test_a_full_disk_deletes_an_old_stray_log_for_a_new_one(harness):
     log = filled(harness)
     diverge(harness, log)
-    harness.disk.inject(errno.ENOSPC, "write_at", "-stray")
+    harness.disk.inject(errno.ENOSPC, "write_at", "stray")
     newer = diverge(harness, log)
     assert (paths(harness), log.offline) == ([newer], False)
 
 
-@pytest.mark.parametrize("operation", ["make_directories", "write_at"])
+@pytest.mark.parametrize("operation", ["open", "write_at", "make_directories", "append", "rename"])
 @pytest.mark.parametrize("is_committed", [False, True])
-def test_a_copy_that_does_not_fit_stops_only_the_truncation_of_committed_records(harness, operation, is_committed):
-    """A follower could otherwise never rejoin, for the sake of a copy that a nearly full disk does not keep."""
+def test_a_copy_that_fails_for_lack_of_room_stops_only_the_truncation_of_committed_records(
+    harness, operation, is_committed
+):
+    """A quota or another program can exhaust the disk after the check for room."""
     log = filled(harness, 9 if is_committed else 0)
-    harness.disk.inject(errno.ENOSPC, operation, "-stray")
+    before = files_of(harness.disk)
+    harness.disk.inject(errno.EDQUOT, operation, "stray")
     if is_committed:
-        before = batches_to_keep(harness.disk)
-        with pytest.raises(OSError, match="No space"):
+        with pytest.raises(NoRoomForCopy):
             log.truncate_to(4)
-        check_kept(before, harness.disk)
+        assert (files_of(harness.disk), paths(harness), all_offsets(log)) == (before, [], [*range(9)])
     else:
         log.truncate_to(4)
         assert all_offsets(log) == [0, 1, 2, 3]
-    assert log.offline == is_committed
+        assert [(stray.first_offset, stray.size_bytes) for stray in list_strays(harness.disk, "/a")] == [(6, 3000)]
+    assert not log.offline
+
+
+@pytest.mark.parametrize("offset", [0, 3, 4])
+def test_the_stated_room_is_exactly_enough(harness, offset):
+    log = filled(harness, 9)
+    before = files_of(harness.disk)
+    leave_free(harness.disk, 0)
+    with pytest.raises(NoRoomForCopy) as refusal:
+        log.truncate_to(offset)
+    leave_free(harness.disk, needed_bytes(str(refusal.value)) - 1)
+    with pytest.raises(NoRoomForCopy):
+        log.truncate_to(offset)
+    assert files_of(harness.disk) == before
+    kept = batches_to_keep(harness.disk)
+    leave_free(harness.disk, needed_bytes(str(refusal.value)))
+    log.truncate_to(offset)
+    check_kept(kept, harness.disk)
+
+
+def test_a_failed_truncation_removes_the_copy_and_keeps_the_moved_segment(harness):
+    log = filled(harness, 9)
+    before = batches_to_keep(harness.disk)
+    harness.disk.inject(errno.EIO, "truncate", f"{3:020}.log")
+    with pytest.raises(OSError, match="Input/output"):
+        log.truncate_to(4)
+    check_kept(before, harness.disk)
+    assert [(stray.first_offset, stray.size_bytes) for stray in list_strays(harness.disk, "/a")] == [(6, 3000)]
+
+
+def test_a_failure_after_the_truncation_keeps_the_copy(harness, monkeypatch):
+    log = filled(harness, 9)
+    monkeypatch.setattr(flush, "mark_truncated", Mock(side_effect=OSError(errno.EIO, "Input/output error")))
+    with pytest.raises(OSError, match="Input/output"):
+        log.truncate_to(4)
+    assert [(stray.first_offset, stray.size_bytes) for stray in list_strays(harness.disk, "/a")] == [(4, 5000)]
+
+
+def test_a_crash_leaves_no_partial_copy(clock):
+    for calls in count():
+        harness = LogManagerHarness(FaultyDisk(calls, clock=clock), clock, "/a")
+        log = filled(harness, 9)
+        log.flush()
+        harness.disk.cut_power_after(calls)
+        with suppress(PowerCut):
+            log.truncate_to(7)
+            break
+        harness.disk.crash()
+        harness.open()
+        copies = {path: data for path, data in files_of(harness.disk).items() if "stray" in path}
+        assert [len(data) for path, data in copies.items() if ".log" in path or "copy" in path] in ([], [2000])
+    assert calls > 10
+
+
+def test_old_stray_logs_are_not_deleted_for_a_copy_that_cannot_fit(harness):
+    log = filled(harness, 9)
+    old = diverge(harness, log)
+    leave_free(harness.disk, 1000)
+    with pytest.raises(NoRoomForCopy):
+        log.truncate_to(4)
+    assert paths(harness) == [old]
+
+
+def test_preallocated_zeros_need_no_room(harness):
+    filled(harness, 9, preallocate="true")
+    harness.advance(6_000)
+    harness.release()
+    leave_free(harness.disk, 10_000)
+    assert harness.open().get("t", 0).log_end_offset == 9
+
+
+def test_a_lack_of_inodes_is_named(harness, caplog):
+    log = filled(harness, 9)
+    harness.disk.free_inodes = lambda _: 0
+    with pytest.raises(NoRoomForCopy, match="has run out of inodes") as refusal:
+        log.truncate_to(4)
+    log.log_dir.fail(OSError(errno.ENOSPC, "No space left on device"), "rolling")
+    assert "has run out of inodes" in caplog.text
+    assert "free space" not in f"{refusal.value} {caplog.text}".lower()
