@@ -5,11 +5,15 @@ because Apache Kafka rejects unknown directories in a log directory. The metadat
 too. They expire, and so does a backup made before a truncation at startup. `damaged_log.py` limits the backups of
 damaged logs. All other backups stay until an operator removes them.
 
-Invariant: no file is removed before its copy is durable.
+Invariants:
+- No file is removed before its copy is durable.
+- A backup that does not fit on the disk is not started, and one that fails is removed.
 """
 
 from __future__ import annotations
 
+import errno
+from contextlib import suppress
 from itertools import count
 from typing import TYPE_CHECKING
 
@@ -17,7 +21,7 @@ from blumfeld.cluster.raft.io import marker_files
 from blumfeld.env import paths
 from blumfeld.env.disk import make_durable_directories
 from blumfeld.env.times import compact_utc
-from blumfeld.storage.directories.strays import STRAY
+from blumfeld.storage.directories.strays import HEADROOM_BYTES, STRAY
 from blumfeld.storage.segment.log_segment import LOG_SUFFIX
 
 if TYPE_CHECKING:
@@ -42,11 +46,20 @@ def back_up(env: Env, directory: str, reason: str, extra_files: Collection[str] 
     target = next(path for name in names if not disk.exists(path := paths.join(root, name)))
     unfinished = paths.join(root, _UNFINISHED)
     disk.remove_tree(unfinished)
-    make_durable_directories(disk, unfinished)
-    for path in (*(paths.join(directory, name) for name in _files(disk, directory)), *extra_files):
-        _copy(disk, path, paths.join(unfinished, path.rpartition("/")[2]))
-    disk.sync_directory(unfinished)
-    disk.rename(unfinished, target)
+    sources = [*(paths.join(directory, name) for name in _files(disk, directory)), *extra_files]
+    needed, free = sum(map(disk.size, sources)) + HEADROOM_BYTES, disk.free_bytes(directory)
+    if free < needed:
+        raise OSError(errno.ENOSPC, f"A metadata backup needs {needed} bytes, but {free} are free", directory)
+    try:
+        make_durable_directories(disk, unfinished)
+        for path in sources:
+            _copy(disk, path, paths.join(unfinished, path.rpartition("/")[2]))
+        disk.sync_directory(unfinished)
+        disk.rename(unfinished, target)
+    except OSError:
+        with suppress(OSError):
+            disk.remove_tree(unfinished)
+        raise
     disk.sync_directory(root)
     disk.sync_directory(directory)  # A stray log may have created `root` without syncing it.
     return target

@@ -153,16 +153,21 @@ class RaftStorage:
         self._load_vote_floor(recovered.outline.end)
         return recovered.outline, election
 
-    def _back_up(self, damage: str) -> str:
+    def _back_up(self, damage: str) -> str | None:
+        """Make a backup that expires, and return its path. Without room, the truncated bytes alone may be kept."""
         try:
             reason = backups.TRUNCATED + strays.expiry_suffix(self._clock.time_ms())
             path = backups.back_up(self._env, self.directory, reason)
             self._strays.track(path)
         except OSError as error:
+            if error.errno in strays.DISK_FULL:
+                message = "Truncating the metadata log without a full backup (%s): %s. Later records may be committed"
+                _log.warning(message, error, damage)
+                return None
             raise OSError(
                 error.errno,
                 f"Cannot back up the metadata log before truncating it ({damage}): {error.strerror or error}. Make "
-                f"sure that {self.directory} is writable and has space for a copy of its files",
+                f"sure that {self.directory} is writable",
             ) from error
         return path
 

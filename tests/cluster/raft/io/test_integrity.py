@@ -20,7 +20,7 @@ from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.environment import Env
 from blumfeld.env.faulty_disk import FaultyDisk
-from blumfeld.storage.directories.strays import list_strays
+from blumfeld.storage.directories.strays import HEADROOM_BYTES, list_strays
 from tests.cluster.raft.io.small_storage import DIRECTORY, SMALL, opened
 
 BATCH_BYTES = 129
@@ -125,7 +125,19 @@ def test_the_log_is_not_truncated_if_the_backup_fails() -> None:
     disk = with_stale_mark(ONE_SEGMENT)
     disk.open(segment_files(disk, DIRECTORY)[0][1]).write_at(0, bytes(512))
     before = segments(disk, DIRECTORY)
-    disk.inject(errno.ENOSPC, path=backups.BACKUPS, times=None)
+    disk.inject(errno.EIO, "sync", backups.BACKUPS)
     with pytest.raises(OSError, match="Cannot back up the metadata log"):
         opened(disk)
     assert segments(disk, DIRECTORY) == before
+    assert disk.list(f"{DIRECTORY}/{backups.BACKUPS}") == []
+
+
+def test_a_backup_that_does_not_fit_is_replaced_by_a_copy_of_the_truncated_batches(caplog) -> None:
+    disk = with_stale_mark(ONE_SEGMENT)
+    disk.open(segment_files(disk, DIRECTORY)[0][1]).write_at(5 * BATCH_BYTES + 7, b"\x09")
+    disk.max_free_bytes = HEADROOM_BYTES + 4 * BATCH_BYTES
+    disk.total_bytes = lambda _: HEADROOM_BYTES
+    assert opened(disk)[1].end.offset == 5
+    assert "without a full backup" in caplog.text
+    assert backups.list_backups(disk, DIRECTORY) == []
+    assert [stray.size_bytes for stray in list_strays(disk, f"{DIRECTORY}/{backups.BACKUPS}")] == [BATCH_BYTES]
