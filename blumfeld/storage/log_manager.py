@@ -34,7 +34,7 @@ from blumfeld.storage.directories.memory_bound import MemoryBound
 from blumfeld.storage.directories.placement import Placement
 from blumfeld.storage.directories.quarantine import Quarantine
 from blumfeld.storage.directories.stored_logs import StoredLog
-from blumfeld.storage.directories.strays import DISK_FULL
+from blumfeld.storage.directories.strays import DISK_FULL, SKIP_PROPERTY
 from blumfeld.storage.errors import StorageError
 from blumfeld.storage.log import retention
 from blumfeld.storage.log.flush import mark_names_changed
@@ -177,6 +177,7 @@ class LogManager:
         )
         directory.memory = self._memory
         directory.strays.max_bytes = self._config.int("blumfeld.stray.retention.bytes")
+        directory.strays.skippable = frozenset(self._config.list(SKIP_PROPERTY))
         directory.on_failure = self._on_directory_failure
         directory.on_altered = self.maintenance.on_altered
         directory.on_roll = self.maintenance.flush_in_background  # Recovery then need not scan the rolled segment.
@@ -375,6 +376,8 @@ class LogManager:
                 cause = DeletionCause.IN_MEMORY
             target = f"{log_dir.path}/{deleted_name(topic, partition, self._entropy.uuid().hex())}"
             self._disk.rename(path, target)
+            if cause is DeletionCause.NO_ROOM:  # The partition is about to be replicated into this space.
+                self._disk.remove_tree(target)
         except OSError as error:
             log_dir.fail(error, f"deleting {topic}-{partition}")
         else:

@@ -6,7 +6,7 @@ runs in the background.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import Future
 from typing import Any, cast
 
@@ -79,6 +79,8 @@ class FakeDamagedLogs(set[tuple[str, int]]):
     def verify(self, topic: str, partition: int, overrides: Mapping[str, str], **state: int) -> None:
         pass
 
+    set_aside: Callable[[StoredLog, Any], None]
+
     def damage_of(self, topic: str, partition: int) -> None:
         return None
 
@@ -101,6 +103,7 @@ class FakeLogManager:
         self.by_name: dict[tuple[str, int], Log] = {}
         self.high_watermarks: dict[tuple[str, int], int] = {}
         self.damaged = FakeDamagedLogs()
+        self.damaged.set_aside = self.remove
         self.maintenance = self
         self.flushes: list[tuple[Log, Future[int]]] = []
 

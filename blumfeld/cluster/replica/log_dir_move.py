@@ -20,7 +20,10 @@ from enum import Enum, auto
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.storage.causes import StrayCause
 from blumfeld.storage.directories import future_logs
+from blumfeld.storage.directories.stored_logs import StoredLog
+from blumfeld.storage.errors import NoRoomForCopy, StorageError
 
 if TYPE_CHECKING:
     from blumfeld.cluster.replica.partition import Partition
@@ -138,7 +141,7 @@ class LogDirMove:
         if current.generation != self._generation:  # The log was truncated, or this is the first step.
             is_new, self._generation, self._read = self._generation < 0, current.generation, None
             if is_new:
-                future_logs.resume(future, current)
+                self._resume(current)
             future_logs.truncate_to_match(future, current)
             if is_new:
                 return future.flush  # Make the move survive a power failure.
@@ -148,6 +151,13 @@ class LogDirMove:
             if future.log_end_offset != current.log_end_offset:
                 return next_step
         return self._advance_stage(current)
+
+    def _resume(self, current: Log) -> None:
+        try:
+            future_logs.resume(self.future, current)
+        except NoRoomForCopy as error:  # Cancelling would delete records that only the future log has.
+            self._logs.remove(StoredLog.of(self.future), StrayCause.SUPERSEDED)
+            raise StorageError("the destination is too full, so the whole future log became a stray log") from error
 
     def _copy(self, current: Log, started_at: float) -> NextStep:
         future, result = self.future, self._read

@@ -542,16 +542,16 @@ class Partition:
         return fits and self.truncate_fully_and_start_at(first.base_offset)
 
     def truncate_to(self, offset: int) -> bool:
-        """Truncate the follower's log to `offset`. Return False if the disk failed, which takes the log offline."""
+        """Truncate the follower's log to `offset`. Return False if the disk failed. May raise `NoRoomForCopy`."""
         assert self.role is _FOLLOWER
-        log = self.log
-        if offset < log.high_watermark and log.log_dir.keeps_strays:
-            message = "Leader %d of %s lacks the committed offsets %d to %d. This replica moves them to a stray log"
-            _log.error(message, self.leader_id, log.topic_partition, offset, log.high_watermark - 1)
+        log, high_watermark = self.log, self.log.high_watermark
         try:
             log.truncate_to(offset)
         except OSError:
             return False
+        if offset < high_watermark and log.log_dir.keeps_strays:
+            message = "Leader %d of %s lacks the committed offsets %d to %d. This replica has truncated them"
+            _log.error(message, self.leader_id, log.topic_partition, offset, high_watermark - 1)
         return True
 
     def truncate_fully_and_start_at(self, offset: int) -> bool:

@@ -125,10 +125,10 @@ class ReplicaLogs:
             if was_lost and is_replicated and not registration.has_leader:
                 raise StorageError(f"the log of {topic}-{index} was lost before this broker started")
         elif registration.has_leader and node_id not in (*registration.isr, *registration.elr):
-            _log.warning("Copying %s-%d from broker %d again: %s", topic, index, registration.leader, damage)
             for stored in logs.stored_logs((topic, index)):
                 if stored.log is None:
-                    logs.remove(stored, StrayCause.DAMAGED_LOG)
+                    logs.damaged.set_aside(stored, StrayCause.DAMAGED_LOG)
+            _log.warning("Copying %s-%d from broker %d again: %s", topic, index, registration.leader, damage)
         elif not is_replicated and isinstance(damage, IncompleteLog):
             _log.error(
                 "%s-%d has lost records and has no other replica to restore them from; continuing without them: %s",
@@ -176,7 +176,7 @@ class ReplicaLogs:
         if current is not None and current.topic_id is None and not self._may_lead(registration):
             for stored in logs.stored_logs((topic, index)):
                 if stored.log is current:
-                    logs.remove(stored, StrayCause.WRONG_TOPIC_ID)
+                    logs.damaged.set_aside(stored, StrayCause.WRONG_TOPIC_ID)
 
     def remove(self, topic: str, index: int) -> None:
         """Remove the logs of a replica that the metadata no longer assigns to this broker.

@@ -32,7 +32,7 @@ from blumfeld.cluster.replica.partition import NO_LEADER, Partition, Role
 from blumfeld.cluster.replica.partition_listeners import PartitionWatcher, Signal
 from blumfeld.cluster.replica.replica_logs import ReplicaLogs, recovery_advice
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.storage.errors import StorageError
+from blumfeld.storage.errors import NoRoomForCopy, StorageError
 
 if TYPE_CHECKING:
     from blumfeld.cluster.metadata.cluster import ClusterDelta
@@ -520,13 +520,8 @@ class ReplicaManager:
         except (StorageError, OSError) as error:
             unusable = self._unusable.setdefault(topic_id, {})
             if unusable.get(index) != str(error):
-                _log.error(
-                    "Cannot open the replica of %s-%d: %s. %s",
-                    topic,
-                    index,
-                    error,
-                    recovery_advice(topic, index, registration),
-                )
+                advice = "" if isinstance(error, NoRoomForCopy) else f". {recovery_advice(topic, index, registration)}"
+                _log.error("Cannot open the replica of %s-%d: %s%s", topic, index, error, advice)
             unusable[index] = str(error)
             if directory in (UNASSIGNED_DIRECTORY, MIGRATING_DIRECTORY) or directory in self.logs.directory_ids():
                 self._report_directory(topic_id, index, LOST_DIRECTORY)

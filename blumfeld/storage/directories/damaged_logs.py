@@ -12,12 +12,13 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from blumfeld.storage.causes import StrayCause
+from blumfeld.storage.causes import DeletionCause, StrayCause
 from blumfeld.storage.directories import checkpoint, strays
 from blumfeld.storage.directories.log_loader import open_intact_part
 from blumfeld.storage.directories.managed_log_directory import ManagedLogDirectory
+from blumfeld.storage.directories.quarantine import Quarantine
 from blumfeld.storage.directories.stored_logs import StoredLog
-from blumfeld.storage.errors import CorruptLog, IncompleteLog
+from blumfeld.storage.errors import CorruptLog, IncompleteLog, NoRoomForCopy
 from blumfeld.storage.log import new_logs, verification
 
 if TYPE_CHECKING:
@@ -153,12 +154,26 @@ class DamagedLogs:
             if key in log_dir.damaged:
                 self._manager.remove(stored, StrayCause.DAMAGED_LOG)
 
+    def set_aside(self, stored: StoredLog, cause: StrayCause) -> None:
+        """Make a log a stray log, so that its partition can be replicated again.
+
+        Raises `NoRoomForCopy` if the new replica would not fit beside it, and OSError.
+        """
+        key, log_dir = (stored.topic, stored.partition), self._manager.log_dir_of(stored)
+        if isinstance(damage := log_dir.damaged.get(key), NoRoomForCopy):
+            raise damage
+        path = f"{log_dir.path}/{stored.topic}-{stored.partition}"
+        is_kept = log_dir.offline or Quarantine(log_dir, key, cause).make_room_to_replace(path)
+        self._manager.remove(stored, cause if is_kept else DeletionCause.NO_ROOM)
+
     def _open_intact_part(self, log_dir: ManagedLogDirectory, key: TopicPartition) -> None:
         try:
             log = open_intact_part(log_dir, key, log_dir.damaged[key], self._manager.found_config)
             # Do this first: the lowered checkpoints no longer show the loss.
             self._set_aside_future(log, log.log_end_offset)
             self._manager.before_truncation(log, log.log_end_offset)
+        except NoRoomForCopy:
+            raise
         except CorruptLog as error:
             _logger.warning("Cannot recover any part of the damaged log of %s-%d: %s", *key, error)
         except OSError as error:

@@ -8,11 +8,14 @@ from __future__ import annotations
 import errno
 from collections.abc import Iterator
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
+from blumfeld.cluster.replica.log_dir_move import LogDirMove, Throttle
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.disk import Disk
+from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.storage.causes import DeletionCause
 from blumfeld.storage.directories import future_logs
 from blumfeld.storage.directories.strays import expiry_ms, list_strays
@@ -249,3 +252,18 @@ def test_resumed_move_saves_the_records_that_crash_recovery_removed_from_the_sou
     assert resume_move(two) == [*range(kept)]
     saved = [stray.size_bytes for stray in list_strays(two.disk, two.roots[1])]
     assert saved == ([size - position] if future.log_dir.keeps_strays else [])
+
+
+def test_resumed_move_keeps_the_whole_future_log_if_its_extra_records_cannot_be_copied(clock) -> None:
+    two = LogManagerHarness(FaultyDisk(0, clock=clock), clock, "/a", "/b")
+    log, future = moving(two, count=5, copied=5)
+    two.disk.open(log.active.data.path).truncate(log.active.find(2)[0])
+    logs = two.kill()
+    two.disk.max_free_bytes = 1000
+    partition = Mock(topic="t", index=0, log=logs.get("t", 0))
+    move = LogDirMove(partition, logs.futures.get("t", 0), logs, clock, Mock(), Mock(), Throttle())
+    with pytest.raises(StorageError, match="became a stray log"):
+        move.step()
+    move.cancel()
+    assert [stray.size_bytes for stray in list_strays(two.disk, "/b")] == [future.size]
+    assert len(logs.online_directories()) == 2
