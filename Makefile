@@ -9,7 +9,7 @@ FRAMES ?= 100000
 # Set CONSTRAINTS= to install the newest versions instead of the pinned ones.
 CONSTRAINTS ?= constraints.txt
 
-.PHONY: help constraints docs run test test-system test-interop test-full test-install test-compiled wheel test-containers test-kafka smoke check check-platforms accidents bench bench-cluster chaos churn fuzz fuzz-compiled sim sim-cluster sim-groups sim-raft sim-shares sim-storage sim-transactions clean venv
+.PHONY: help constraints docs run test test-system test-interop test-full test-install test-compiled wheel test-containers test-kafka smoke check check-platforms accidents bench bench-cluster chaos churn fuzz fuzz-compiled sim sim-cluster sim-full-disk sim-groups sim-raft sim-shares sim-storage sim-transactions clean venv
 
 venv: $(VENV)/.installed  ## install all extras and the development tools
 
@@ -109,6 +109,10 @@ sim-raft: venv  ## simulate the Raft core under faults (SEEDS=10000)
 sim-storage: venv  ## simulate one log on a disk that loses unflushed writes (SEEDS=10000)
 	$(BIN)/python -m tests.sim.storage --seeds $(SEEDS) --workers $(WORKERS) $(ARGS)
 	$(BIN)/python -m tests.sim.storage.moves --seeds $(SEEDS)
+
+sim-full-disk: venv  ## simulate one log and whole clusters on disks that fill up
+	$(BIN)/python -m tests.sim.full_disk storage --seeds 300
+	$(BIN)/python -m tests.sim.full_disk cluster --seeds 50
 
 sim-cluster: venv  ## simulate the controller, replicas and logs under faults (SEEDS=10000)
 	$(BIN)/python -m tests.sim.cluster --seeds $(SEEDS) --workers $(WORKERS) $(ARGS)
