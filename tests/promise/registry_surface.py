@@ -1,13 +1,15 @@
-"""Collect the public interface of the schema registry: its routes, response keys, error codes and seed file keys."""
+"""Collect the public interface of the schema registry: its routes, response keys, error codes, seeds and commands."""
 
 from __future__ import annotations
 
 import json
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 from blumfeld.testing import Cluster
-from tests.promise.cluster_surface import TIMEOUT_S, json_keys
+from tests.promise.cluster_surface import TIMEOUT_S, json_documents, json_keys
 from tests.promise.requests import call_registry
 
 MONEY = {"type": "record", "name": "Money", "fields": [{"name": "cents", "type": "int"}]}
@@ -75,6 +77,17 @@ REQUESTS = (
     ("DELETE /subjects/bills-value?permanent=true", None),
 )
 """They run in this order, after the seed file has been applied."""
+COMMANDS = (
+    "register prices money.avsc",
+    "check prices money.avsc",
+    "check prices string.avsc",
+    "list",
+    "list prices",
+    "show prices",
+    "compatibility prices --set FULL",
+    "delete prices --yes",
+)
+"""The subcommands of `blumfeld schemas`, in the order in which they run."""
 
 
 def registry_surface(scratch: str) -> Iterator[str]:
@@ -94,3 +107,15 @@ def registry_surface(scratch: str) -> Iterator[str]:
                 yield from (f"{request} returns {key}" for key in keys)
             else:
                 yield f"{request} returns {json.dumps(value)}"
+        yield from _commands(url, scratch)
+
+
+def _commands(url: str, scratch: str) -> Iterator[str]:
+    Path(scratch, "money.avsc").write_text(json.dumps(MONEY))
+    Path(scratch, "string.avsc").write_text('"string"')
+    for command in COMMANDS:
+        arguments = [sys.executable, "-m", "blumfeld", "schemas", *command.split(), "--registry", url, "--json"]
+        done = subprocess.run(arguments, cwd=scratch, capture_output=True, text=True, timeout=TIMEOUT_S)
+        yield f"schemas {command} --json: exit code {done.returncode}"
+        for document in json_documents(done.stdout):
+            yield from (f"schemas {command} --json: {key}" for key in json_keys(json.loads(document)))
