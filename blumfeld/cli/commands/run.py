@@ -16,22 +16,15 @@ import tempfile
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
 from types import FrameType
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import click
 
 from blumfeld.cli.commands import up
+from blumfeld.cli.temporary_broker import UpProcess, command_environment, open_control_port, show_seed_warnings
 from blumfeld.env.platform import system
 from blumfeld.launch.evidence import AUDIT_VARIABLE, run_audit, run_chaos
-from blumfeld.launch.healthcheck import READY_FILE
-from blumfeld.launch.processes.proxy_bypass import loopback_bypass
-from blumfeld.launch.processes.registry_environment import OWN_URL, with_registry
 
-if TYPE_CHECKING:
-    from blumfeld.launch.processes.broker import BrokerProcess
-    from blumfeld.node.ready_file import Ready
-
-START_TIMEOUT_S: Final = 90.0
 SETTINGS_TAIL_LINES: Final = 200
 NOT_FOUND, SIGNALLED = 127, 128
 """The shell's exit code for a missing command, and its base exit code for signals.
@@ -42,13 +35,6 @@ _INTERNAL_OPTIONS: Final = frozenset(
     {"ready_file", "plan_file", "stop_with_stdin", "own_foreground", "default_profile", "free_registry_port"}
 )
 """The options of `up` that `run` sets itself or does not offer."""
-_OTHER_CLUSTER_VARIABLES: Final = (
-    *("BLUMFELD_COMMAND_CONFIG", "BLUMFELD_TOKEN", "BLUMFELD_CONTROL", "BLUMFELD_CLUSTER_CONTROL"),
-    *run_chaos.VARIABLES,
-    OWN_URL,
-    AUDIT_VARIABLE,
-)
-_CONTROL_PORT_VARIABLE: Final = "KAFKA_BLUMFELD_CONTROL_PORT"
 _DEFAULTS: Final = {
     "port": "a free port; with --config, the same default as `blumfeld up`",
     "profile": "test; with --data or --config, the same default as `blumfeld up`",
@@ -116,7 +102,7 @@ def _run(
         if shutil.which(words[0], path=tools["PATH"]) is None:
             click.echo(f"Error: the command {words[0]!r} was not found or is not executable", err=True)
             sys.exit(NOT_FOUND)
-        up_process = _UpProcess(for_up, temp_dir, has_free_port=has_free_port, needs_control_port=bool(chaos or audit))
+        up_process = UpProcess(for_up, temp_dir, has_free_port=has_free_port, needs_control_port=bool(chaos or audit))
         cleanup.callback(up_process.stop)
         up_process.start()
         try:
@@ -124,11 +110,11 @@ def _run(
         except StartFailed as error:
             raise click.ClickException(str(error)) from error
         _show_saved_settings(up_process.process.tail(SETTINGS_TAIL_LINES))
-        _show_seed_warnings(up_process.process.log_file)
+        show_seed_warnings(up_process.process.log_file)
         if ready.console:
             click.echo(f"console  {ready.console}", err=True)
-        environment = _environment(ready, up_process.ready_file) | tools
-        control_url = ready.cluster_control or _open_control_port(up_process, ready, cleanup)
+        environment = command_environment(ready, up_process.ready_file) | tools
+        control_url = ready.cluster_control or open_control_port(up_process, ready, cleanup)
         if control_url:
             environment["BLUMFELD_CLUSTER_CONTROL"] = control_url
         if chaos is not None:
@@ -152,74 +138,6 @@ def _run(
     sys.exit(code or audit_code)
 
 
-class _UpProcess:
-    """The `blumfeld up` child process.
-
-    If the process runs a single broker, the user's command can restart it through the HTTP API at
-    `$BLUMFELD_CLUSTER_CONTROL`.
-    """
-
-    is_paused = False
-
-    def __init__(self, options: Sequence[str], temp_dir: str, *, has_free_port: bool, needs_control_port: bool) -> None:
-        self._options = options
-        self._log_file = os.path.join(temp_dir, "log")
-        self._has_free_port = has_free_port
-        self._environment = {_CONTROL_PORT_VARIABLE: "0", **os.environ} if needs_control_port else None
-        self.ready_file = os.path.join(temp_dir, "ready.json")
-        self.id = -1
-        self.is_stopped_on_request = False
-        self.process = self._create_process()
-
-    def _create_process(self) -> BrokerProcess:
-        from blumfeld.launch.processes.broker import BrokerProcess
-
-        return BrokerProcess(["up", *self._options], ready_file=self.ready_file, log_file=self._log_file)
-
-    def start(self) -> None:
-        self.process.wait(0.0)  # release the resources of the previous process
-        self.process = self._create_process()
-        self.process.start(self._environment)
-        self.is_stopped_on_request = False
-
-    def wait_ready(self) -> Ready:
-        ready = self.process.wait_ready(START_TIMEOUT_S)
-        node = (*ready.brokers, *ready.controllers)[0]
-        self.id = node.id
-        if self._has_free_port:  # clients expect a restarted broker at the same address
-            self._options, self._has_free_port = [*self._options, "--port", str(node.port)], False
-        return ready
-
-    def stop(self) -> int:
-        self.is_stopped_on_request = True
-        return self.process.stop()
-
-    def kill(self) -> None:
-        self.is_stopped_on_request = True
-        self.process.kill()
-
-
-def _open_control_port(broker: _UpProcess, ready: Ready, cleanup: ExitStack) -> str:
-    """Start the HTTP server behind `$BLUMFELD_CLUSTER_CONTROL` for a single broker, and return its URL.
-
-    This server relies on the broker's own control port (`blumfeld.control.port`). Return an empty string if that port
-    is disabled.
-    """
-    if not ready.control:
-        return ""
-    from blumfeld.launch.cluster_control.port import ClusterPort
-
-    restart_problem = (
-        "cannot stop or restart a single broker with TLS, authentication or a console. The same applies with a "
-        "schema registry. In a one-broker cluster, the broker's process also manages the generated client config "
-        "files, the console and the registry. Use --brokers 3 to run the brokers in separate processes."
-    )
-    is_restartable = not (ready.clients or ready.console or ready.registry)
-    port = ClusterPort([broker], ready.control.values(), None if is_restartable else restart_problem)
-    cleanup.callback(port.shut_down)
-    return port.url
-
-
 def _show_saved_settings(output: str) -> None:
     """Print the lines about saved settings from the broker's output, which is otherwise hidden.
 
@@ -232,15 +150,6 @@ def _show_saved_settings(output: str) -> None:
         click.echo("\n".join(lines), err=True)
 
 
-def _show_seed_warnings(log_file: str) -> None:
-    """Print the warnings about seed values that lost digits, which matter even if the command succeeds."""
-    from blumfeld.cli.broker_warnings import find_warnings
-
-    with suppress(OSError), open(log_file, encoding="utf-8", errors="replace") as log:
-        for warning in find_warnings(line for line in log if " Seed topic " in line):
-            click.echo(warning, err=True)
-
-
 def _show_warnings(log_file: str) -> None:
     """Print the brokers' warnings, which often explain a failure that the client reports only as a lost connection."""
     from blumfeld.cli.broker_warnings import find_warnings
@@ -249,25 +158,6 @@ def _show_warnings(log_file: str) -> None:
     with suppress(OSError), open(log_file, encoding="utf-8", errors="replace") as log:
         if warnings := find_warnings(log):
             click.echo("\n  ".join(["The command failed. The broker logged these warnings:", *warnings]), err=True)
-
-
-def _environment(ready: Ready, ready_file: str) -> dict[str, str]:
-    """Return the environment variables for the user's command.
-
-    They include the bootstrap servers, the paths of the client configuration files and the control port's URL.
-    """
-    variables = {name: value for name, value in os.environ.items() if name not in _OTHER_CLUSTER_VARIABLES}
-    variables |= {"KAFKA_BOOTSTRAP_SERVERS": ready.bootstrap_servers, READY_FILE: ready_file}
-    variables |= {f"BLUMFELD_CLIENT_{kind.upper()}": path for kind, path in ready.clients.items()}
-    if "java" in ready.clients:
-        variables |= loopback_bypass(variables)
-        variables["BLUMFELD_COMMAND_CONFIG"] = ready.clients["java"]
-    if ready.registry:
-        variables = with_registry(variables, ready.registry, ready.read_registry_credentials())
-        variables |= loopback_bypass(variables)
-    if ready.control:
-        variables["BLUMFELD_CONTROL"] = next(iter(ready.control.values()))
-    return variables
 
 
 class _SignalForwarder:
