@@ -55,6 +55,7 @@ COMMAND_GROUPS = {
         "token": ("blumfeld.cli.commands.token", "Print an OAuth token for a local cluster."),
     },
     "Testing": {
+        "crash-test": ("blumfeld.cli.commands.crash_test", "Find where a service loses records or gets stuck."),
         "fault": ("blumfeld.cli.commands.fault", "Inject faults into client requests."),
         "snapshot": ("blumfeld.cli.commands.snapshot", "Save and restore cluster snapshots."),
         "clock": ("blumfeld.cli.commands.clock", "Freeze, advance and resume the broker clocks."),

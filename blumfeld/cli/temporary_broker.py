@@ -1,4 +1,4 @@
-"""The broker that `blumfeld run` starts for the user's command, and the variables that point the command at it."""
+"""The broker that `run` and `crash-test` start for the user's command, and that command's variables."""
 
 from __future__ import annotations
 
@@ -37,8 +37,17 @@ class UpProcess:
 
     is_paused = False
 
-    def __init__(self, options: Sequence[str], temp_dir: str, *, has_free_port: bool, needs_control_port: bool) -> None:
+    def __init__(
+        self,
+        options: Sequence[str],
+        temp_dir: str,
+        *,
+        has_free_port: bool,
+        needs_control_port: bool,
+        is_one_of_many: bool = False,
+    ) -> None:
         self._options = options
+        self._scratch = temp_dir if is_one_of_many else None  # the fork server pays off from the second broker on
         self._log_file = os.path.join(temp_dir, "log")
         self._has_free_port = has_free_port
         self._environment = {_CONTROL_PORT_VARIABLE: "0", **os.environ} if needs_control_port else None
@@ -50,7 +59,9 @@ class UpProcess:
     def _create_process(self) -> BrokerProcess:
         from blumfeld.launch.processes.broker import BrokerProcess
 
-        return BrokerProcess(["up", *self._options], ready_file=self.ready_file, log_file=self._log_file)
+        return BrokerProcess(
+            ["up", *self._options], ready_file=self.ready_file, log_file=self._log_file, scratch=self._scratch
+        )
 
     def start(self) -> None:
         self.process.wait(0.0)  # release the resources of the previous process

@@ -24,6 +24,8 @@ class Layer(IntEnum):
     """The metrics layer. It comes first, so that metrics include injected faults and rejected requests."""
     OBSERVER = auto()
     """The layer that records client behaviour for chaos mode and the audit, including the effects of faults."""
+    CRASH_TEST = auto()
+    """The layer that adapts the broker to a service under `blumfeld crash-test`."""
     FAULTS = auto()
     """The layer that injects faults and records requests for the control port."""
     WRITTEN_OFFSETS = auto()

@@ -111,6 +111,12 @@ class Listener:
         self._sweep: asyncio.TimerHandle | None = None
 
     @property
+    def host(self) -> str:
+        """The bound host."""
+        assert self._socket is not None, "listener not started"
+        return self._socket.host
+
+    @property
     def port(self) -> int:
         """The bound port."""
         assert self._socket is not None, "listener not started"

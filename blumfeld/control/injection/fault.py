@@ -54,6 +54,8 @@ class Fault:
     group: str | None = None
     topic: str | None = None
     partition: int | None = None
+    condition: Callable[[Any], bool] | None = None
+    """A further filter, which examines the content of a request that passes all other filters."""
     error: ErrorCode | None = None
     applied: bool = False
     """Whether the request is applied even though the response carries the error."""
@@ -78,6 +80,7 @@ class Fault:
         client_id: str,
         get_partitions: Callable[[], Iterable[PartitionRef] | None],
         get_groups: Callable[[], Iterable[str]] = tuple,
+        request: object = None,
     ) -> bool:
         """Return whether the fault fires for a request, and update the counters.
 
@@ -94,6 +97,8 @@ class Fault:
             partitions = get_partitions()
             if partitions is not None and not any(self.matches_partition(*part) for part in partitions):
                 return False
+        if self.condition is not None and not self.condition(request):
+            return False
         self.matched += 1
         if self.matched <= self.after or (self.times is not None and self.fired >= self.times):
             return False

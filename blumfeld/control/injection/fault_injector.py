@@ -122,6 +122,7 @@ class FaultInjector(Middleware):
                     context.client_id,
                     lambda: affected_partitions(broker, request),
                     lambda: request_groups(request),
+                    request,
                 ):
                     response: Any = OrderedResponse(apply_fault(fault, handler, broker, context, request))
                     break

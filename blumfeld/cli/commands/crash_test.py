@@ -1,0 +1,206 @@
+"""`blumfeld crash-test`: the options of the command. `launch/crash_test/` does the work."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import shutil
+import signal
+import sys
+import tempfile
+from collections.abc import Sequence
+from functools import partial
+from types import FrameType
+from typing import Any, Final
+
+import click
+
+from blumfeld.cli.commands import run
+
+TIMEOUT_S: Final = 30.0
+_BROKER_OPTIONS: Final = ("port", "seed_file", "registry_at", "settings", "as_version", "users", "sasl", "tls")
+_DEFAULT_SETTINGS: Final = ("num.partitions=2", "group.consumer.session.timeout.ms=45000")
+"""Output topics get as many partitions as the input. A short session could expire on a busy machine."""
+
+
+class _CrashTestCommand(click.Command):
+    """The click command, which keeps the user's own words for the command that repeats a scenario."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        given = list(args)
+        try:
+            rest = super().parse_args(ctx, args)
+        except click.NoSuchOption as error:
+            if error.option_name not in ("--data", "--config"):
+                raise
+            ctx.fail(f"crash-test never uses your data, so it has no {error.option_name}. Use --seed and --set.")
+        words = given[: len(given) - len(ctx.params.get("words") or ())]
+        pairs = zip(["", *words], words, strict=False)
+        skipped = ("--", "--json", "--scenario")
+        ctx.meta["options"] = [
+            w for before, w in pairs if w.partition("=")[0] not in skipped and before != "--scenario"
+        ]
+        return rest
+
+
+@click.command("crash-test", cls=_CrashTestCommand, context_settings={"allow_interspersed_args": False})
+@click.option(
+    "--input",
+    "inputs",
+    metavar="TOPIC=FILE",
+    multiple=True,
+    required=True,
+    help="Feed the records in FILE to TOPIC; repeatable. FILE has one JSON object per line, as for `produce --json`.",
+)
+@click.option(
+    "--probe",
+    metavar="COMMAND",
+    help="Shell command that prints the effects outside Kafka, such as database rows, one per line.",
+)
+@click.option("--reset", metavar="COMMAND", help="Shell command that clears the state outside Kafka before each run.")
+@click.option("--exactly-once", is_flag=True, help="Also report duplicated effects.")
+@click.option("--scenario", "scenarios", metavar="NAME,…", multiple=True, help="Run only these scenarios; repeatable.")
+@click.option(
+    "--accept",
+    metavar="SCENARIO:KIND",
+    multiple=True,
+    help="Do not report this kind of finding in this scenario, such as tombstone:stuck; repeatable.",
+)
+@click.option(
+    "--timeout",
+    type=click.FloatRange(1, 3600),
+    metavar="SECONDS",
+    default=TIMEOUT_S,
+    show_default=True,
+    help="Time that the service may take to start, to make progress, or to exit after SIGTERM.",
+)
+@click.option("--json", "as_json", is_flag=True, help="Print the findings and what was not checked as JSON.")
+@click.argument("words", nargs=-1, required=True, type=click.UNPROCESSED, metavar="-- CMD…")
+def command(
+    inputs: Sequence[str],
+    probe: str | None,
+    reset: str | None,
+    exactly_once: bool,
+    scenarios: Sequence[str],
+    accept: Sequence[str],
+    timeout: float,
+    as_json: bool,
+    words: Sequence[str],
+    **broker_options: Any,
+) -> None:
+    """Find where the service CMD loses records or gets stuck, without any test code.
+
+    CMD gets the same variables as under `blumfeld run`, such as $KAFKA_BOOTSTRAP_SERVERS. Two clean runs show its
+    effects: the records that it writes to other topics, and the lines that --probe prints. Each scenario then runs it
+    on a new broker, with one fault. The findings are lost, stuck, no-exit and duplicated.
+
+    The exit code is 3 if there are findings, 0 if there are none, and 1 if no scenario could be checked.
+
+    \b
+    Scenarios:
+      hold-output          Hold the output, and kill the service
+      kill-before-commit   Kill it before an offset commit is applied
+      kill-after-commit    Kill it after an offset commit is applied
+      kill-before-txn-end  Kill it before a transaction is committed
+      kill-after-txn-end   Kill it after a transaction is committed
+      sigterm              Send SIGTERM while the output is held
+      reject-output        Reject one output record for good
+      outage               Refuse connections for two seconds
+      second-instance      Let a second instance join and leave
+      odd-input            tombstone, null-key, no-headers, invalid-json,
+                           invalid-utf8 and unknown-schema
+
+    \b
+    Examples:
+      blumfeld crash-test --input orders=orders.jsonl -- python billing.py
+      blumfeld crash-test --input orders=orders.jsonl --exactly-once \\
+        --probe 'sqlite3 shop.db "select * from ledger"' \\
+        --reset 'rm -f shop.db' -- npm start
+    """
+    if os.name != "posix":
+        raise click.ClickException("crash-test needs POSIX signals and process groups. On Windows, run it under WSL.")
+    from blumfeld.cli import crash_test_setup as setup
+    from blumfeld.cli.kafka_tools.scripts import install_client_tools
+    from blumfeld.cli.session import parse_pair
+    from blumfeld.launch.crash_test.baseline import Service
+    from blumfeld.launch.crash_test.check import Check
+
+    selected, accepted = _parse_scenarios(scenarios or (), "--scenario"), _parse_accepted(accept)
+    setup.refuse_data_directories(broker_options["settings"])
+    try:
+        lines = [line for text in inputs for line in setup.read_input_file(*parse_pair(text))]
+    except (ValueError, click.BadParameter) as error:
+        raise click.BadParameter(str(error).replace("NAME=VALUE", "TOPIC=FILE"), param_hint="--input") from None
+    for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
+        signal.signal(number, _exit_once)
+    with tempfile.TemporaryDirectory(prefix="blumfeld-") as temp_dir, asyncio.Runner() as runner:
+        tools = install_client_tools(os.path.join(temp_dir, "bin"), os.environ)
+        if shutil.which(words[0], path=tools["PATH"]) is None:
+            raise click.ClickException(f"the command {words[0]!r} was not found or is not executable")
+        report = Check(
+            Service(words, probe, reset, exactly_once, timeout),
+            partitions=setup.partition_counts(lines),
+            start_broker=partial(setup.start_broker, _up_options(broker_options), temp_dir, tools, runner),
+            read_inputs=partial(setup.encode_inputs, lines),
+            scenarios=selected,
+            accepted=accepted,
+            options=["blumfeld", "crash-test", *click.get_current_context().meta["options"]],
+            show=partial(_show, err=as_json),
+        ).run()
+    click.echo(json.dumps(report.to_json(), indent=2) if as_json else "\n".join(report.lines()))
+    sys.exit(report.exit_code)
+
+
+command.params[-1:-1] = [option for option in run.command.params if option.name in _BROKER_OPTIONS]
+
+
+def _show(text: str, *, err: bool) -> None:
+    from blumfeld.launch.evidence.events import printable
+
+    click.echo(printable(text.removesuffix("\n").expandtabs(4)), nl=text.endswith("\n"), err=err)
+
+
+def _exit_once(number: int, frame: FrameType | None) -> None:
+    """Exit through the code that stops the service, which a second signal must not interrupt."""
+    for other in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
+        signal.signal(other, lambda *_: None)
+    sys.exit(run.SIGNALLED + number)
+
+
+def _parse_scenarios(texts: Sequence[str], option: str) -> list[str]:
+    """Return the named scenarios in the order in which they run, or all of them if none is named."""
+    from blumfeld.launch.crash_test.inputs import ODD_INPUT, ODDITIES
+    from blumfeld.launch.crash_test.scenarios import SCENARIOS
+
+    names = {name.strip() for text in texts for name in text.split(",")}
+    if unknown := sorted(names - {*SCENARIOS, ODD_INPUT}):
+        known = ", ".join([*SCENARIOS, ODD_INPUT])
+        raise click.BadParameter(f"unknown scenario {unknown[0]!r}; choose from {known}", param_hint=option)
+    return [name for name in SCENARIOS if not names or name in names or (name in ODDITIES and ODD_INPUT in names)]
+
+
+def _parse_accepted(texts: Sequence[str]) -> set[tuple[str, str]]:
+    from blumfeld.launch.crash_test.verdict import KINDS
+
+    accepted: set[tuple[str, str]] = set()
+    for text in texts:
+        names, _, kind = text.rpartition(":")
+        if kind not in KINDS or not names:
+            message = f"expected SCENARIO:KIND, got {text!r}; the kinds are {', '.join(KINDS)}"
+            raise click.BadParameter(message, param_hint="--accept")
+        accepted.update((name, kind) for name in _parse_scenarios([names], "--accept"))
+    return accepted
+
+
+def _up_options(values: dict[str, Any]) -> list[str]:
+    """Return the options for `blumfeld up`, from the parsed values of those that both commands have."""
+    options = ["--default-profile", "test", *(f"--set={setting}" for setting in _DEFAULT_SETTINGS)]
+    if values["port"] is None:
+        options += ["--port", "0", "--free-registry-port"]
+    for option in command.params:
+        value = values.get(option.name or "")
+        for item in value if isinstance(value, tuple) else [value]:
+            if item is not None and item is not False:
+                options.append(option.opts[0] if item is True else f"{option.opts[0]}={item}")
+    return options

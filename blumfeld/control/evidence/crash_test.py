@@ -1,0 +1,193 @@
+"""The `crash-test` endpoints, with which `blumfeld crash-test` stops a service at a chosen request.
+
+They add faults that select requests by their content, and remove the waits that would make each run take minutes.
+
+Invariants:
+- Nothing here is installed before `crash-test/start`.
+- A service sees only what Apache Kafka could show it: slow or lost requests, errors, outages and expired sessions.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final, cast
+
+from blumfeld.broker.metadata.response_cache import maybe_await
+from blumfeld.broker.middleware.chain import Layer, Middleware
+from blumfeld.control.injection.error_injection import name_of
+from blumfeld.control.injection.fault import REPLY, REQUEST, Fault, is_internal_client
+from blumfeld.control.injection.fault_injector import FaultInjector
+from blumfeld.control.injection.name_lookup import parse_apis
+from blumfeld.control.node import BadRequest
+from blumfeld.protocol.batch import CorruptBatch, RecordBatch
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.keys import ApiKey
+from blumfeld.protocol.records import read_records
+
+if TYPE_CHECKING:
+    from blumfeld.broker.context import Broker, Context
+    from blumfeld.broker.dispatch import Handler
+    from blumfeld.control.node import Node
+
+MAX_FETCH_WAIT_MS: Final = 100
+"""The limit on a fetch's wait, which would otherwise delay each shutdown and rebalance."""
+MAX_SEARCHED_BYTES: Final = 1 << 20
+"""The size up to which a batch is searched for a fault's text, which happens on the event loop."""
+MAX_OUTAGE_S: Final = 30.0
+ACTIONS: Final = ("hold-request", "hold-response", "reject")
+_FAULT_ID: Final = "crash-test"
+
+
+class CrashTest(Middleware):
+    """The middleware that prepares a broker for a service whose groups and output topics are not known in advance."""
+
+    def __init__(self, node: Node) -> None:
+        self.input_topics: frozenset[str] = frozenset()
+        self.fault: Fault | None = None
+        self.first_fired_ms: int | None = None
+
+    def wrap_handler(self, key: ApiKey, handler: Handler) -> Handler:
+        def handle(broker: Broker, context: Context, request: Any) -> Any:
+            if is_internal_client(context.client_id):
+                return handler(broker, context, request)
+            if key is ApiKey.OFFSET_FETCH:
+                return self._with_initial_offsets(broker, handler(broker, context, request))
+            if key is ApiKey.FETCH:
+                request.max_wait_ms = min(request.max_wait_ms, MAX_FETCH_WAIT_MS)
+            elif "admin" not in context.client_id.lower():  # an admin client asks in order to create the topic itself
+                request.allow_auto_topic_creation = True
+            return handler(broker, context, request)
+
+        return handle if key in (ApiKey.FETCH, ApiKey.METADATA, ApiKey.OFFSET_FETCH) else handler
+
+    async def _with_initial_offsets(self, broker: Broker, pending: Any) -> Any:
+        """Let a new group start the input topics at offset 0, as if it had run before."""
+        response = await maybe_await(pending)
+        for group in getattr(response, "groups", None) or [response]:
+            for topic in getattr(group, "topics", ()):
+                if _topic_name(broker, topic) in self.input_topics:
+                    for partition in topic.partitions:
+                        if partition.committed_offset < 0 and not partition.error_code:
+                            partition.committed_offset = 0
+        return response
+
+
+def _topic_name(broker: Broker, topic: Any) -> str | None:
+    return topic.name or name_of(broker, topic.topic_id)
+
+
+def _has_text(records: Any, text: bytes) -> bool:
+    """Return whether the key, the value or a header of a batch's record contains lower-case text, in any case."""
+    with suppress(CorruptBatch):
+        if len(records or b"") <= MAX_SEARCHED_BYTES:
+            for record in read_records(RecordBatch(records or b""), MAX_SEARCHED_BYTES):
+                parts = record.key, record.value, *(value for _, value in record.headers)
+                if any(text in bytes(part).lower() for part in parts if part):
+                    return True
+    return False
+
+
+def start(node: Node, *, topics: list[str]) -> None:
+    """Shorten fetches, create missing topics for every client, and let new groups read `topics` from offset 0."""
+    if node.set_middleware is None:
+        raise BadRequest(f"node {node.member.node_id} is a controller-only node and has no clients")
+    node.component(CrashTest).input_topics = frozenset(map(str, topics))
+    node.set_middleware(Layer.CRASH_TEST, node.component(CrashTest))
+
+
+def add_fault(
+    node: Node, *, api: str, action: str, topic: str | None = None, partition: int = 0, offset: int = -1, text: str = ""
+) -> None:
+    """Hold or reject the requests that concern one record, until `crash-test/release` is called.
+
+    A Produce request matches if it writes `text` to `topic`, and an EndTxn request if it commits after such a write. An
+    offset commit matches if it passes `offset` in `partition` of `topic`. Without `topic`, all of them match.
+    """
+    if action not in ACTIONS:
+        raise BadRequest(f"action must be one of {', '.join(ACTIONS)}, got {action!r}")
+    broker, state, apis = cast("Broker", node.member), node.component(CrashTest), parse_apis(api)
+    if not apis or apis - {ApiKey.PRODUCE, ApiKey.OFFSET_COMMIT, ApiKey.TXN_OFFSET_COMMIT, ApiKey.END_TXN}:
+        raise BadRequest(f"api must be produce, offset_commit, txn_offset_commit or end_txn, got {api!r}")
+    is_written = topic is None
+
+    def is_match(request: Any) -> bool:
+        nonlocal is_written
+        if request.KEY is ApiKey.END_TXN:
+            return is_written and bool(request.committed)
+        if topic is None:
+            return request.KEY in apis
+        if request.KEY is ApiKey.PRODUCE:
+            topics = (found for found in request.topic_data if _topic_name(broker, found) == topic)
+            batches = (data.records for found in topics for data in found.partition_data)
+            has_record = any(not text or _has_text(records, text.encode().lower()) for records in batches)
+            is_written |= has_record
+            return has_record and ApiKey.PRODUCE in apis
+        commits = (item for found in request.topics if _topic_name(broker, found) == topic for item in found.partitions)
+        return any(item.partition_index == partition and item.committed_offset > offset for item in commits)
+
+    def condition(request: Any) -> bool:
+        if not is_match(request):
+            return False
+        state.first_fired_ms = state.first_fired_ms or broker.env.clock.time_ms()
+        return True
+
+    release(node)
+    state.first_fired_ms = None
+    state.fault = Fault(
+        id=_FAULT_ID,
+        apis=apis | {ApiKey.PRODUCE} if ApiKey.END_TXN in apis else apis,
+        topic=topic if action == "reject" else None,
+        condition=condition,
+        # After MESSAGE_TOO_LARGE, the Java producer would split and resend the batch until its delivery timeout.
+        error=ErrorCode.INVALID_RECORD if action == "reject" else None,
+        drop={"hold-request": REQUEST, "hold-response": REPLY}.get(action),
+        entropy=broker.env.entropy,
+    )
+    node.component(FaultInjector).add(state.fault)
+
+
+def status(node: Node) -> dict[str, int | None]:
+    """Return how often the last fault of `crash-test/fault` has fired, and when it first did."""
+    state = node.component(CrashTest)
+    return {"fired": state.fault.fired if state.fault else 0, "first_ms": state.first_fired_ms}
+
+
+def release(node: Node, *, discard: bool = False) -> None:
+    """Remove the fault of `crash-test/fault`. Handle the held requests, or discard them and close their connections."""
+    fault = node.component(FaultInjector).remove(_FAULT_ID)
+    if fault is not None and discard and fault.drop == REQUEST:
+        fault.close = REQUEST
+
+
+async def outage(node: Node, *, seconds: float) -> None:
+    """Close all connections, discard the held requests, and refuse new connections for a time."""
+    if not 0 <= seconds <= MAX_OUTAGE_S:
+        raise BadRequest(f"seconds must be between 0 and {MAX_OUTAGE_S:g}, got {seconds!r}")
+    addresses = [(listener, listener.host, listener.port) for listener in node.listeners]
+    for listener in node.listeners:
+        await listener.stop(0)
+    release(node, discard=True)
+    await asyncio.sleep(seconds)
+    for listener, host, port in addresses:
+        try:
+            await listener.start(host, port)
+        except OSError as error:
+            raise BadRequest(f"cannot listen on port {port} again after the outage: {error}") from error
+
+
+def expire(node: Node, *, members: list[str] | None = None) -> None:
+    """Expire the sessions of the group members with these IDs, or of all members. The offsets remain."""
+    broker = cast("Broker", node.member)
+    now_ms = broker.env.clock.time_ms()
+    for machine, shard in list(broker.groups.runtime.machines()):
+        sessions: list[tuple[str, ...]] = [
+            *(("session", name, m) for name, g in machine.groups.items() for m in (*g.pending_joins, *g.members)),
+            *((g.KIND, "session", name, m) for name, g in machine.modern.items() for m in g.members),
+        ]
+        for key in sessions:
+            if members is None or key[-1] in members:
+                shard.execute(machine.expire(key, now_ms))
+        if members is None:  # a member that waits for a response has no session that could expire
+            for name in [name for name, group in machine.groups.items() if group.members]:
+                shard.execute(machine.evict(name, "its process has ended", now_ms))

@@ -1,0 +1,85 @@
+"""Break a record or a line of `--probe` into named fields, and find the words that could identify it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from decimal import Decimal
+from functools import cached_property, lru_cache
+from itertools import islice
+from typing import Any, Final
+
+from blumfeld.client import exact_json
+
+PROBE: Final = "(probe)"
+"""The place of the lines that the probe prints. It is not a valid topic name."""
+MAX_FIELDS: Final = 2_000
+MAX_WORDS: Final = 2_000
+MAX_PHRASE_WORDS: Final = 6
+"""The number of words in the longest ID that is found inside other text. A UUID has five."""
+_WORD: Final = re.compile(r"[^\W_]+")
+_NUMBER: Final = re.compile(r"-?[0-9]{1,40}(\.[0-9]{1,40})?")
+_SEPARATORS: Final = re.compile(r"[\s|,;=()\x00-\x1f]+")
+
+
+@dataclass(frozen=True)
+class Content:
+    """An input record, or an effect of the service.
+
+    Attributes:
+        place: The topic, or `PROBE`.
+        fields: Each value as text, by a path such as `value.lines.0.sku`.
+        text: The key and value, for reports.
+        data: The bytes of the key, the value and the headers.
+    """
+
+    place: str
+    fields: Mapping[str, str]
+    text: str
+    data: bytes = field(default=b"", repr=False)
+
+    @classmethod
+    def of(cls, place: str, parts: Mapping[str, str | None], data: bytes = b"") -> Content:
+        """Create the content from the text of its parts, which are `key`, `value` and one for each header."""
+        fields = (found for name, text in parts.items() if text is not None for found in _fields(name, text))
+        key, value = parts.get("key"), parts["value"]
+        text = ("" if key is None else f"key {key}, ") + ("null" if value is None else value)
+        return cls(place, dict(islice(fields, MAX_FIELDS)), text, data)
+
+    @cached_property
+    def phrases(self) -> frozenset[str]:
+        """The phrases of all fields."""
+        return phrases(self.text).union(*map(phrases, self.fields.values()))
+
+
+def _fields(name: str, text: str) -> Iterator[tuple[str, str]]:
+    with suppress(ValueError, RecursionError):
+        return iter(list(islice(_leaves(name, exact_json.loads(text)), MAX_FIELDS)))
+    words = _SEPARATORS.split(text.strip()) if name == "value" else [text]
+    return iter([(name, text)]) if len(words) == 1 else ((f"{name}.{n}", word) for n, word in enumerate(words, 1))
+
+
+def _leaves(path: str, value: Any) -> Iterator[tuple[str, str]]:
+    if isinstance(value, dict | list) and value:
+        for name, item in value.items() if isinstance(value, dict) else enumerate(value):
+            yield from _leaves(f"{path}.{name}", item)
+    else:
+        yield path, value if isinstance(value, str) else exact_json.dumps(value)
+
+
+@lru_cache(maxsize=20_000)
+def phrases(text: str) -> frozenset[str]:
+    """Return the text and each short run of its words, in lower case. `inv-o-1` has `o-1`, and `o-10` does not."""
+    text = text.lower()
+    if number(text) is not None:
+        return frozenset([text])
+    spans = [word.span() for word in islice(_WORD.finditer(text), MAX_WORDS)]
+    runs = (text[start:end] for n, (start, _) in enumerate(spans) for _, end in spans[n : n + MAX_PHRASE_WORDS])
+    return frozenset([text, *runs])
+
+
+def number(text: str) -> Decimal | None:
+    """Return the number that a field holds, or None."""
+    return Decimal(text) if _NUMBER.fullmatch(text) else None

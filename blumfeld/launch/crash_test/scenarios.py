@@ -1,0 +1,265 @@
+"""The scenarios of a crash test. Each function drives one run up to its verdict, or raises `NotChecked`."""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Any, Final
+
+from blumfeld.control.evidence.events import End, Member, Read
+from blumfeld.launch.crash_test import NotChecked
+from blumfeld.launch.crash_test.baseline import Baseline
+from blumfeld.launch.crash_test.content import PROBE
+from blumfeld.launch.crash_test.effects import Effect
+from blumfeld.launch.crash_test.inputs import ODDITIES, Input
+from blumfeld.launch.crash_test.run import INSTANCE_VARIABLE
+from blumfeld.launch.crash_test.verdict import BRIEF_STOP_S, Judge
+
+HOLD_S: Final = 6.0
+"""The shortest time for which output is held. It exceeds the default interval of automatic commits."""
+HOLD_AFTER_SIGTERM_S: Final = 1.5
+OUTAGE_S: Final = 2.0
+RETRY_GAP_S: Final = 2.5
+"""The time after which a service that has not repeated a rejected write is taken to have stopped trying."""
+_PER_INSTANCE: Final = f"from ${INSTANCE_VARIABLE}, which is 1 or 2"
+_HELD_OUTPUT: Final = "the broker holds the service's output: nothing is written or acknowledged"
+
+
+def begin(judge: Judge, inputs: Sequence[int], prepare: Callable[[], None] = lambda: None) -> None:
+    """Start the service with some of its input. `prepare` runs when that input exists but cannot have been read."""
+    run = judge.run
+    if run.baseline.tables:
+        run.feed(run.baseline.tables)
+        run.start()
+        run.until(lambda: run.fetched)
+        run.until(run.has_committed_all, idle_s=HOLD_S)
+    prepare()
+    run.feed(inputs)
+    if not run.instances:
+        run.start()
+
+
+def _outputs(baseline: Baseline) -> list[Effect]:
+    return [effect for effect in baseline.expectation.caused if effect.content.place != PROBE]
+
+
+def _meet_fault(judge: Judge, description: str, **fault: Any) -> None:
+    """Run the service until a fault fires."""
+    run = judge.run
+    begin(judge, run.baseline.main, lambda: run.add_fault(description, **fault))
+    if not run.until(lambda: run.fired, restarts=False):
+        what = "sent no matching request in time" if run.instances else "exited first"
+        raise NotChecked(f"the fault did not fire, because the service {what}")
+
+
+def _at_output(baseline: Baseline) -> dict[str, Any]:
+    """Return the arguments of a fault that selects one output record, or else its whole topic."""
+    if not (outputs := _outputs(baseline)):
+        return {}
+    _, effect = baseline.target(outputs)
+    if effect is None or effect.owner is None or effect.owner.id.encode() not in effect.content.data.lower():
+        return {"topic": (effect or outputs[0]).content.place}
+    return {"topic": effect.content.place, "text": effect.owner.id}
+
+
+def _at_commit(judge: Judge) -> tuple[str, dict[str, Any]]:
+    """Return the description of a record with an effect, and the arguments of a fault that selects its commit."""
+    baseline = judge.run.baseline
+    target, _ = baseline.target(baseline.expectation.caused)
+    topic, partition = place = baseline.inputs[target].partition
+    earlier = sum(baseline.inputs[index].partition == place for index in baseline.main if index < target)
+    offset = judge.run.broker.seeded_end(place) + earlier
+    fault = {"api": "offset_commit,txn_offset_commit", "topic": topic, "partition": partition, "offset": offset}
+    return f"the commit that passes {topic}-{partition} offset {offset}", fault
+
+
+def _is_overtaken(judge: Judge) -> bool:
+    return any(effect.content.place != PROBE and judge.is_committed(effect) for effect in judge.missing())
+
+
+def _hold_output(judge: Judge) -> None:
+    run, baseline = judge.run, judge.run.baseline
+    _meet_fault(judge, _HELD_OUTPUT, api="produce", action="hold-request")
+    deadline_s = time.monotonic() + max(HOLD_S, 1.2 * baseline.commit_s)
+    run.until(lambda: _is_overtaken(judge) or time.monotonic() > deadline_s, restarts=False)
+    run.kill(text="is killed, and its held output is discarded")
+    judge.finish()
+
+
+def _kill_at(judge: Judge, *, is_applied: bool, is_transaction: bool) -> None:
+    if is_transaction:
+        request, fault = "the commit of a transaction", {"api": "end_txn", **_at_output(judge.run.baseline)}
+    else:
+        request, fault = _at_commit(judge)
+    if is_applied:
+        _meet_fault(judge, f"the broker applies {request}, and holds the response", action="hold-response", **fault)
+    else:
+        _meet_fault(judge, f"the broker holds {request}, and never applies it", action="hold-request", **fault)
+    judge.run.kill()
+    judge.finish()
+
+
+def _sigterm(judge: Judge) -> None:
+    run = judge.run
+    if _outputs(run.baseline):
+        _meet_fault(judge, _HELD_OUTPUT, api="produce", action="hold-request")
+    else:
+        begin(judge, run.baseline.main)
+        before = {effect.content.text for effect in run.baseline.expectation.effects}
+        before -= {effect.content.text for effect in run.baseline.expectation.caused}
+        if not run.until(
+            lambda: (run.offsets and run.has_committed_all()) or any(c.text not in before for c in run.effects()),
+            restarts=False,
+        ):
+            raise NotChecked("the service had no effect before SIGTERM was due")
+    release_s: float | None = time.monotonic() + HOLD_AFTER_SIGTERM_S
+
+    def release_for_a_service_that_waits() -> None:
+        nonlocal release_s
+        if release_s is not None and run.fired and time.monotonic() > release_s:
+            release_s = None
+            run.note("the broker writes the held output")
+            run.release(discard=False)
+
+    if not run.stop(1, run.service.timeout_s, release_for_a_service_that_waits):
+        judge.add_no_exit()
+    judge.finish()
+
+
+def _reject_output(judge: Judge) -> None:
+    run, fault = judge.run, _at_output(judge.run.baseline)
+    judge.sees_errors = True
+    what = f"the write of {fault['text']}" if "text" in fault else "each write"
+    description = f"the broker rejects {what} to {fault['topic']} with INVALID_RECORD, which is not retriable"
+    _meet_fault(judge, description, api="produce", action="reject", **fault)
+    run.feed(range(len(run.baseline.inputs)))  # a later success may commit past the failure
+    fired, deadline_s = run.fired, time.monotonic() + 2 * max(HOLD_S, run.baseline.commit_s)
+
+    def has_decided() -> bool:
+        nonlocal fired
+        if run.fired > fired:
+            fired = run.fired
+            run.note_progress()
+        return _is_overtaken(judge) or not judge.missing() or time.monotonic() > deadline_s
+
+    run.until(has_decided, idle_s=max(RETRY_GAP_S, 1.2 * run.baseline.commit_s), restarts=False)
+    # Stopping at the record is correct. An operator would then remove the cause and restart the service.
+    run.stop(1, BRIEF_STOP_S)
+    run.note("the broker accepts the record from now on")
+    judge.finish()
+
+
+def _outage(judge: Judge) -> None:
+    judge.sees_errors = True
+    if fault := _at_output(judge.run.baseline):
+        _meet_fault(
+            judge, f"the broker receives a write to {fault['topic']}", api="produce", action="hold-request", **fault
+        )
+    else:
+        request, fault = _at_commit(judge)
+        _meet_fault(judge, f"the broker receives {request}", action="hold-request", **fault)
+    judge.run.outage(OUTAGE_S)
+    judge.finish()
+
+
+def _second_instance(judge: Judge) -> None:
+    run, main = judge.run, judge.run.baseline.main
+    begin(judge, main[: max(len(main) // 3, 1)])
+    if not run.until(judge.is_finished, restarts=False):
+        raise NotChecked("the first instance did not handle its input")
+    groups = {event.group for event in run.events if isinstance(event, Member)}
+    if not groups:
+        raise NotChecked("the service assigns its partitions without a group")
+    if all(run.broker.partition_counts[topic] == 1 for topic in run.topics):
+        raise NotChecked("the seed gives the input only one partition")
+    first, known = {event.member for event in run.events if isinstance(event, Member)}, len(run.events)
+    transactional_ids = {event.transactional_id for event in run.events if isinstance(event, End)}
+    run.start(2)
+    second = run.instances[2]
+
+    def has_joined() -> bool:
+        for event in run.events[known:]:
+            is_init = isinstance(event, End) and event.api == "INIT_PRODUCER_ID"
+            if event.error == "FENCED_INSTANCE_ID" or (is_init and event.transactional_id in transactional_ids):  # type: ignore[attr-defined]
+                raise NotChecked(
+                    f"the instances share a transactional.id or group.instance.id; derive it {_PER_INSTANCE}"
+                )
+            if isinstance(event, Member):
+                run.feed(main[: len(main) * 2 // 3])  # these records meet the rebalance
+        if second.exit_code is not None:
+            raise NotChecked(
+                f"the second instance exited; if it needs its own port or directory, derive that {_PER_INSTANCE}"
+            )
+        return bool(run.broker.assigned_members(groups) - first)
+
+    if has_partition := run.until(has_joined):
+        run.note("the second instance has a partition")
+        run.feed(main)
+        run.until(judge.is_finished)
+    judge.stop(2)
+    judge.finish()
+    if not has_partition and not judge.facts:
+        raise NotChecked("the second instance received no partition")
+
+
+def odd_input(judge: Judge, names: Sequence[str]) -> None:
+    """Mix odd records, of the kinds in `names`, into each input topic."""
+    run, inputs = judge.run, judge.run.baseline.inputs
+    oddities = [ODDITIES[name] for name in names]
+    records: list[tuple[Input, int | None]] = [(item, index) for index, item in enumerate(inputs)]
+    excused: set[int] = set()
+    for topic in run.topics:
+        indexes = [i for i in (*run.baseline.effectful, *run.baseline.tables) if inputs[i].topic == topic]
+        partition = Counter(inputs[index].partition for index in indexes).most_common(1)[0][0]
+        indexes = [index for index in indexes if inputs[index].partition == partition]
+        original = replaced = inputs[indexes[0]]
+        # The service may forget or hold back everything that has the odd record's key.
+        keys = {value for path, value in original.content.fields.items() if path.startswith("key")}
+        excused.update(
+            i for i, item in enumerate(inputs) if i == indexes[0] or keys & set(item.content.fields.values())
+        )
+        for number, oddity in enumerate(oddities):
+            base = replaced if oddity.keeps_value else original
+            message = oddity.apply(base.message)
+            odd = replace(base, message=message, content=run.broker.content_of(topic, message))
+            odd = replace(odd, source=f"{base.source} with {oddity.description}")
+            if not oddity.keeps_value:  # an ordinary record follows each odd one, and shows that it was passed
+                following = indexes[min(number, len(indexes) - 1)]
+                records.insert([index for _, index in records].index(following), (odd, None))
+            elif message != base.message and len(indexes) == 1:
+                raise NotChecked(f"it needs two inputs with effects in one partition of {topic}")
+            elif message != base.message:
+                records[[index for _, index in records].index(indexes[0])], replaced = (odd, indexes[0]), odd
+    judge.excused, judge.sees_errors = excused, True
+    table_topics = {inputs[index].topic for index in run.baseline.tables}
+    run.feed_records([record for record in records if record[0].topic in table_topics])
+    begin(judge, (), lambda: run.feed_records([record for record in records if record[0].topic not in table_topics]))
+    judge.finish()
+    if not any(isinstance(event, Read) and event.topic in run.topics for event in run.events):
+        raise NotChecked("the service did not fetch the odd record")
+
+
+SCENARIOS: Final[dict[str, Callable[[Judge], None]]] = {
+    "hold-output": _hold_output,
+    "kill-before-commit": partial(_kill_at, is_applied=False, is_transaction=False),
+    "kill-after-commit": partial(_kill_at, is_applied=True, is_transaction=False),
+    "kill-before-txn-end": partial(_kill_at, is_applied=False, is_transaction=True),
+    "kill-after-txn-end": partial(_kill_at, is_applied=True, is_transaction=True),
+    "sigterm": _sigterm,
+    "reject-output": _reject_output,
+    "outage": _outage,
+    "second-instance": _second_instance,
+    **{name: partial(odd_input, names=[name]) for name in ODDITIES},
+}
+
+
+def obstacle(name: str, baseline: Baseline) -> str | None:
+    """Return the reason why a scenario does not apply to a service, or None if it does."""
+    if name in ("hold-output", "reject-output") and not _outputs(baseline):
+        return "the service has no effects on topics"
+    if name.endswith("txn-end") and not baseline.has_transactions:
+        return "the service uses no transactions"
+    return None
