@@ -10,8 +10,10 @@ from blumfeld.storage.directories import checkpoint
 from blumfeld.storage.log.unified_log import parse_name
 from tests.sim.start_checks import METADATA, files_of
 
-_DERIVED = re.compile(r"\.(index|timeindex|txnindex|snapshot)(\.tmp)?$|-checkpoint(\.tmp)?$")
-"""The small files that a start derives from the records."""
+_DERIVED = re.compile(
+    r"\.(index|timeindex|txnindex|snapshot)(\.tmp)?$|-checkpoint(\.tmp)?$|-stray/(stray-cause|partition)"
+)
+"""The small files that a start derives from the records, and the two notes in a stray log that it has completed."""
 
 
 class DiskFuller(AssertionError):
@@ -76,7 +78,7 @@ def without_expiring(batches, disk):
     files = files_of(disk)
 
     def is_permanent(batch, path):
-        root, name, _ = path.rsplit("/", 2)
+        root, name, segment = path.rsplit("/", 2)
         if name.endswith("-stray") or "/backups/" in path:
             return True
         if METADATA in path or any(other.startswith(f"{root}/{name}/") and ".swap" in other for other in files):
@@ -85,7 +87,7 @@ def without_expiring(batches, disk):
             checkpoint.decode_offsets(files.get(f"{root}/{file}") or b"0\n0\n").get(parse_name(name), 0)
             for file in (checkpoint.LOG_START_OFFSETS, checkpoint.HIGH_WATERMARKS)
         )
-        return start <= int.from_bytes(batch[:8], "big") < end
+        return max(start, int(segment[:20])) <= int.from_bytes(batch[:8], "big") < end  # A torn offset can be 0.
 
     return {batch: path for batch, path in batches.items() if is_permanent(batch, path)}
 

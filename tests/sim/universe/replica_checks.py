@@ -242,7 +242,8 @@ class ReplicaChecks:
             is_current = self._metadata.image.cluster.brokers[broker_id].epoch == broker_epoch
             if broker_id in partition.isr.committed or follower is None or broker_id in self._exempt or not is_current:
                 continue
-            if follower.stored.end < needed:
+            log = follower.stored.log  # A log is not observed in the turn in which its directory fails.
+            if (log.log_end_offset if log.offline else follower.stored.end) < needed:
                 stored.fail(f"it proposes broker {broker_id} for the ISR, which has {follower.stored.end} of {needed}")
 
     def _check_in_sync(self, topic_partition: Partition) -> None:
