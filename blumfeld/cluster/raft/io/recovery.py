@@ -69,7 +69,8 @@ def recover(
         reset_to = start_offset = end_offset = latest.offset
         epochs = []
     usable = sorted(snapshot for snapshot in snapshots if snapshot.offset >= start_offset)
-    if start_offset > 0:
+    # A start offset inside the first segment is recorded only in the epochs, which no longer cover the earlier records.
+    if start_offset > 0 or (usable and epochs and epochs[0][1] > 0):
         if not usable or usable[0].offset > end_offset:
             raise InconsistentLogError(
                 f"the log starts at offset {start_offset}, but no snapshot covers the records before it"

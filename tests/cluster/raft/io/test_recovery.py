@@ -88,3 +88,16 @@ def test_snapshots_below_the_log_start_are_obsolete() -> None:
 def test_gap_between_snapshot_and_log_is_an_error(snapshots: dict[OffsetAndEpoch, SnapshotInfo]) -> None:
     with pytest.raises(InconsistentLogError):
         recovered(20, 99, [(1, 20)], snapshots)
+
+
+def test_a_start_offset_inside_the_first_segment_survives_a_restart() -> None:
+    snapshot = OffsetAndEpoch(offset=81, epoch=2)
+    recovered = recover(
+        start_offset=0,
+        end_offset=122,
+        epochs=[(2, 81)],
+        snapshots={snapshot: SnapshotInfo(None, 0)},
+        control_batches=[],
+    )
+    assert (recovered.advance_to, recovered.outline.start_offset) == (81, 81)
+    assert recovered.outline.locate(50, 1)[1] == snapshot
