@@ -179,7 +179,7 @@ class LogManager:
         directory.strays.max_bytes = self._config.int("blumfeld.stray.retention.bytes")
         directory.strays.skippable = frozenset(self._config.list(SKIP_PROPERTY))
         directory.on_failure = self._on_directory_failure
-        directory.on_altered = self.maintenance.on_altered
+        directory.isolate = self.maintenance.isolate
         directory.on_roll = self.maintenance.flush_in_background  # Recovery then need not scan the rolled segment.
         return directory
 

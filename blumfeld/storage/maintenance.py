@@ -131,10 +131,17 @@ class Maintenance:
                     segment_check.check_all, [(log, log.active) for log in logs]
                 )
 
-    def on_altered(self, error: SegmentAltered) -> None:
-        """Schedule the closing of a log whose segment file another program has changed. This is thread-safe."""
-        self._altered.append(error)
-        self._call_soon(self._close_altered_logs)
+    def isolate(self, error: OSError) -> bool:
+        """Schedule the closing of a log if `error` shows that another program has changed its files.
+
+        Return False if the error concerns the whole log directory. This is thread-safe.
+        """
+        manager = self._manager
+        altered = segment_check.classify((log for each in manager.directories for log in manager.logs_in(each)), error)
+        if altered is not None:
+            self._altered.append(altered)
+            self._call_soon(self._close_altered_logs)
+        return altered is not None
 
     def _close_altered_logs(self) -> None:
         while self._altered:
@@ -259,8 +266,9 @@ class Maintenance:
                     self._apply_retention_to(log, now_ms)
                 except OSError as error:
                     log.log_dir.fail(error, f"applying retention to {log.topic_partition}")
-                if retention.has_pending_deletions(log) and log not in self._removals:
+                if retention.has_pending_deletions(log):
                     self._removals[log] = None
+                    self.flush_in_background(log, 0)  # This records the log start offset, and syncs no records.
         if not self._retention_queue and self._removals:
             self._checkpoint_recovery(now_ms)
         return bool(self._retention_queue)

@@ -2,31 +2,18 @@
 
 from __future__ import annotations
 
-from concurrent.futures import Executor, Future
+from contextlib import suppress
 from random import Random
-from typing import Any
 
 import pytest
 
-from blumfeld.env.faulty_disk import FaultyDisk
+from blumfeld.env.faulty_disk import FaultyDisk, PowerCut
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.metadata_log import ConfigRecord, PartitionChangeRecord, RemoveTopicRecord
-from blumfeld.storage.cleaner.compaction import CompactionAborted
 from blumfeld.storage.directories.strays import expiry_ms
 from tests.cluster.replica.logs_harness import Broker
 from tests.storage.builders import batch
-
-
-class InlineThread(Executor):
-    """Runs a task at once. Its exception goes into the future, as with a thread."""
-
-    def submit(self, fn: Any, /, *args: Any, **kwargs: Any) -> Future[Any]:
-        future: Future[Any] = Future()
-        try:
-            future.set_result(fn(*args, **kwargs))
-        except (CompactionAborted, OSError) as error:
-            future.set_exception(error)
-        return future
+from tests.storage.manager_harness import InlineThread
 
 
 class History:
@@ -104,6 +91,29 @@ def test_ordinary_operation_loses_no_replica(seed: int) -> None:
         for _ in range(history.random.randrange(30)):
             history.step()
         history.restart(history.random.choice(["stop", "kill", "power cut"]))
+        assert broker.offsets is not None
+        assert broker.reported == []
+        assert [stray for stray in broker.strays if expiry_ms(stray.path) is None] == []
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_crash_within_retention_compaction_or_delete_records_loses_no_replica(seed: int) -> None:
+    history = History(seed)
+    broker, random = history.broker, history.random
+    for _ in range(8):
+        for _ in range(random.randrange(10, 40)):
+            history.step()
+        log = broker.partition.log
+        log.flush()
+        log.update_high_watermark(log.log_end_offset)
+        if random.random() < 0.5:
+            log.advance_log_start_offset(random.randint(0, log.high_watermark))
+        history.disk.cut_power_after(random.randrange(60))
+        with suppress(PowerCut):
+            for ms in (301_000, *[0] * 8):
+                broker.office.advance(ms=ms)
+        history.disk.crash()
+        history.restart("power cut")
         assert broker.offsets is not None
         assert broker.reported == []
         assert [stray for stray in broker.strays if expiry_ms(stray.path) is None] == []

@@ -12,6 +12,7 @@ from blumfeld.env.clock import ManualClock
 from blumfeld.env.disk import Disk
 from blumfeld.env.entropy import SeededEntropy
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.storage.cleaner.compaction import CompactionAborted
 from blumfeld.storage.log.unified_log import Log
 from blumfeld.storage.log_manager import LogManager
 from tests.storage.builders import offsets, read, sized_batch
@@ -27,6 +28,18 @@ class InlineExecutor(Executor):
     def submit(self, fn: Any, /, *args: Any, **kwargs: Any) -> Future[Any]:
         future: Future[Any] = Future()
         future.set_result(fn(*args, **kwargs))
+        return future
+
+
+class InlineThread(Executor):
+    """Runs a task at once. Its exception goes into the future, as with a thread."""
+
+    def submit(self, fn: Any, /, *args: Any, **kwargs: Any) -> Future[Any]:
+        future: Future[Any] = Future()
+        try:
+            future.set_result(fn(*args, **kwargs))
+        except (CompactionAborted, OSError) as error:
+            future.set_exception(error)
         return future
 
 

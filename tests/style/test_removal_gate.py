@@ -34,10 +34,11 @@ ALLOWED = {
     },
     "storage/directories/strays.py": {"_delete": Cause.EXPIRED},
     "storage/log/append.py": {"roll_back": Cause.UNFINISHED_WRITE},
+    "storage/log/extent.py": {"discard": Cause.NO_RECORDS},
     "storage/log/flush.py": {"_replace_file": Cause.NO_RECORDS},
     "storage/log/recovery.py": {
         "_finish_interrupted": Cause.MARKED,
-        "_load_segments": Cause.NO_RECORDS,
+        "_remove_orphaned_indexes": Cause.NO_RECORDS,
         "_truncate_at_damage": Cause.SAVED,
     },
     "storage/log/removal.py": {"_delete_later": Cause.LOG_START_OFFSET},
@@ -46,6 +47,7 @@ ALLOWED = {
     "storage/segment/index.py": dict.fromkeys(("write", "seal", "_truncate_bytes"), Cause.NO_RECORDS),
     "storage/segment/log_segment.py": {
         "create": Cause.NO_RECORDS,
+        "rename": Cause.MARKED,
         "seal": Cause.NO_RECORDS,
         "truncate_to": Cause.SAVED,
     },

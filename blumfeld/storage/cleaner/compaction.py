@@ -169,6 +169,7 @@ class CompactionRound:
         self._to_clean = to_clean
         self._limits = limits
         self._generation = log.generation
+        log.compacted_to = max(log.compacted_to, to_clean.upper)  # The round's flush records it.
         self._segments = [segment for segment in log.segments if segment.base_offset < to_clean.upper]
         self._start = log.segments[0].base_offset
         self._ends = [*(segment.base_offset for segment in self._segments[1:]), to_clean.upper]
@@ -363,7 +364,9 @@ class CompactionRound:
         empty.
         """
         log = self.log
-        self._filter.upper = self._ends[self._segments.index(group[-1])]
+        upper = self._ends[self._segments.index(group[-1])]
+        # The filter keeps the batch that ends at `upper`. Without that batch, a recorded gap would grow.
+        self._filter.upper = next((start for start, end in log.gaps if start < upper <= end), upper)
         cleaned = Segment(log.log_dir, log.directory, group[0].base_offset, log.config, suffix=CLEANED)
         log.log_dir.disk.open(cleaned.data.path, create=True).close()
         written.append(cleaned)

@@ -153,7 +153,11 @@ class LogCleaner:
                 continue
             from blumfeld.storage.cleaner.compaction import find_cleanable_range, needs_compaction
 
-            to_clean = find_cleanable_range(log, self.checkpoints.get(name, log.log_start_offset), now_ms)
+            try:
+                to_clean = find_cleanable_range(log, self.checkpoints.get(name, log.log_start_offset), now_ms)
+            except OSError as error:
+                log.log_dir.fail(error, f"compacting {log.topic_partition}")
+                continue
             if to_clean is not None and needs_compaction(to_clean) and (best is None or to_clean.ratio > best.ratio):
                 best = to_clean
         return best

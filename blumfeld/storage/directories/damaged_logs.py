@@ -20,6 +20,7 @@ from blumfeld.storage.directories.quarantine import Quarantine
 from blumfeld.storage.directories.stored_logs import StoredLog
 from blumfeld.storage.errors import CorruptLog, IncompleteLog, NoRoomForCopy
 from blumfeld.storage.log import new_logs, verification
+from blumfeld.storage.segment.log_segment import LOG_SUFFIX
 
 if TYPE_CHECKING:
     from blumfeld.env.disk import Disk
@@ -68,15 +69,12 @@ class DamagedLogs:
         assert isinstance(log_dir, ManagedLogDirectory)
         max_bytes = _VERIFIED_BYTES * log.size // max(self.found_bytes, 1)
         is_compacted = self._manager.log_configs.of(overrides).compact
-        maybe_compacted = log.log_end_offset if is_compacted else 0
         try:
             if log_dir.clean_epoch is not None or was_lost:
                 verification.check_start(log)
             verification.check_batches(log, max_bytes)
             verification.check_last_batch(log, leader_epoch, is_compacted=is_compacted)
-            verification.check_continuity(
-                log, self._manager.maintenance.cleaner.checkpoints.get(key, maybe_compacted), max_bytes
-            )
+            verification.check_continuity(log, log.gaps, max_bytes)
         except CorruptLog as damage:
             self._manager.detach(log)
             log.abandon()
@@ -107,8 +105,8 @@ class DamagedLogs:
             log_dir.fail(OSError(errno.ENOENT, "No such file or directory", path), f"checking {log.topic_partition}")
             return False
         _logger.error(
-            "%s. %s has lost records from offset %d on. Exclude %s from tools such as logrotate: its .log files hold "
-            "the records of topics",
+            "%s. %s has lost records of the segment at offset %d. Exclude %s from tools such as logrotate: its .log "
+            "files hold the records of topics",
             error.strerror,
             log.topic_partition,
             error.base_offset,
@@ -118,9 +116,12 @@ class DamagedLogs:
         with log.files_lock:
             log.deleted = True  # Worker threads must stop writing to the directory, which a new log may open.
             log.abandon()
-        log_dir.damaged[key] = IncompleteLog(
-            f"{log.directory} was changed by another program", intact_offset=min(error.base_offset, log.sealed_to)
-        )
+        if self._disk.exists(f"{log.directory}/{error.base_offset:020}{LOG_SUFFIX}"):
+            what, intact_offset = "was changed by another program", min(error.base_offset, log.sealed_to)
+        else:  # A gap needs no scan.
+            end = next((s.base_offset for s in log.segments if s.base_offset > error.base_offset), log.log_end_offset)
+            what, intact_offset = f"has no segment for offsets {error.base_offset} to {end - 1}", log.sealed_to
+        log_dir.damaged[key] = IncompleteLog(f"{log.directory} {what}", intact_offset=intact_offset)
         self._set_aside_future(log, error.base_offset)
         try:  # Without the end offset, a restart would take the loss of unflushed records for an ordinary crash.
             for name, offset in (
@@ -172,6 +173,9 @@ class DamagedLogs:
             # Do this first: the lowered checkpoints no longer show the loss.
             self._set_aside_future(log, log.log_end_offset)
             self._manager.before_truncation(log, log.log_end_offset)
+            points = log_dir.written[checkpoint.RECOVERY_POINTS]
+            if points.get(key, 0) > log.checkpoint_point:  # `close_altered` has raised it over unflushed records.
+                log_dir.write_checkpoint(checkpoint.RECOVERY_POINTS, {**points, key: log.checkpoint_point})
         except NoRoomForCopy:
             raise
         except CorruptLog as error:

@@ -13,7 +13,7 @@ from typing import Final
 
 from blumfeld import __version__
 
-DATA_FORMAT: Final = 8
+DATA_FORMAT: Final = 9
 DATA_FORMAT_KEY: Final = "blumfeld.data.format"
 
 

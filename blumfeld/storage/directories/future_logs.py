@@ -150,6 +150,7 @@ def _transfer_state(future: Log, current: Log) -> None:
     mark_names_changed(future)  # Make the next flush write the leader epochs.
     future.log_start_offset = current.log_start_offset
     future.high_watermark = current.high_watermark
+    future.compacted_to = current.compacted_to
     future.update_config(current.config)
 
 
@@ -190,7 +191,7 @@ def _has_all_segments(log: Log) -> bool:
     """
     try:
         check_start(log)
-        check_continuity(log, from_offset=0, max_bytes=_UNLIMITED)
+        check_continuity(log, known=(), max_bytes=_UNLIMITED)
     except CorruptLog:
         return False
     return True

@@ -19,7 +19,6 @@ from typing import TYPE_CHECKING
 from blumfeld.env.disk import room_advice
 from blumfeld.kernel import mypyc_attr
 from blumfeld.storage.directories.strays import DISK_FULL, ExpiringStrays
-from blumfeld.storage.errors import SegmentAltered
 from blumfeld.storage.segment.files import OpenFiles
 from blumfeld.storage.segment.index import LoadedIndexes
 
@@ -84,8 +83,8 @@ class LogDirectory:
         Only logs that have flush.ms set are listed.
         """
         self.on_failure: Callable[[LogDirectory], None] | None = None
-        self.on_altered: Callable[[SegmentAltered], None] | None = None
-        """A callback that handles the loss of one log's records, so that the directory can stay online."""
+        self.isolate: Callable[[OSError], bool] | None = None
+        """A callback that handles an error if it concerns only one log's files, and returns whether it did."""
         self.on_roll: Callable[[Log, int], None] | None = None
         """A callback that runs when a log rolls a new segment, so that the earlier segments can be flushed.
 
@@ -109,11 +108,10 @@ class LogDirectory:
     def fail(self, error: OSError, action: str) -> None:
         """Take the log directory offline after a disk error, log the error and call `on_failure`.
 
-        Only the first call has an effect. This can be called from any thread. A `SegmentAltered` goes to
-        `on_altered` instead, if that is set.
+        Only the first call has an effect. This can be called from any thread. The directory stays online if
+        `isolate` handles the error.
         """
-        if isinstance(error, SegmentAltered) and self.on_altered is not None:
-            self.on_altered(error)
+        if self.isolate is not None and self.isolate(error):
             return
         with self.lock:
             if self.error is not None:
@@ -137,6 +135,11 @@ class LogDirectory:
         value.
         """
         return log.log_start_offset
+
+    def cleaner_offset(self, log: Log) -> int:
+        """Return the checkpointed offset below which `log` was compacted, or 0."""
+        del log
+        return 0
 
     def schedule_deletion(self, path: str, due_ms: int, cause: DeletionCause) -> None:
         """Schedule a file or directory for deletion at `due_ms`.

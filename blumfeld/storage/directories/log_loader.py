@@ -135,7 +135,7 @@ def mark_missing_logs(directories: list[ManagedLogDirectory], logs: list[Log]) -
 def open_intact_part(
     directory: ManagedLogDirectory, key: tuple[str, int], damage: CorruptLog, config: LogConfig
 ) -> Log:
-    """Open a damaged log up to its first bad batch. The rest is saved as a stray log.
+    """Open a damaged log up to its first bad batch, skipping missing segments. The rest is saved as a stray log.
 
     Raises `CorruptLog` if the intact part cannot be opened either, and OSError if the disk fails.
     """
@@ -148,6 +148,7 @@ def open_intact_part(
         log_start_offset=_start_offset(directory, key),
         high_watermark=max(directory.checkpointed_end(key), directory.written[checkpoint.HIGH_WATERMARKS].get(key, 0)),
         log_dir=directory,
+        accepts_gaps_below=directory.checkpointed_end(key),
     )
 
 

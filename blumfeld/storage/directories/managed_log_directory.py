@@ -239,8 +239,13 @@ class ManagedLogDirectory(LogDirectory):
         return [key for key in flushed if flushed[key] and committed.get(key) and key not in self.deleted_at_start]
 
     def durable_start(self, log: Log) -> int:
-        """Return the log start offset that the checkpoint on disk holds for a log."""
-        return self.written[checkpoint.LOG_START_OFFSETS].get((log.topic, log.partition), 0)
+        """Return the log start offset that both the checkpoint on disk and the log's own record have reached."""
+        checkpointed = self.written[checkpoint.LOG_START_OFFSETS].get((log.topic, log.partition), 0)
+        return checkpointed if log.extent is None else min(checkpointed, log.extent.start_offset)
+
+    def cleaner_offset(self, log: Log) -> int:
+        """Return the checkpointed offset below which `log` was compacted, or 0."""
+        return self.written[checkpoint.CLEANER_OFFSETS].get((log.topic, log.partition), 0)
 
     def remove_from_checkpoints(self, key: TopicPartition, existing: Callable[[], Iterable[TopicPartition]]) -> None:
         """Remove a partition's old checkpoint entries before a new log is created for that partition.

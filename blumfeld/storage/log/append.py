@@ -28,7 +28,7 @@ from blumfeld.protocol.batch import (
 )
 from blumfeld.protocol.checksum import crc32c
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.storage.log import flush, log_validator, max_timestamps, new_logs, segment_check
+from blumfeld.storage.log import flush, invariants, log_validator, max_timestamps, new_logs
 from blumfeld.storage.log.log_validator import AppendRejected, Origin
 from blumfeld.storage.log.results import AbortedTransaction, AppendResult, Buffer
 from blumfeld.storage.producer_state.batch_recovery import recover_batches
@@ -457,6 +457,8 @@ def roll(log: Log, base_offset: int) -> Segment:
 
     If the active segment is empty and already has the new base offset, it is reused.
     """
+    invariants.check_offsets(log)
+    assert base_offset >= log.log_end_offset, f"cannot roll {log} at the earlier offset {base_offset}"
     previous = log.segments[-1]
     if base_offset - log.log_end_offset <= MAX_RELATIVE_OFFSET:
         base_offset = log.log_end_offset
@@ -479,7 +481,7 @@ def roll(log: Log, base_offset: int) -> Segment:
 
 def roll_back(log: Log, segment: Segment, size: int, error: OSError) -> AppendResult:
     """Report a failed write to the log directory, remove it from the segment, and return KAFKA_STORAGE_ERROR."""
-    log.log_dir.fail(segment_check.classify(log, error), f"appending to {log.topic_partition}")
+    log.log_dir.fail(error, f"appending to {log.topic_partition}")
     segment.size = min(segment.size, size)
     try:
         if segment.data.file is not None:

@@ -1,8 +1,8 @@
 """Flushes and closes logs, and lets concurrent flush requests share one fsync.
 
 A flush writes the leader epoch file and `partition.metadata` if they have changed, and syncs the data files, the
-indexes of sealed (no longer written) segments, the producer snapshots, the log's directory and finally its parent. A
-flush can run in any thread, but only one flush runs per log at a time.
+indexes of sealed (no longer written) segments, the producer snapshots, the log's directory and finally its parent. It
+then updates `extent-checkpoint`. A flush can run in any thread, but only one flush runs per log at a time.
 
 Invariants:
 - Only this module sets the flags of `Log` that say what is not durable yet. Other code calls the `mark_` functions.
@@ -22,8 +22,8 @@ from itertools import zip_longest
 from typing import TYPE_CHECKING
 
 from blumfeld.storage.directories.checkpoint import PARTITION_METADATA, encode_partition_metadata
+from blumfeld.storage.log import extent, segment_check
 from blumfeld.storage.log import leader_epoch_cache as epoch_file
-from blumfeld.storage.log import segment_check
 from blumfeld.storage.log.log_config import FOREVER
 
 if TYPE_CHECKING:
@@ -72,7 +72,10 @@ def sync_before_roll(log: Log) -> None:
         with log.active.data.pinned() as file:
             file.sync()
         log.has_unsynced_truncation = False
-    if log.names_changed:  # A crash must not keep the new segment but lose an earlier one.
+    had_record = log.extent is not None
+    extent.record_before_roll(log)
+    # A crash must not keep the new segment but lose an earlier one, or the record of it.
+    if log.names_changed or (log.extent is not None and not had_record):
         log.log_dir.disk.sync_directory(log.directory)
 
 
@@ -85,27 +88,30 @@ def flush(log: Log, up_to: int | None = None, *, check: bool = True) -> int:
     with log.flush_lock:
         if not log.is_on_disk:
             return log.recovery_point
-        generation = log.generation
-        end = log.log_end_offset if up_to is None else min(up_to, log.log_end_offset)
-        if end <= log.recovery_point and not (
-            _has_unsynced_indexes(log, end) or log.names_changed or log.parent_changed
-        ):
-            return log.recovery_point
-        if log.log_dir.error is not None:
-            raise log.log_dir.error
         try:
-            sealed_to = _sync(log, end, check)
+            _advance_recovery_point(log, up_to, check)
+            if log.log_dir.error is None:
+                extent.record(log)
         except OSError as error:
-            if log.deleted:
-                return log.recovery_point
-            log.log_dir.fail(error, f"flushing {log.topic_partition}")
-            raise
-        with log.log_dir.lock:
-            if generation == log.generation:
-                log.recovery_point = max(log.recovery_point, end)
-                log.sealed_to = max(log.sealed_to, sealed_to)
-                log.has_unsynced_truncation = log.has_unsynced_truncation and end <= log.active.base_offset
-            return log.recovery_point
+            if not log.deleted or error is log.log_dir.error:
+                log.log_dir.fail(error, f"flushing {log.topic_partition}")
+                raise
+        return log.recovery_point
+
+
+def _advance_recovery_point(log: Log, up_to: int | None, check: bool) -> None:
+    generation = log.generation
+    end = log.log_end_offset if up_to is None else min(up_to, log.log_end_offset)
+    if end <= log.recovery_point and not (_has_unsynced_indexes(log, end) or log.names_changed or log.parent_changed):
+        return
+    if log.log_dir.error is not None:
+        raise log.log_dir.error
+    sealed_to = _sync(log, end, check)
+    with log.log_dir.lock:
+        if generation == log.generation:
+            log.recovery_point = max(log.recovery_point, end)
+            log.sealed_to = max(log.sealed_to, sealed_to)
+            log.has_unsynced_truncation = log.has_unsynced_truncation and end <= log.active.base_offset
 
 
 def _has_unsynced_indexes(log: Log, end: int) -> bool:
@@ -172,9 +178,7 @@ def _sync_snapshot(log: Log, offset: int) -> None:
     try:
         file = log.log_dir.disk.open(log.snapshots.path(offset))
     except FileNotFoundError:
-        if offset in log.snapshots.offsets and not log.deleted:
-            raise  # Otherwise a truncation or compaction has removed the snapshot.
-        return
+        return  # Recovery replays the batches from an earlier snapshot.
     try:
         file.sync()
     finally:

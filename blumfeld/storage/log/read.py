@@ -21,7 +21,6 @@ from typing import TYPE_CHECKING, Final, cast
 from blumfeld.protocol.batch import HEADER_SIZE, LAST_OFFSET_DELTA_AT, PREFIX_SIZE
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.errors import WouldBlock
-from blumfeld.storage.log import segment_check
 from blumfeld.storage.log.results import AbortedTransaction, Buffer, ReadResult
 from blumfeld.storage.segment.file_slice import FileSlice
 from blumfeld.storage.segment.index import CorruptIndex, OffsetIndex
@@ -175,7 +174,7 @@ def _is_stale(request: _SegmentRead) -> bool:
 
 
 def _failed(log: Log, offset: int, error: OSError) -> ReadResult:
-    log.log_dir.fail(segment_check.classify(log, error), f"reading {log.topic_partition}")
+    log.log_dir.fail(error, f"reading {log.topic_partition}")
     return ReadResult(next_offset=offset, error=ErrorCode.KAFKA_STORAGE_ERROR)
 
 

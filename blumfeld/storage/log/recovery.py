@@ -3,12 +3,13 @@
 Opening has three steps:
 1. Finish or roll back interrupted operations: delete `.deleted` and `.cleaned` files, and move `.swap` files into
    place. A damaged `.swap` file raises `CorruptLog` before any file is deleted.
-2. Load the segments. After an unclean shutdown, scan the batches, starting with the segment that contains the recovery
-   point. This single pass checks CRCs and offsets, and rebuilds the indexes, leader epochs and producer state. Truncate
-   the log at the first bad batch. Remove the segments below the log start offset.
+2. Load the segments, and check that none is missing (`extent.py`). After an unclean shutdown, scan the batches,
+   starting with the segment that contains the recovery point. This single pass checks CRCs and offsets, and rebuilds
+   the indexes, leader epochs and producer state. Truncate the log at the first bad batch. Remove the segments below the
+   log start offset.
 3. Load the leader epochs, and replay the producer state from the newest snapshot.
 
-A gap between two scanned segments also counts as damage: a power failure has lost the tail of the earlier segment.
+A gap between two unflushed segments also counts as damage: a power failure has lost the tail of the earlier segment.
 Blumfeld itself leaves offset gaps only inside segments.
 
 A bad batch below the recovery point is damage to flushed data, not a torn write. Apache Kafka would truncate there and
@@ -45,7 +46,7 @@ from blumfeld.storage.directories.checkpoint import (
 from blumfeld.storage.directories.quarantine import Quarantine
 from blumfeld.storage.directories.strays import read_topic_id
 from blumfeld.storage.errors import CorruptLog, IncompleteLog
-from blumfeld.storage.log import flush, max_timestamps
+from blumfeld.storage.log import extent, flush, invariants, max_timestamps
 from blumfeld.storage.log import leader_epoch_cache as epoch_file
 from blumfeld.storage.log.leader_epoch_cache import LeaderEpochs, MalformedCheckpoint
 from blumfeld.storage.log.results import AbortedTransaction
@@ -80,17 +81,32 @@ _MAX_OFFSET = 2**63 - 1
 REPORT_SECONDS = 5.0
 
 
-def open_log(log: Log, *, clean: bool, recovery_point: int, log_start_offset: int, high_watermark: int) -> None:
+def open_log(
+    log: Log,
+    *,
+    clean: bool,
+    recovery_point: int,
+    log_start_offset: int,
+    high_watermark: int,
+    accepts_gaps_below: int | None,
+) -> None:
     """Load `log` from its directory, creating the directory if needed. Raises `CorruptLog` and OSError."""
     try:
-        _open(log, clean, recovery_point, log_start_offset, high_watermark)
+        _open(log, clean, recovery_point, log_start_offset, high_watermark, accepts_gaps_below)
     except BaseException:
         for segment in log.segments:
             segment.data.close()
         raise
 
 
-def _open(log: Log, clean: bool, recovery_point: int, log_start_offset: int, high_watermark: int) -> None:
+def _open(
+    log: Log,
+    clean: bool,
+    recovery_point: int,
+    log_start_offset: int,
+    high_watermark: int,
+    accepts_gaps_below: int | None,
+) -> None:
     disk = log.log_dir.disk
     try:
         names = disk.list(log.directory)
@@ -111,10 +127,18 @@ def _open(log: Log, clean: bool, recovery_point: int, log_start_offset: int, hig
     if log.segments:
         log.found_epoch = log.epochs.latest
         log.found_start_offset = max(log_start_offset, (stored_epochs or [(-1, log.segments[0].base_offset)])[0][1])
+    flushed = _MAX_OFFSET if clean else max(recovery_point, accepts_gaps_below or 0)
+    log_start_offset = extent.load(log, names, log_start_offset, flushed, accepts_loss=accepts_gaps_below is not None)
+    below_start += _detach_below(log, log_start_offset)
+    _remove_orphaned_indexes(log, names)  # Until here, an operator may still restore their segments.
     log.snapshots.offsets = _offsets_of(names, snapshots.SUFFIX)
     log.snapshots.remove_below(log.segments[0].base_offset if log.segments else _MAX_OFFSET)
     log.recovery_point = recovery_point
-    first = len(log.segments) if clean else _first_to_scan(log, recovery_point)
+    scan_from = recovery_point
+    for start, end in log.gaps:  # The producer snapshot after a gap knows what a scan across it would miss.
+        if accepts_gaps_below is None or start <= scan_from:
+            scan_from = max(scan_from, end)
+    first = len(log.segments) if clean else _first_to_scan(log, scan_from)
     for segment in log.segments[:first]:
         if segment in without_index:
             segment.rebuild_indexes(f"the {INDEX_SUFFIX} file is missing")
@@ -126,6 +150,7 @@ def _open(log: Log, clean: bool, recovery_point: int, log_start_offset: int, hig
         _load_clean_end_offset(log, expected_end)
     _remove_below_start(log, below_start, log_start_offset)
     _set_offsets(log, clean, log_start_offset)
+    log.gaps = tuple([gap for gap in log.gaps if log.segments[0].base_offset <= gap[0] < log.active.base_offset])
     if stored_epochs is None and first and log.segments[0].size:  # Otherwise the scan has rebuilt them.
         _rebuild_epochs(log)
     log.epochs.truncate_from_end(log.log_end_offset)
@@ -138,6 +163,8 @@ def _open(log: Log, clean: bool, recovery_point: int, log_start_offset: int, hig
     for segment in log.segments[:-1]:
         segment.release()
     log.active.close_handles()
+    invariants.check(log)
+    extent.record_after_startup(log)
 
 
 # 1. Interrupted operations
@@ -249,19 +276,22 @@ def _load_topic_id(log: Log, names: list[str]) -> None:
         log.log_dir.disk.write_file_atomically(path, encode_partition_metadata(log.topic_id), sync=False)
 
 
-def _load_segments(log: Log, names: list[str]) -> list[Segment]:
-    """Load the log's segments, and return those that have no offset index."""
-    disk = log.log_dir.disk
-    present = set(names)
-    bases = _offsets_of(names, LOG_SUFFIX)
+def _remove_orphaned_indexes(log: Log, names: list[str]) -> None:
+    bases = set(_offsets_of(names, LOG_SUFFIX))
     for name in names:
         if name.endswith(_INDEX_SUFFIXES) and _offset_of(name) not in bases:
             _logger.warning(
                 "%s: deleting the orphaned index file %s, which has no segment file", log.topic_partition, name
             )
-            disk.remove(f"{log.directory}/{name}")
+            log.log_dir.disk.remove(f"{log.directory}/{name}")
+
+
+def _load_segments(log: Log, names: list[str]) -> list[Segment]:
+    """Load the log's segments, and return those that have no offset index."""
+    disk = log.log_dir.disk
+    present = set(names)
     without_index = []
-    for base in sorted(bases):
+    for base in sorted(_offsets_of(names, LOG_SUFFIX)):
         stem = f"{base:020}"
         size = disk.size(f"{log.directory}/{stem}{LOG_SUFFIX}")
         segment = Segment(
@@ -363,7 +393,8 @@ def _recover(log: Log, first: int, recovery_point: int, log_start_offset: int, h
                 damage = BadBatch(0, f"the segment starts below offset {end_offset}, where the previous segment ends")
                 _truncate_at_damage(log, index, damage, end_offset, flushed, high_watermark)
                 break
-            if recovery_point <= end_offset < segment.base_offset <= end_offset + MAX_RELATIVE_OFFSET:
+            is_gap = recovery_point <= end_offset < segment.base_offset <= end_offset + MAX_RELATIVE_OFFSET
+            if is_gap and not extent.covers(log.gaps, end_offset, segment.base_offset):
                 previous = log.segments[index - 1]  # Its tail is lost, since segments have no gaps between them.
                 damage = BadBatch(
                     previous.size,

@@ -1,7 +1,7 @@
 """Deletes segments from the start of a log, and replaces segments with their compacted versions.
 
-A deletion first advances the log start offset, then renames the files to `.deleted`, oldest first. They are removed
-after file.delete.delay.ms.
+A deletion first advances and records the log start offset, then renames the files to `.deleted`, oldest first. They are
+removed after file.delete.delay.ms.
 
 A replacement has three steps, so that a crash at any point leaves either the old or the new segments:
 1. `prepare_replacement` (in a thread) syncs the new `.cleaned` files. They can still be discarded.
@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING
 
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.causes import DeletionCause
-from blumfeld.storage.log import flush
+from blumfeld.storage.log import extent, flush, invariants
 from blumfeld.storage.log.recovery import CLEANED, SWAP
 from blumfeld.storage.segment.log_segment import DELETED
 
@@ -73,16 +73,19 @@ def delete_old_segments(log: Log, deletable: Callable[[Segment, Segment | None],
     try:
         if count == len(segments):
             log.roll()
+        start = segments[count].base_offset
+        assert start <= log.high_watermark, f"cannot delete the uncommitted records of {log} below offset {start}"
+        advance_log_start_offset(log, max(start, log.log_start_offset))
+        if log.extent is not None and log.extent.start_offset < start:
+            extent.record(log)  # Retention never gets here, because it waits for a thread to record the offset.
         with log.files_lock:
             _logger.info(
                 "%s: deleting %d segments below offset %d (%s)",
                 log.topic_partition,
                 count,
-                segments[count].base_offset,
+                start,
                 cause.name,
             )
-            start = segments[count].base_offset
-            advance_log_start_offset(log, max(start, log.log_start_offset))
             log.hints = {}
             for _ in range(count):
                 segment = segments.pop(0)
@@ -92,6 +95,7 @@ def delete_old_segments(log: Log, deletable: Callable[[Segment, Segment | None],
     except OSError as error:
         log.log_dir.fail(error, f"deleting old segments of {log.topic_partition}")
         raise
+    invariants.check(log)
     return count
 
 
@@ -110,9 +114,12 @@ def adopt_replacement(log: Log, new: list[Segment], old: list[Segment]) -> None:
     first = log.segments.index(old[0])
     assert log.segments[first : first + len(old)] == old, "the replaced segments must be consecutive"
     assert old[-1] is not log.segments[-1], "the active segment must not be replaced"
-    log.segments[first : first + len(old)] = sorted(new, key=lambda segment: segment.base_offset)
+    new_segments = sorted(new, key=lambda segment: segment.base_offset)
+    assert new_segments[0].base_offset == old[0].base_offset, "a replacement must start where the old segments start"
+    log.segments[first : first + len(old)] = new_segments
     log.pending_replacements.append((new, old))
     log.hints = {}
+    invariants.check(log)
 
 
 def finish_replacement(log: Log, new: list[Segment], old: list[Segment]) -> None:

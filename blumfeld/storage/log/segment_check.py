@@ -1,6 +1,7 @@
 """Detects that another program, such as logrotate, has truncated, deleted or replaced a segment file of an open log.
 
-Writes to such a file still succeed, so only a check can reveal the loss. The check blocks and runs in worker threads.
+Writes to such a file still succeed, so only a check can reveal the loss. The check blocks and runs in worker threads. A
+file that is not open is missed at its next use instead, and `classify` keeps that error from failing the log directory.
 
 Invariant: the broker's own truncations, renames and deletions are never reported, because they hold `Log.files_lock`.
 """
@@ -31,13 +32,18 @@ def check(log: Log, segment: Segment) -> None:
         raise _altered(log, segment, change)
 
 
-def classify(log: Log, error: OSError) -> OSError:
-    """Return `SegmentAltered` if an append or read failed because the active segment was deleted, or else `error`."""
-    if isinstance(error, FileNotFoundError) and log.is_on_disk:
-        for segment in log.segments[-1:]:
-            if not log.log_dir.disk.exists(segment.data.path):
-                return _altered(log, segment, "the file was deleted")
-    return error
+def classify(logs: Iterable[Log], error: OSError) -> SegmentAltered | None:
+    """Return `SegmentAltered` if `error` reports a deleted file of one of `logs`, and None if the disk has failed."""
+    if isinstance(error, SegmentAltered):
+        return error
+    path = error.filename
+    if isinstance(error, FileNotFoundError) and isinstance(path, str):
+        directory, _, name = path.rpartition("/")
+        for log in logs:
+            if log.directory in (directory, path):
+                base_offset = int(name[:20]) if name[:20].isdigit() else log.sealed_to
+                return SegmentAltered(f"Another program has changed {path}: the file was deleted", log, base_offset)
+    return None
 
 
 def check_all(segments: Iterable[tuple[Log, Segment]]) -> None:

@@ -30,7 +30,6 @@ from blumfeld.protocol.batch import (
 )
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.storage.errors import WouldBlock
-from blumfeld.storage.log import segment_check
 from blumfeld.storage.log.max_timestamps import MAX_DECODED_RECORDS, is_unset_in, of_scanned
 from blumfeld.storage.log.results import LookupResult, TimestampOffset
 from blumfeld.storage.segment.index import CorruptIndex
@@ -147,7 +146,7 @@ def _search(
 
 
 def _failed(log: Log, error: OSError) -> LookupResult:
-    log.log_dir.fail(segment_check.classify(log, error), f"looking up a timestamp in {log.topic_partition}")
+    log.log_dir.fail(error, f"looking up a timestamp in {log.topic_partition}")
     return LookupResult(error=ErrorCode.KAFKA_STORAGE_ERROR)
 
 

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 from blumfeld.protocol.batch import BASE_OFFSET
 from blumfeld.storage.causes import UNSYNCED, StrayCause
 from blumfeld.storage.directories.quarantine import Quarantine
-from blumfeld.storage.log import flush, new_logs
+from blumfeld.storage.log import extent, flush, invariants, new_logs
 from blumfeld.storage.log.recovery import rebuild_producers
 from blumfeld.storage.segment.log_segment import LOG_SUFFIX, Segment
 from blumfeld.storage.segment.scan import BadBatch
@@ -63,6 +63,7 @@ def truncate_to(log: Log, offset: int, cause: StrayCause | None) -> bool:
                 quarantine.take_segment(holder)
                 log.segments[-1] = _create_segment(log, holder.base_offset)
             log.log_end_offset = log.active.truncate_to(offset)
+            assert log.log_end_offset <= offset, f"{log} ends beyond offset {offset} after its truncation"
             flush.mark_truncated(log)
             _finish_truncation(log)
     except (OSError, BadBatch) as error:
@@ -84,6 +85,7 @@ def truncate_and_start_at(log: Log, offset: int, cause: StrayCause) -> None:
                 quarantine.prepare()
             _logger.info("Truncating %s to an empty log that starts at offset %d", log.topic_partition, offset)
             _begin_truncation(log, min(offset, log.segments[0].base_offset))
+            extent.discard(log)
             while log.segments:
                 _remove_active(log, quarantine)
             log.segments.append(_create_segment(log, offset))
@@ -92,8 +94,8 @@ def truncate_and_start_at(log: Log, offset: int, cause: StrayCause) -> None:
             log.log_start_offset = log.log_end_offset = offset
             log.epochs.clear()
             log.producers.clear(offset)
-            _finish_truncation(log)
             log.high_watermark = offset
+            _finish_truncation(log)
     except OSError as error:
         log.log_dir.fail(error, f"truncating {log.topic_partition}")
         raise
@@ -129,6 +131,8 @@ def _finish_truncation(log: Log) -> None:
     log.high_watermark = min(log.high_watermark, end)
     log.producers.high_watermark_moved(log.high_watermark)  # the replay has marked old transactions as unreplicated
     log.mark_unflushed(log.log_dir.clock.time_ms())
+    extent.on_truncated(log)
+    invariants.check(log)
 
 
 def _remove_active(log: Log, quarantine: Quarantine) -> None:

@@ -55,6 +55,7 @@ from blumfeld.storage.producer_state.state_manager import Producer, ProducerStat
 if TYPE_CHECKING:
     from blumfeld.env.clock import Clock
     from blumfeld.env.disk import Disk
+    from blumfeld.storage.log.extent import Extent, Gaps
     from blumfeld.storage.log.log_config import LogConfig
     from blumfeld.storage.log.record_validator import ValidatedRecords
     from blumfeld.storage.segment.log_segment import Segment
@@ -75,15 +76,18 @@ class Log:
         "_coordinator_fast_path",
         "_flush_messages",
         "_latest_epoch",
+        "compacted_to",
         "config",
         "deleted",
         "directory",
         "epochs",
         "epochs_written",
+        "extent",
         "files_lock",
         "flush_lock",
         "found_epoch",
         "found_start_offset",
+        "gaps",
         "generation",
         "has_unsynced_truncation",
         "high_watermark",
@@ -136,6 +140,12 @@ class Log:
         It is derived from the log start offset checkpoint and the leader epoch checkpoint. If the log actually starts
         later, segments are missing.
         """
+        self.extent: Extent | None = None
+        """The contents of the log's `extent-checkpoint` file, or None if it has none."""
+        self.gaps: Gaps = ()
+        """The gaps between segments that the log has inherited, or whose loss was accepted."""
+        self.compacted_to = 0
+        """An offset that no compaction round has exceeded."""
         self.producers = ProducerStates()
         self.snapshots = Snapshots(log_dir.disk, directory, [])
         self.hints: dict[int, tuple[Segment, int]] = {}
@@ -183,15 +193,17 @@ class Log:
         high_watermark: int = 0,
         topic_id: bytes | None = None,
         log_dir: LogDirectory | None = None,
+        accepts_gaps_below: int | None = None,
     ) -> Log:
         """Open the log in `directory`, creating it if needed. This blocks, so open large logs in a thread.
 
         If `clean` is true, the log was closed cleanly and needs no recovery. Otherwise the batches from
         `recovery_point` on are validated, and the log is truncated at the first bad one. `log_dir` is the shared log
-        directory; by default the log gets a private one.
+        directory; by default the log gets a private one. With `accepts_gaps_below`, missing segments are not an error,
+        and the log continues after the gaps that begin below that offset.
 
         Raises:
-            CorruptLog: Data below `recovery_point` is damaged.
+            CorruptLog: Data below `recovery_point` is damaged or missing.
             OSError: The disk failed.
         """
         if log_dir is None:
@@ -203,6 +215,7 @@ class Log:
             recovery_point=recovery_point,
             log_start_offset=log_start_offset,
             high_watermark=high_watermark,
+            accepts_gaps_below=accepts_gaps_below,
         )
         return log
 

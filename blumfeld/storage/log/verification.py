@@ -26,6 +26,7 @@ from blumfeld.protocol.batch import (
 )
 from blumfeld.protocol.checksum import crc32c
 from blumfeld.storage.errors import CorruptLog
+from blumfeld.storage.log.extent import Gaps, covers
 from blumfeld.storage.segment.index import MAX_RELATIVE_OFFSET
 from blumfeld.storage.segment.scan import CHUNK_BYTES, BadBatch, scan_checked
 
@@ -41,7 +42,8 @@ _BOUNDARY_COST_BYTES: Final = 16 << 10
 def check_start(log: Log) -> None:
     """Raise `CorruptLog` if the leader epoch file proves that the first segments are missing.
 
-    The leader epoch file is guaranteed to be up to date only after a clean shutdown.
+    This covers logs that have no `extent-checkpoint` yet. The leader epoch file is guaranteed to be up to date only
+    after a clean shutdown.
     """
     first = log.segments[0].base_offset
     if log.found_start_offset < first:
@@ -51,13 +53,10 @@ def check_start(log: Log) -> None:
         )
 
 
-def check_continuity(log: Log, from_offset: int, max_bytes: int) -> None:
-    """Raise `CorruptLog` if two consecutive segments overlap or have a gap in offsets between them.
-
-    Gaps below `from_offset` are allowed, because compaction creates them.
-    """
+def check_continuity(log: Log, known: Gaps, max_bytes: int) -> None:
+    """Raise `CorruptLog` if two consecutive segments overlap, or have a gap between them that is not `known`."""
     for segment, following in pairwise(log.segments[-2 - max_bytes // _BOUNDARY_COST_BYTES :]):
-        if following.base_offset <= max(from_offset, log.log_start_offset):
+        if following.base_offset <= log.log_start_offset:
             continue
         try:
             end = segment.next_offset()
@@ -69,7 +68,7 @@ def check_continuity(log: Log, from_offset: int, max_bytes: int) -> None:
             raise _damaged(
                 segment, BadBatch(segment.size, f"the segment ends at offset {end}, so it overlaps the next segment")
             )
-        if end < following.base_offset <= end + MAX_RELATIVE_OFFSET:
+        if end < following.base_offset <= end + MAX_RELATIVE_OFFSET and not covers(known, end, following.base_offset):
             raise CorruptLog(
                 f"{log.directory} has no segment for offsets {end} to {following.base_offset - 1}",
                 intact_offset=log.active.base_offset,

@@ -213,19 +213,24 @@ class Segment:
         """
         if position == 0:
             self._first_timestamp = max_timestamp
-        largest = self._max_timestamp
-        if largest is None:
-            largest = self.max_timestamp
-        if max_timestamp > largest:
-            self._max_timestamp = max_timestamp
-            self._offset_of_max_timestamp = last_offset
-        since = self._since_index
-        if since > self.config.index_interval_bytes:
-            self.offset_index.append(last_offset, position)
-            self.time_index.append(self.max_timestamp, self._offset_of_max_timestamp)
-            self.full = self.offset_index.full or self.time_index.full
-            since = 0
-        self._since_index = since + size
+        try:
+            largest = self._max_timestamp
+            if largest is None:
+                largest, offset = self.time_index.last()
+                self.set_max_timestamp(largest, offset)
+            if max_timestamp > largest:
+                self._max_timestamp = max_timestamp
+                self._offset_of_max_timestamp = last_offset
+            since = self._since_index
+            if since > self.config.index_interval_bytes:
+                self.offset_index.append(last_offset, position)
+                self.time_index.append(self.max_timestamp, self._offset_of_max_timestamp)
+                self.full = self.offset_index.full or self.time_index.full
+                since = 0
+            self._since_index = since + size
+        except CorruptIndex as error:
+            self.rebuild_indexes(error)
+            self._since_index -= self.size - position - size  # The later batches of this write are already indexed.
 
     def should_roll(self, size: int, last_offset: int, max_timestamp: int, now_ms: int) -> bool:
         """Return whether an append of `size` bytes that ends at `last_offset` needs a new segment."""
@@ -399,9 +404,12 @@ class Segment:
 
     def seal_indexes(self, *, sync: bool = False) -> None:
         """Add the final time index entry, and trim the preallocated space from both index files."""
-        if self.size:
-            self.time_index.append(self.max_timestamp, self._offset_of_max_timestamp)
-        self.offset_index.seal(sync=sync)
+        try:
+            if self.size:
+                self.time_index.append(self.max_timestamp, self._offset_of_max_timestamp)
+            self.offset_index.seal(sync=sync)
+        except CorruptIndex as error:
+            self.rebuild_indexes(error)
         self.time_index.seal(sync=sync)
 
     def sync(self) -> None:
@@ -432,7 +440,8 @@ class Segment:
     def rename(self, old_suffix: str, new_suffix: str, *, data_path: str | None = None) -> list[str]:
         """Change the suffix of the segment's files, data file first, and return the new paths. This is thread-safe.
 
-        If `data_path` is given, the data file is moved to that path instead of getting the new suffix.
+        If `data_path` is given, the data file is moved to that path instead of getting the new suffix. A missing
+        data file is an error, unless the segment is being deleted.
         """
         disk = self.log_dir.disk
         renamed = []
@@ -444,7 +453,7 @@ class Segment:
                 try:
                     disk.rename(holder.path, target)
                 except FileNotFoundError:
-                    if holder is self.data:
+                    if holder is self.data and new_suffix != DELETED:
                         raise
                 else:
                     renamed.append(target)

@@ -15,7 +15,7 @@ from collections import Counter
 from tests.sim.storage.world import STEPS, SimulationFailure, World
 from tests.sim.workers import workers
 
-REQUIRED_EVENTS = ("crash", "roll", "truncate", "compact")
+REQUIRED_EVENTS = ("crash", "roll", "truncate", "compact", "deleted segment noticed")
 """The events that must occur in at least 5 % of the seeds."""
 _CHUNK = 20
 

@@ -16,7 +16,7 @@ from blumfeld.storage.cleaner.cleaned_transactions import CleanedTransactions
 from blumfeld.storage.cleaner.offset_map import OffsetMap
 from blumfeld.storage.directories.managed_log_directory import ManagedLogDirectory
 from blumfeld.storage.directories.quarantine import Quarantine
-from blumfeld.storage.log import removal
+from blumfeld.storage.log import extent, removal
 from blumfeld.storage.segment.index import OffsetIndex, TimeIndex
 from blumfeld.storage.segment.log_segment import Segment
 from tests.sim.storage.world import SimulationFailure, World
@@ -116,6 +116,11 @@ def damaged_tail_not_copied() -> AbstractContextManager[None]:
     return _patched(Quarantine, "copy", copy)
 
 
+def extent_not_recorded() -> AbstractContextManager[None]:
+    """Keep no record of the offsets that the segments cover."""
+    return _patched(extent, "record", lambda log, create=False: None)
+
+
 PLANTS: dict[str, Callable[[], AbstractContextManager[None]]] = {
     "skipped fsync": skipped_fsync,
     "offset index off by one": offset_index_off_by_one,
@@ -126,6 +131,7 @@ PLANTS: dict[str, Callable[[], AbstractContextManager[None]]] = {
     "checkpoint not lowered": checkpoint_not_lowered,
     "start deletes segments": start_deletes_segments,
     "damaged tail not copied": damaged_tail_not_copied,
+    "extent not recorded": extent_not_recorded,
 }
 SEEDS = {"lost rename": 84, "newest value lost": 5, "checkpoint not lowered": 111}
 """The first seed to try for the rarer bugs. A change in event order may change which seeds detect them."""

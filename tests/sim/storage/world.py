@@ -34,7 +34,7 @@ from blumfeld.storage.log.log_validator import Origin
 from blumfeld.storage.log.results import LookupResult, ReadResult
 from blumfeld.storage.log.unified_log import Log
 from tests.sim import start_checks
-from tests.sim.storage import checks
+from tests.sim.storage import checks, deleted_files
 from tests.sim.storage.checks import Violation, require
 from tests.sim.storage.model import Entry, Line, Model
 
@@ -44,6 +44,7 @@ KEY = ("topic", 0)
 TOPIC_ID = bytes(range(16))
 STEPS = 1_000
 _MAX_OPEN_FILES = 4
+_DELETION_CHANCE = 0.3
 
 WEIGHTS = {
     "append": 480,
@@ -89,6 +90,7 @@ class World:
         self.random = Random(seed)
         self.look_up_random = Random(seed)
         self.flip_random = Random(f"flips {seed}")
+        self.deletion_random = Random(f"deletions {seed}")
         self.full_disk_faults: list[Fault] = []
         self.clock = ManualClock()
         self.disk = FaultyDisk(seed, cold=0.1, clock=self.clock)
@@ -223,6 +225,9 @@ class World:
     def _before_start(self) -> dict[bytes, str]:
         self.full_disk_faults = [fault for fault in self.full_disk_faults if not fault.hits]
         start_checks.check_start_with_flipped_bit(self.disk, [DIRECTORY], self.flip_random, self.clock.time_ms())
+        if self.deletion_random.random() < _DELETION_CHANCE:
+            now_ms, trimmed = self.clock.time_ms(), self.model.trimmed
+            self.counts.update(deleted_files.check(self.disk, self.deletion_random, now_ms, trimmed))
         return start_checks.batches_to_keep(self.disk)
 
     def _after_start(self, before: dict[bytes, str]) -> None:
@@ -542,6 +547,7 @@ class World:
             *self.home.checkpoint_high_watermarks([self.log]),
         ):
             self.home.write_checkpoint(name, offsets)
+        self.log.flush(0)  # The log manager does this to record the log start offset before retention.
 
     def roll(self) -> None:
         if self.log.active.size:

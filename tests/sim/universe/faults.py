@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import re
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
+from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from blumfeld.env.paths import join, parent
@@ -22,8 +24,11 @@ from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 from blumfeld.protocol.messages.remove_raft_voter import RemoveRaftVoterRequest
 from blumfeld.protocol.messages.update_features import UpdateFeaturesRequest
 from tests.sim.accidents.bit_flips import flip_bit
+from tests.sim.start_checks import files_of
 from tests.sim.universe.clients import COPIES, ORDERS, TRANSIENT_ERRORS
+from tests.sim.universe.history import Violation
 from tests.sim.universe.stale_requests import compete_for_vote
+from tests.sim.universe.stored import delete_behind_the_broker, deleted_files
 
 if TYPE_CHECKING:
     from blumfeld.protocol.schema import Request
@@ -31,6 +36,7 @@ if TYPE_CHECKING:
     from tests.sim.universe.world import World
 
 Fault = Callable[["World", "SimulatedNode"], Awaitable[None]]
+_REPLICA_FILE = re.compile(r"-[0-9]+/[^/]+$")
 
 
 async def _sleep(world: World, least_s: float, most_s: float) -> None:
@@ -387,6 +393,39 @@ async def damage_files(world: World, node: SimulatedNode) -> None:
     world.voters_change = False
 
 
+async def delete_a_file(world: World, node: SimulatedNode) -> None:
+    """Delete any one file of a replica after its node has stopped or crashed, or some seconds before it does."""
+    if node.id not in world.brokers or world.voters_change or not await world.may_lose_a_cache(node):
+        return
+    world.voters_change = True
+    world.monitor.replicas.expect_loss(node, of_flushed_data=True)
+    is_running = world.random.random() < 0.5
+    if not is_running:
+        await _end_somehow(world, node)
+    paths = [path for path in files_of(node.host.disk) if _REPLICA_FILE.search(path) and METADATA_DIRECTORY not in path]
+    segments = [path for path in paths if path.endswith(".log")]
+    inactive = [path for path, later in pairwise(segments) if parent(path) == parent(later)]
+    if paths:
+        path = world.random.choice(world.random.choice((paths, segments, inactive, inactive)) or paths)
+        world.tell(f"deleted {path}")
+        world.count(f"a {'segment' if path in segments else 'file without records'} was deleted")
+        delete_behind_the_broker(node.host.disk, path)
+    if is_running:
+        await _sleep(world, 0.0, 5.0)
+        if node.faults:
+            raise Violation(f"a deleted file has stopped {node.host.name}: {node.faults}")
+        await _end_somehow(world, node)
+    deleted_files(node.host.disk).clear()
+    world.revive(node)
+    await _sleep(world, 2.0, 4.0)
+    world.voters_change = False
+
+
+async def _end_somehow(world: World, node: SimulatedNode) -> None:
+    end = world.random.choice((None, node.kill, node.cut_power))
+    await node.stop() if end is None else end()
+
+
 def _controllers(world: World) -> list[SimulatedNode]:
     return [node for node in world.cluster.nodes.values() if "controller" in node.config.list("process.roles")]
 
@@ -437,6 +476,7 @@ FAULTS: tuple[Fault, ...] = (
     diverge,
     compete_for_vote,
     damage_files,
+    delete_a_file,
 )
 UNCLEAN_SHUTDOWNS: frozenset[Fault] = frozenset(
     {kill, cut_power, cut_power_in_a_call, kill_while_it_starts, crash_with_unsent_responses, broken_disk, lose_disk}

@@ -99,7 +99,7 @@ class CheckedLog(StoredLog):
             self.recovery_point = log.recovery_point
             if self.recovery_point > max(self.durable_end(), self.start):
                 self.fail(f"the recovery point is {self.recovery_point}, but only {self.durable_end()} is durable")
-        if self._random.random() < (0.7 if is_rewritten else READ_CHECK_CHANCE):
+        if self._random.random() < (0.7 if is_rewritten else READ_CHECK_CHANCE) and not self.lacks_a_file:
             self.check_reads()
         return is_rewritten
 
@@ -113,7 +113,7 @@ class CheckedLog(StoredLog):
 
     @property
     def is_whole(self) -> bool:
-        return self.start == 0 and not self.log.config.compact
+        return self.start == 0 and not self.log.config.compact and not self.lacks_a_file
 
     def _check_files(self) -> None:
         for segment in self.log.segments:

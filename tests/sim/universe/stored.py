@@ -115,6 +115,18 @@ def without_faults(disk: SimulatedDisk) -> Iterator[None]:
         disk.call_s = call_s
 
 
+def deleted_files(disk: SimulatedDisk) -> dict[str, FaultyNode | None]:
+    """Return the files that a fault has deleted while the broker may still use them, by path."""
+    return vars(disk).setdefault("deleted_files", {})
+
+
+def delete_behind_the_broker(disk: SimulatedDisk, path: str) -> None:
+    """Delete a file, but keep it for the checks, because the broker notices the deletion only later."""
+    deleted_files(disk)[path] = file_at(disk, path)
+    with without_faults(disk):
+        disk.remove(path)
+
+
 class StoredLog:
     """The batches in the segment files of one log. `refresh` keeps them up to date."""
 
@@ -124,6 +136,10 @@ class StoredLog:
         self.batches: list[Batch] = []
         self._generation = -1
         self._sizes: dict[Segment, int] = {}
+
+    @property
+    def lacks_a_file(self) -> bool:
+        return any(path.startswith(f"{self.log.directory}/") for path in deleted_files(self.disk))
 
     def refresh(self) -> bool:
         """Read new batches. Return True if the log changed in another way than by appends, or is read first."""
@@ -142,7 +158,7 @@ class StoredLog:
 
     def _read(self, segment: Segment, position: int) -> list[Batch]:
         path = segment.data.path
-        file = file_at(self.disk, path)
+        file = file_at(self.disk, path) or deleted_files(self.disk).get(path)
         if file is None or file.size < segment.size:
             raise Violation(f"{path} is missing or shorter than its segment of {segment.size} bytes")
         try:

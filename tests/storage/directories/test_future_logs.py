@@ -20,6 +20,7 @@ from blumfeld.storage.causes import DeletionCause
 from blumfeld.storage.directories import future_logs
 from blumfeld.storage.directories.strays import expiry_ms, list_strays
 from blumfeld.storage.errors import StorageError
+from blumfeld.storage.log import extent
 from blumfeld.storage.log.unified_log import Log
 from tests.storage.builders import read
 from tests.storage.manager_harness import ID_A, ID_B, MINUTE_MS, LogManagerHarness, all_offsets, fill
@@ -41,6 +42,15 @@ def moving(two: LogManagerHarness, count: int = 5, copied: int = 3) -> tuple[Log
     future_logs.append_from(future, log, read(log, 0).records)
     fill(log, count - copied, clock=two.clock)
     return log, future
+
+
+def copies_of_three_segments(two):
+    copies = moving(two, count=0, copied=0)
+    for _ in range(3):
+        for log in copies:
+            log.roll()
+            fill(log, 3, clock=two.clock)
+    return copies
 
 
 def names(two: LogManagerHarness, root: int) -> list[str]:
@@ -98,15 +108,12 @@ def test_duplicate_with_a_missing_segment_does_not_replace_the_complete_log(
     two: LogManagerHarness, damaged: int, extra: int, missing: int
 ) -> None:
     """The damaged copy is the source or the destination of the move, and may have `extra` newer records."""
-    copies = moving(two, count=0, copied=0)
-    for _ in range(3):
-        for log in copies:
-            log.roll()
-            fill(log, 3, clock=two.clock)
+    copies = copies_of_three_segments(two)
     fill(copies[damaged], extra, clock=two.clock)
     future_logs.prepare(copies[1])
     two.manager.close(1)
     two.disk.remove(copies[damaged].segments[missing].data.path)
+    two.disk.remove(f"{copies[damaged].directory}/{extent.FILE_NAME}")  # as in the data of earlier releases
     second = two.open().directories[1]
     two.manager.futures.choose("t", 0, ID_A, second.id)
     if extra:
@@ -117,6 +124,20 @@ def test_duplicate_with_a_missing_segment_does_not_replace_the_complete_log(
     assert all_offsets(two.manager.get("t", 0)) == [*range(9)]
     if damaged == 1:
         assert all_offsets(two.manager.futures.get("t", 0)) == []
+
+
+@pytest.mark.parametrize("is_renamed", [False, True], ids=["future log", "duplicate"])
+@pytest.mark.parametrize("missing", [0, 1], ids=["first segment", "middle segment"])
+def test_copy_that_lacks_a_recorded_segment_is_set_aside_like_any_damaged_log(two, is_renamed, missing):
+    _, future = copies_of_three_segments(two)
+    if is_renamed:
+        future_logs.prepare(future)
+    two.manager.close(1)
+    two.disk.remove(future.segments[missing].data.path)
+    assert all_offsets(two.open().create("t", 0, ID_A)) == [*range(9)]
+    assert is_renamed or resume_move(two) == [*range(9)]
+    saved = [stray.size_bytes for stray in list_strays(two.disk, two.roots[1])]
+    assert saved == ([] if is_renamed and future.log_dir.disk_is_memory else [6000])
 
 
 @pytest.mark.parametrize("extra", [0, 1])
@@ -227,14 +248,11 @@ def resume_move(two: LogManagerHarness) -> list[int]:
 
 @pytest.mark.parametrize("missing", [None, 0, 1], ids=["no segment", "first segment", "middle segment"])
 def test_resumed_move_copies_the_log_again_if_the_future_log_lacks_a_segment(two, missing, caplog) -> None:
-    copies = moving(two, count=0, copied=0)
-    for _ in range(3):
-        for log in copies:
-            log.roll()
-            fill(log, 3, clock=two.clock)
+    copies = copies_of_three_segments(two)
     two.manager.close(1)
     if missing is not None:
         two.disk.remove(copies[1].segments[missing].data.path)
+        two.disk.remove(f"{copies[1].directory}/{extent.FILE_NAME}")  # as in the data of earlier releases
     two.open()
     assert resume_move(two) == [*range(9)]
     assert ("may be missing" in caplog.text) is (missing is not None)

@@ -1,0 +1,215 @@
+"""A log's extent record tells missing segments from those that retention, compaction or Apache Kafka removed."""
+
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+
+from blumfeld.env.disk import RealDisk
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.storage.directories import checkpoint
+from blumfeld.storage.errors import IncompleteLog
+from blumfeld.storage.log import extent, leader_epoch_cache
+from blumfeld.storage.log.extent import Extent
+from blumfeld.storage.log.leader_epoch_cache import MalformedCheckpoint
+from tests.storage.builders import batch
+from tests.storage.manager_harness import (
+    ID_A,
+    ID_B,
+    MINUTE_MS,
+    InlineThread,
+    LogManagerHarness,
+    ManualExecutor,
+    all_offsets,
+    fill,
+)
+
+COMPACT = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.01"}
+
+
+@pytest.fixture
+def harness(clock, tmp_path):
+    harness = LogManagerHarness(RealDisk(), clock, f"{tmp_path}/a")
+    yield harness
+    harness.release()
+
+
+def four_segments(harness, overrides=None):
+    """Return a log with segments at the offsets 0, 3, 6 and 9, whose records all have the same key."""
+    log, now_ms = harness.manager.create("t", 0, ID_A, overrides), harness.clock.time_ms()
+    for offset in range(12):
+        if offset % 3 == 0:
+            log.roll()
+        log.append_as_leader(bytes(batch(count=1, key=b"k", timestamp=now_ms)), 1, now_ms=now_ms)
+    log.update_high_watermark(12)
+    return log
+
+
+def delete(log, pattern):
+    for segment in log.segments:
+        segment.close_handles()
+    paths = list(Path(log.directory).glob(f"{pattern:020}.*" if isinstance(pattern, int) else pattern))
+    assert paths
+    for path in paths:
+        path.unlink()
+
+
+def damage(manager):
+    found = manager.damaged.damage_of("t", 0)
+    return found and str(found).partition("has no segment for offsets ")[2]
+
+
+@pytest.mark.parametrize("record", [Extent(0, 0, 0, ()), Extent(5, 90, 60, ((10, 20), (40, 41)))])
+def test_every_flipped_bit_makes_the_record_malformed(record):
+    data = extent.encode(record)
+    assert extent.decode(data) == record
+    for bit in range(8 * len(data)):
+        flipped = bytearray(data)
+        flipped[bit // 8] ^= 1 << bit % 8
+        with pytest.raises(MalformedCheckpoint):
+            extent.decode(bytes(flipped))
+
+
+@pytest.mark.parametrize("end", ["restart", "kill"])
+@pytest.mark.parametrize(("base_offset", "lost"), [(0, "0 to 2"), (3, "3 to 5"), (6, "6 to 8")])
+def test_missing_segment_is_reported_at_every_start_until_it_is_restored(harness, tmp_path, end, base_offset, lost):
+    log = four_segments(harness)
+    shutil.copytree(log.directory, tmp_path / "backup")
+    delete(log, base_offset)
+    assert [damage(getattr(harness, end)()) for _ in range(2)] == [lost, lost]
+    shutil.copy(tmp_path / "backup" / f"{base_offset:020}.log", log.directory)
+    assert all_offsets(harness.kill().get("t", 0)) == [*range(12)]
+
+
+def test_first_segment_is_missed_before_any_flush(harness):
+    harness.executor = ManualExecutor()
+    delete(four_segments(harness), 0)
+    assert damage(harness.kill()) == "0 to 2"
+
+
+def test_segment_of_a_compacted_log_is_missed(harness):
+    log = four_segments(harness, {**COMPACT, "segment.index.bytes": "24", "internal.segment.bytes": "300"})
+    for _ in range(12):
+        harness.advance(MINUTE_MS)
+    assert harness.manager.maintenance.cleaner.checkpoints == {("t", 0): 9}
+    delete(log, 3)
+    assert damage(harness.kill()) == "3 to 5"
+
+
+def test_retention_waits_for_a_thread_to_record_the_start(harness):
+    log = four_segments(harness)
+    harness.executor = executor = ManualExecutor()
+    log = harness.restart().create("t", 0, ID_A)
+    log.advance_log_start_offset(6)
+    harness.advance(5 * MINUTE_MS)
+    assert (len(log.segments), log.extent.start_offset) == (4, 0)
+    executor.run()
+    harness.advance()
+    assert (len(log.segments), log.extent.start_offset) == (2, 6)
+    harness.release()
+    os.remove(f"{harness.roots[0]}/{checkpoint.LOG_START_OFFSETS}")
+    assert all_offsets(harness.open().get("t", 0)) == [*range(6, 12)]
+
+
+@pytest.mark.parametrize("change", [os.remove, lambda path: Path(path).write_text("junk")], ids=["missing", "junk"])
+def test_gaps_without_a_record_are_inherited_once(harness, change):
+    log = four_segments(harness)
+    harness.manager.close(1)
+    change(f"{log.directory}/{extent.FILE_NAME}")
+    delete(log, 3)
+    assert all_offsets(harness.open().get("t", 0)) == [0, 1, 2, *range(6, 12)]
+    assert damage(harness.kill()) is None
+    delete(log, 6)
+    assert damage(harness.kill()) == "3 to 8"
+
+
+def test_compaction_does_not_widen_an_inherited_gap(harness):
+    overrides = {**COMPACT, "internal.segment.bytes": "300"}
+    log = four_segments(harness, overrides)
+    harness.manager.close(1)
+    delete(log, extent.FILE_NAME)
+    delete(log, 3)
+    log = harness.open().create("t", 0, ID_A, overrides)
+    size = log.segments[0].size
+    for _ in range(12):
+        harness.advance(MINUTE_MS)
+    assert log.segments[0].size < size
+    assert damage(harness.kill()) is None
+
+
+def test_changes_that_kafkas_files_explain_outdate_the_record(harness):
+    """Kafka has applied retention up to offset 3 and compacted up to offset 9, but left the record as it was."""
+    log = four_segments(harness)
+    harness.manager.close(1)
+    delete(log, 0)
+    delete(log, 6)
+    Path(log.directory, leader_epoch_cache.FILE_NAME).write_bytes(leader_epoch_cache.encode([(1, 3)]))
+    Path(harness.roots[0], checkpoint.CLEANER_OFFSETS).write_bytes(checkpoint.encode_offsets({("t", 0): 9}))
+    assert harness.open().get("t", 0).extent == Extent(3, 9, 9, ((6, 9),))
+
+
+def test_lost_tail_after_a_truncation_is_not_taken_for_a_missing_segment(harness):
+    four_segments(harness)
+    harness.executor = ManualExecutor()
+    log = harness.restart().create("t", 0, ID_A)
+    log.truncate_to(4)
+    size = log.active.size
+    fill(log, clock=harness.clock)
+    log.roll()
+    os.truncate(log.segments[-2].data.path, size)  # as a power failure would
+    assert all_offsets(harness.kill().get("t", 0)) == [0, 1, 2, 3]
+
+
+USES = {
+    "read": lambda harness, log: log.read(3, 1000),
+    "timestamp lookup": lambda harness, log: (
+        (found := log.offset_for_timestamp(0)).blocking_read and found.blocking_read()
+    ),
+    "compaction": lambda harness, log: harness.manager.update_topic_config("t", COMPACT),
+    "compaction lag": lambda harness, log: harness.manager.update_topic_config(
+        "t", {**COMPACT, "max.compaction.lag.ms": "1000000000"}
+    ),
+    "retention": lambda harness, log: harness.manager.update_topic_config("t", {"retention.ms": "1"}),
+}
+
+
+@pytest.mark.parametrize("use", USES)
+def test_deleted_inactive_segment_closes_only_its_log(harness, use):
+    four_segments(harness)
+    harness.executor = InlineThread()
+    log, other = harness.restart().create("t", 0, ID_A), harness.manager.create("u", 0, ID_B)
+    delete(log, 3 if use == "read" else 0)
+    USES[use](harness, log)
+    for _ in range(3):
+        harness.advance(5 * MINUTE_MS)
+    assert list(harness.manager.logs()) == [other]
+    assert isinstance(harness.manager.damaged.damage_of("t", 0), IncompleteLog)
+
+
+@pytest.mark.parametrize("suffix", [".index", ".timeindex"])
+@pytest.mark.parametrize("use", ["append", "roll"])
+def test_deleted_index_of_the_active_segment_is_rebuilt(harness, suffix, use):
+    overrides = {"index.interval.bytes": "0"}
+    fill(harness.manager.create("t", 0, ID_A, overrides), clock=harness.clock)
+    log = harness.restart().create("t", 0, ID_A, overrides)
+    delete(log, f"*{suffix}")
+    segment = log.active
+    if use == "roll":
+        log.roll()
+    batches = [batch(count=1, base_offset=offset, leader_epoch=1) for offset in (3, 4, 5)]
+    assert log.append_as_follower(b"".join(batches)).error is ErrorCode.NONE
+    assert all_offsets(log) == [*range(6)]
+    assert segment.start_position(0)[0] == 0
+    assert [offset for offset, _ in segment.offset_index.all()] == ([1, 2] if use == "roll" else [1, 2, 3, 4, 5])
+
+
+def test_deleted_segment_does_not_hinder_its_own_removal(harness):
+    log = four_segments(harness)
+    delete(log, 0)
+    delete(log, 6)
+    assert log.advance_log_start_offset(3) is ErrorCode.NONE
+    for _ in range(2):
+        harness.advance(5 * MINUTE_MS)
+    log.truncate_and_start_at(20)
+    assert harness.kill().get("t", 0).log_start_offset == 20
