@@ -342,6 +342,8 @@ def _remove_below_start(log: Log, segments: list[Segment], start_offset: int) ->
             segment.data.close()
             quarantine.take_files(segment.paths())
             flush.mark_names_changed(log)
+            if cause is StrayCause.ENDS_BELOW_START:
+                log.log_dir.disk.sync_directory(log.directory)
 
 
 def _load_clean_end_offset(log: Log, expected_end: int) -> None:
@@ -391,7 +393,7 @@ def _recover(log: Log, first: int, recovery_point: int, log_start_offset: int, h
         if index > first:
             if segment.base_offset < end_offset:
                 damage = BadBatch(0, f"the segment starts below offset {end_offset}, where the previous segment ends")
-                _truncate_at_damage(log, index, damage, end_offset, flushed, high_watermark)
+                _truncate_at_damage(log, index, damage, end_offset, log_start_offset, flushed, high_watermark)
                 break
             is_gap = recovery_point <= end_offset < segment.base_offset <= end_offset + MAX_RELATIVE_OFFSET
             if is_gap and not extent.covers(log.gaps, end_offset, segment.base_offset):
@@ -400,7 +402,7 @@ def _recover(log: Log, first: int, recovery_point: int, log_start_offset: int, h
                     previous.size,
                     f"the segment ends at offset {end_offset}, but the next one starts at {segment.base_offset}",
                 )
-                _truncate_at_damage(log, index - 1, damage, end_offset, flushed, high_watermark)
+                _truncate_at_damage(log, index - 1, damage, end_offset, log_start_offset, flushed, high_watermark)
                 break
             log.producers.end_offset = end_offset = segment.base_offset
             log.snapshots.write(log.producers)
@@ -409,7 +411,7 @@ def _recover(log: Log, first: int, recovery_point: int, log_start_offset: int, h
         if segment is not log.active:
             segment.seal_indexes()
         if damage is not None:
-            _truncate_at_damage(log, index, damage, end_offset, flushed, high_watermark)
+            _truncate_at_damage(log, index, damage, end_offset, log_start_offset, flushed, high_watermark)
             break
     if end_offset < flushed:
         raise CorruptLog(
@@ -534,7 +536,7 @@ def _replay(log: Log, segment: Segment, batch: RecordBatch) -> None:
 
 
 def _truncate_at_damage(
-    log: Log, index: int, damage: BadBatch, end_offset: int, flushed: int, high_watermark: int
+    log: Log, index: int, damage: BadBatch, end_offset: int, log_start_offset: int, flushed: int, high_watermark: int
 ) -> None:
     segment = log.segments[index]
     if end_offset < flushed:
@@ -543,6 +545,8 @@ def _truncate_at_damage(
             "flushed, and only a backup or another replica can restore them",
             intact_offset=segment.base_offset,
         )
+    if end_offset < log_start_offset:
+        return  # `_remove_below_start` moves all segments to a stray log, which needs no copy.
     kept = index if segment.base_offset < end_offset and not damage.position else index + 1
     cause = StrayCause.COMMITTED_DAMAGE if end_offset < high_watermark else StrayCause.INVALID_TAIL
     with log.log_dir.strays.copying, Quarantine.of(log, cause) as quarantine:
