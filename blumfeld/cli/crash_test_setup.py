@@ -18,6 +18,8 @@ from blumfeld.cli.temporary_broker import UpProcess, command_environment, open_c
 from blumfeld.client import record_json
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.record_json import InvalidRecordJson
+from blumfeld.config.kafka_config import load
+from blumfeld.config.topics import topic_name_error
 from blumfeld.config.values import ConfigError
 from blumfeld.env.environment import Env
 from blumfeld.launch.cluster_control.client import Control
@@ -39,6 +41,8 @@ class InputLine(NamedTuple):
 
 def read_input_file(topic: str, path: str) -> list[InputLine]:
     """Read a file in the format of `produce --json`. Raises ValueError."""
+    if problem := topic_name_error(topic):
+        raise ValueError(problem)
     try:
         with open(path, "rb") as file:
             data = file.read(MAX_FILE_BYTES + 1)
@@ -94,15 +98,14 @@ def encode_inputs(lines: Sequence[InputLine], broker: Broker) -> list[Input]:
 def refuse_data_directories(settings: Sequence[str]) -> None:
     """Raise UsageError if the broker would use a data directory, from `--set` or from the environment."""
     try:
-        layers = read_inputs(None, settings, os.environ).layers
+        inputs = read_inputs(None, settings, os.environ)
+        config = load(file=inputs.file, environment=inputs.environment, settings=settings, expand=inputs.expand)
     except (ConfigError, OSError) as error:
         raise click.ClickException(str(error)) from error
-    names = [
-        name for layer in layers for name in ("log.dirs", "log.dir", "metadata.log.dir") if name in layer.properties
-    ]
-    if names := names or ["BLUMFELD_MOUNTED_DATA"] * bool(mounted_data(os.environ)):
+    if config.keeps_data or mounted_data(inputs.environment):
+        name = next(filter(config.is_given, ("log.dirs", "log.dir", "metadata.log.dir")), "BLUMFELD_MOUNTED_DATA")
         raise click.UsageError(
-            f"{names[0]} is set, but crash-test starts each run with an empty broker and never uses a data directory. "
+            f"{name} is set, but crash-test starts each run with an empty broker and never uses a data directory. "
             "Remove it from --set or from the environment, and use --seed for topics, records and schemas."
         )
 

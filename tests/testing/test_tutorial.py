@@ -20,7 +20,8 @@ PROJECTS = sorted(path.parent for path in ROOT.glob("examples/*/README.md"))
 PAGES = [
     ROOT / "README.md",
     ROOT / "docs" / "tutorial.md",
-    *(project / "README.md" for project in PROJECTS if project.name != "chaos"),  # test_chaos_examples.py runs it
+    # test_chaos_examples.py and test_crash_test.py run the other two.
+    *(project / "README.md" for project in PROJECTS if project.name not in ("chaos", "crash_test")),
 ]
 
 REPEATABLE = ("blumfeld brokers", "blumfeld consume", "blumfeld describe", "blumfeld groups", "grep")

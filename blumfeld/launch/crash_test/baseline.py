@@ -31,8 +31,8 @@ class Baseline:
     expectation: Expectation
     start_s: float = 0.0
     """The time from the start of the service to its first fetch."""
-    effects_s: float = 0.0
-    """The time from feeding all inputs to their last effect."""
+    gap_s: float = 0.0
+    """The longest wait for the next effect."""
     commit_s: float = 0.0
     """The time from feeding all inputs to their last commit."""
     groups: set[str] = field(default_factory=set)

@@ -18,6 +18,7 @@ QUIET_S: Final = 0.7
 """The shortest time without a new effect after which the first run ends."""
 COMMIT_MARGIN_S: Final = 5.0
 """The time that is added to `--timeout` for the first commit, because Kafka Streams commits exactly every 30 s."""
+SLOW_COMMIT_S: Final = 15.0
 _RESET_HINT: Final = "If the service keeps state outside Kafka, clear it with --reset"
 
 
@@ -34,7 +35,7 @@ def first(judge: Judge) -> None:
         if run.fed:  # the records of a later topic may refer to those of an earlier one
             run.until(run.has_committed_all, idle_s=HOLD_S)
         run.feed(index for index, item in enumerate(baseline.inputs) if item.topic == topic)
-    baseline.effects_s, baseline.commit_s = _wait_until_done(run, idle)
+    baseline.gap_s, baseline.commit_s = _wait_until_done(run, idle)
     has_commits = any(run.offsets.values())
     judge.stop(1)
     baseline.start_s, baseline.ignores_sigterm = start_s, bool(judge.facts)
@@ -49,10 +50,12 @@ def first(judge: Judge) -> None:
     if not baseline.expectation.caused:
         raise NotChecked(f"the service wrote no records for its input, and --probe showed no change. {_RESET_HINT}")
     baseline.divide_inputs()
+    if baseline.commit_s > SLOW_COMMIT_S:
+        judge.notes.append(f"the commit took {baseline.commit_s:.0f} s; a shorter commit interval speeds this test up")
 
 
 def _wait_until_done(run: Run, idle: list[Content]) -> tuple[float, float]:
-    """Wait until the input is committed and the effects are still, and return the times that both took."""
+    """Wait until the input is committed and the effects are still, and return `gap_s` and `commit_s`."""
     fed_s = changed_s = committed_s = time.monotonic()
     busy_places = {content.place for content in idle} - {PROBE}  # such as a topic of heartbeats
     seen, offsets, gap_s = [content for content in idle if content.place == PROBE], run.uncommitted(), 0.0
@@ -73,7 +76,7 @@ def _wait_until_done(run: Run, idle: list[Content]) -> tuple[float, float]:
     if not run.instances:
         raise NotChecked(f"the service exited {run.exits} times without any fault, and did not finish its input")
     run.baseline.uncommitted = run.uncommitted()
-    return changed_s - fed_s, committed_s - fed_s
+    return gap_s, committed_s - fed_s
 
 
 def second(judge: Judge) -> None:
@@ -87,14 +90,20 @@ def second(judge: Judge) -> None:
     early = [index for index in baseline.main if inputs[index].partition[1] != (order or [0])[0]]
     wanted = Counter((effect.content.place, effect.owner) for effect in expectation.caused if effect.owner)
 
+    lacking = 0
+
     def has_caught_up() -> bool:
         """Compare only the numbers of effects, because no field is masked yet."""
+        nonlocal lacking
         found = Counter((e.content.place, e.owner) for e in expectation.select(run.effects()) if e.owner)
         due = Counter({key: count for key, count in wanted.items() if all(i in run.fed for i in key[1].inputs)})
         is_simple = all(len(owner.inputs) == 1 for _, owner in wanted) and wanted.total() == len(expectation.caused)
-        if due and not due - found and (is_simple or run.has_committed_all()):
+        if len(due - found) < lacking:
+            run.note_progress()
+        lacking = len(due - found)
+        if due and not lacking and (is_simple or run.has_committed_all()):
             return True
-        return run.has_committed_all() and run.idle_s > QUIET_S + 2 * baseline.effects_s
+        return run.has_committed_all() and run.idle_s > QUIET_S + 2 * baseline.gap_s
 
     begin(judge, early[: (len(early) + 1) // 2] or baseline.main[:1])
     for part in baseline.main, everything:

@@ -184,7 +184,9 @@ def _is_now(value: str, now_s: float) -> bool:
 
 def _is_serial(column: Sequence[tuple[Owner | None, str]]) -> bool:
     """Return whether a column holds consecutive row numbers, which a database may skip after a redelivery."""
-    numbers = sorted(found for owner, value in column if (found := number(value)) is not None and owner is not None)
-    is_id = all(owner is not None and owner.id == value for owner, value in column)
-    is_consecutive = all(value == numbers[0] + n for n, value in enumerate(numbers))
-    return len(numbers) >= max(MIN_ROW_NUMBERS, len(column)) and is_consecutive and not is_id
+    owners = [owner for owner, value in column if owner and owner.id != value and value.isdecimal() and number(value)]
+    if len(owners) < max(MIN_ROW_NUMBERS, len(column)):
+        return False
+    numbers = sorted(int(value) for _, value in column)
+    could_be_totals = numbers[0] > 1 and any(len(owner.inputs) > 1 for owner in owners)
+    return numbers == list(range(numbers[0], numbers[0] + len(numbers))) and not could_be_totals

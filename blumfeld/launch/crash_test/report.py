@@ -90,7 +90,8 @@ class Report:
             is_all = len(names) == len(self.not_checked) > 1 and not self.checked
             yield f"Not checked ({'all scenarios' if is_all else ', '.join(names)}): {printable(reason)}."
         if self.checked:
-            yield f"{len(self.findings) or 'No'} finding(s) in {len(self.checked)} checked scenario(s)."
+            found, count = len(self.findings), len(self.checked)
+            yield f"{found or 'No'} finding{'s' * (found != 1)} in {count} checked scenario{'s' * (count != 1)}."
         else:
             yield "No scenario could be checked."
 

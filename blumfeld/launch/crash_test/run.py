@@ -56,13 +56,13 @@ class Run:
         self.fed: dict[int, Fed] = {}
         self.events: list[Event] = []
         self.notes: list[tuple[int, str]] = []
-        self.output: deque[str] = deque(maxlen=OUTPUT_LINES)
         self.instances: dict[int, Instance] = {}
         self.offsets: dict[str, dict[Partition, int]] = {}
         """The committed offsets of each group that has committed any of an input topic."""
         self.fetched: set[Partition] = set()
         """The input partitions that were fetched since the service was last started."""
         self.exits = self.fired = self._exits_in_a_row = 0
+        self._outputs: list[tuple[str, deque[str]]] = []
         self._probed: list[Content] = []
         self._members: dict[str, set[str]] = defaultdict(set)
         self._producers: dict[str, set[str]] = defaultdict(set)
@@ -75,12 +75,20 @@ class Run:
     @property
     def patience_s(self) -> float:
         """The time without progress after which the service is stuck."""
-        return self.service.timeout_s + self.baseline.start_s + max(self.baseline.commit_s, self.baseline.effects_s)
+        return self.service.timeout_s + self.baseline.start_s + max(self.baseline.commit_s, self.baseline.gap_s)
 
     @property
     def idle_s(self) -> float:
         """The time since the last progress."""
         return time.monotonic() - self._progress_s
+
+    @property
+    def output(self) -> list[str]:
+        """The last lines of the first instance, which met the fault, and of the latest one."""
+        lines: list[str] = []
+        for heading, own in self._outputs:
+            lines = [*lines[-OUTPUT_LINES // 2 :], heading, *own] if lines and own else lines or list(own)
+        return lines
 
     def note(self, text: str) -> None:
         """Add a line to the timeline."""
@@ -129,11 +137,10 @@ class Run:
         """Start an instance."""
         if not self.instances:
             self.fetched.clear()
-        if self.output:
-            self.output.append(f"[{_name(number)} starts]")
+        self._outputs[1:] = [(f"[{_name(number)} starts]", deque(maxlen=OUTPUT_LINES))]
         self.note(f"{_name(number)} starts")
         environment = {"PYTHONUNBUFFERED": "1", **self.broker.environment, INSTANCE_VARIABLE: str(number)}
-        self.instances[number] = Instance(self.service.command, environment, self.output.append)
+        self.instances[number] = Instance(self.service.command, environment, self._outputs[-1][1].append)
 
     def kill(self, number: int = 1, text: str = "is killed") -> None:
         """Kill an instance, and do at once what the session timeout and the transaction timeout would do."""

@@ -48,10 +48,13 @@ def _outputs(baseline: Baseline) -> list[Effect]:
 
 def _meet_fault(judge: Judge, description: str, **fault: Any) -> None:
     """Run the service until a fault fires."""
-    run = judge.run
+    run, baseline = judge.run, judge.run.baseline
     begin(judge, run.baseline.main, lambda: run.add_fault(description, **fault))
+    run.until(lambda: run.fetched, restarts=False)
+    if not run.until(lambda: run.fired, idle_s=HOLD_S + 1.2 * max(baseline.commit_s, baseline.gap_s), restarts=False):
+        run.feed(range(len(baseline.inputs)))  # some services commit only when the next record arrives
     if not run.until(lambda: run.fired, restarts=False):
-        what = "sent no matching request in time" if run.instances else "exited first"
+        what = f"sent no matching {fault['api'].partition(',')[0]} request" if run.instances else "exited first"
         raise NotChecked(f"the fault did not fire, because the service {what}")
 
 

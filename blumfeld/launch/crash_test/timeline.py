@@ -7,6 +7,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Sequence
 
 from blumfeld.control.evidence.events import NO_RESPONSE, Commit, End, Event, Read, Write
+from blumfeld.launch.evidence.events import offsets
 
 FIRST_LINES, LAST_LINES = 11, 3
 
@@ -16,7 +17,12 @@ def timeline(notes: Sequence[tuple[int, str]], events: Sequence[Event], input_to
     notes = sorted(notes, key=lambda note: note[0])
     times = [at_ms for at_ms, _ in notes]
     between: dict[int, list[Event]] = defaultdict(list)
+    committed: dict[tuple[str, str, int], int] = {}
     for event in events:
+        if isinstance(event, Commit) and not event.error and not event.transactional_id:
+            if committed.get(key := (event.group, event.topic, event.partition), 0) == event.offset:
+                continue  # automatic commits repeat unchanged offsets
+            committed[key] = event.offset
         between[bisect_right(times, event.at_ms) - 1].append(event)
     entries = []
     for index, note in enumerate(notes):
@@ -34,20 +40,23 @@ def _summaries(events: Sequence[Event], input_topics: Collection[str]) -> Iterat
         ranges: dict[str, tuple[int, int]] = {}
         for read in reads:
             name = f"{read.topic}-{read.partition}"
-            ranges[name] = ranges.get(name, (read.offset,))[0], read.end - 1
-        fetched = (f"{name} offsets {first} to {last}" for name, (first, last) in sorted(ranges.items()))
+            ranges[name] = ranges.get(name, (read.offset,))[0], read.end
+        fetched = (f"{name} {offsets(*bounds)}" for name, bounds in sorted(ranges.items()))
         yield reads[0].at_ms, f"the service fetches {', '.join(fetched)}"
     writes = [event for event in events if isinstance(event, Write) and event.offset >= 0]
     if writes:
         counts: Counter[str] = Counter()
         for write in writes:
             counts[write.topic] += write.count
-        yield writes[0].at_ms, f"the service writes {', '.join(f'{n} to {topic}' for topic, n in counts.items())}"
+        yield (
+            writes[0].at_ms,
+            f"the service writes {', '.join(f'{n} record(s) to {topic}' for topic, n in counts.items())}",
+        )
     commits = [event for event in events if isinstance(event, Commit) and event.topic in input_topics]
     for error in dict.fromkeys(commit.error for commit in commits if commit.error != NO_RESPONSE):
         alike = [commit for commit in commits if commit.error == error]
-        offsets = {f"{commit.topic}-{commit.partition}": commit.offset for commit in alike}
-        listed = ", ".join(f"{name} offset {offset}" for name, offset in sorted(offsets.items()))
+        latest = {f"{commit.topic}-{commit.partition}": commit.offset for commit in alike}
+        listed = ", ".join(f"{name} offset {offset}" for name, offset in sorted(latest.items()))
         verb = "adds to transactions" if alike[-1].transactional_id else "commits"
         yield alike[-1].at_ms, f"a commit fails with {error}: {listed}" if error else f"the service {verb} {listed}"
     ends = [event for event in events if isinstance(event, End) and event.committed and not event.error]

@@ -48,6 +48,7 @@ class Judge:
     sees_errors: bool = False
     facts: list[Fact] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
+    _may_still_repeat: bool = False
     _seen: tuple[Sequence[Content], int] | None = None
     _difference: Difference = field(default_factory=Difference)
     _diverted: dict[int, str] = field(default_factory=dict)
@@ -81,14 +82,14 @@ class Judge:
         if not run.fetched:
             return False
         if missing:  # the effects may still come from an outbox or a retry
-            wait_s = run.service.timeout_s / (15 if baseline.has_lost else 3) + 2 * baseline.effects_s
+            wait_s = run.service.timeout_s / (15 if baseline.has_lost else 3) + 2 * baseline.gap_s
             is_committed = all(map(self.is_committed, missing))
             return is_committed and run.idle_s > min(wait_s, run.patience_s - QUIET_S)
         if self._difference.changed or self._difference.raised:
-            return run.has_committed_all() and run.idle_s > QUIET_S + baseline.effects_s
+            return run.has_committed_all() and run.idle_s > QUIET_S + baseline.gap_s
         is_due = (all(i in run.fed for i in baseline.expectation.inputs_of(e)) for e in baseline.expectation.caused)
-        has_proof = len(baseline.main) + len(baseline.tables) < len(baseline.inputs) and any(is_due)
-        return run.has_committed_all() or run.idle_s > QUIET_S + (0 if has_proof else 2 * baseline.commit_s)
+        needs_commit = self._may_still_repeat or not any(is_due)
+        return run.has_committed_all() or run.idle_s > QUIET_S + needs_commit * 2 * baseline.commit_s
 
     def stop(self, number: int) -> None:
         """Stop an instance with SIGTERM, and record it if the instance does not exit."""
@@ -104,15 +105,17 @@ class Judge:
     def finish(self) -> None:
         """Feed the remaining inputs, wait for the service, stop it, and judge its effects."""
         run = self.run
+        # Without a new effect that follows the redelivered records, only a commit shows that they were handled.
+        self._may_still_repeat = run.service.is_exactly_once and all(i in run.fed for i in run.baseline.effectful)
         run.feed(range(len(run.baseline.inputs)))
         if not run.instances:
             run.start()
         is_finished = run.until(self.is_finished)
         behaviour = f"made no progress for {run.idle_s:.0f} s" if run.instances else f"exited {run.exits} times"
-        if is_finished and not any(fact.kind == "no-exit" for fact in self.facts):
-            self.stop(1)
+        if any(fact.kind == "no-exit" for fact in self.facts):
+            run.stop(1, BRIEF_STOP_S)
         else:
-            run.stop(1, BRIEF_STOP_S)  # it may write its effects at shutdown
+            self.stop(1)  # it may write its effects at shutdown
         missing, difference = self.missing(is_final=True), self._difference
         self._judge_losses([effect for effect in missing if self.is_committed(effect)])
         waiting = (*missing, *(clean for clean, _ in difference.changed if not is_finished))
@@ -138,7 +141,9 @@ class Judge:
             return
         self.run.baseline.has_lost = True
         summary = f"{len(lost)} effect(s) never appeared, although the offsets of their inputs are committed."
-        self.facts.append(Fact("lost", summary, self._records(lost), [_describe(effect) for effect in lost]))
+        self.facts.append(
+            Fact("lost", summary, self._odd_records() + self._records(lost), [_describe(effect) for effect in lost])
+        )
 
     def _judge_progress(self, waiting: Sequence[Effect], behaviour: str) -> None:
         run = self.run
@@ -146,15 +151,12 @@ class Judge:
             return
         inputs = {index for effect in waiting for index in run.baseline.expectation.inputs_of(effect)}
         records = [record for record in run.records if record.offset >= run.committed(record.input.partition)]
-        odd = [
-            record
-            for record in records
-            if record.index is None or record.input is not run.baseline.inputs[record.index]
-        ]
-        records = odd or [record for record in records if record.index in inputs]
+        records = [record for record in records if record.index in inputs]
         topic, index = partition = records[0].input.partition
         summary = f"The service {behaviour}, and {topic}-{index} stays at offset {run.committed(partition)}."
-        self.facts.append(Fact("stuck", summary, records, [_describe(effect) for effect in waiting]))
+        self.facts.append(
+            Fact("stuck", summary, self._odd_records() or records, [_describe(effect) for effect in waiting])
+        )
 
     def _judge_repeats(self) -> None:
         difference, deliveries = self._difference, self._deliveries()
@@ -186,6 +188,10 @@ class Judge:
 
     def _is_odd(self, effect: Effect) -> bool:
         return any(index in self.excused for index in self.run.baseline.expectation.inputs_of(effect))
+
+    def _odd_records(self) -> list[Fed]:
+        inputs = self.run.baseline.inputs
+        return [fed for fed in self.run.records if fed.index is None or fed.input is not inputs[fed.index]]
 
     def _deliveries(self) -> Counter[int]:
         """Return how often each input was fetched."""

@@ -1,0 +1,33 @@
+"""Stopping a service behind a wrapper, and the limits of `--probe` and `--reset`."""
+
+import os
+
+import pytest
+
+from blumfeld.launch.crash_test import NotChecked
+from blumfeld.launch.crash_test.processes import Instance, run_shell
+from tests.waiting import wait_until
+
+SERVICE = "trap 'echo flushed; exit' TERM; echo ready; while :; do sleep 0.05; done"
+
+
+@pytest.mark.parametrize(("wrapper", "others_after_s"), [("", 60), ("trap : TERM;", 0)])
+def test_sigterm_reaches_a_service_whose_wrapper_does_not_forward_it(wrapper, others_after_s):
+    lines = []
+    instance = Instance(["sh", "-c", f'{wrapper} sh -c "$0"; true', SERVICE], os.environ, lines.append)
+    try:
+        wait_until(lambda: "ready" in lines)
+        instance.terminate(others_after_s)
+        wait_until(instance.has_stopped)
+    finally:
+        instance.kill()
+    assert "flushed" in lines
+
+
+@pytest.mark.parametrize(
+    ("command", "timeout_s", "reason"),
+    [("sleep 100", 0.05, "did not finish within 0.05 s"), ("yes", 60, "printed more than 16 MiB")],
+)
+def test_a_shell_command_is_bounded(command, timeout_s, reason):
+    with pytest.raises(NotChecked, match=reason):
+        run_shell("--probe", command, os.environ, timeout_s)
