@@ -220,8 +220,8 @@ class Quarantine:
             raise error
         raise NoRoomForCopy(
             f"{problem}. No records were removed, and only this replica is offline. {room_advice(disk, directory)}, "
-            "then restart this broker. To continue without the copy and lose its records, restart this broker once "
-            f"with {strays.SKIP_PROPERTY}={name}",
+            "then restart this broker. To continue without the copy and lose its records, restart this broker "
+            f"with {strays.SKIP_PROPERTY}={name} and remove that property afterwards",
             intact_offset=self._intact_offset,
         ) from error
 

@@ -99,4 +99,4 @@ def needed_bytes(message):
 
 def consent(message):
     """Return the property that a message offers for continuing without a copy."""
-    return dict([re.search(r"restart this broker once with (\S+)=(\S+)", message).groups()])
+    return dict([re.search(r"restart this broker with (\S+)=(\S+)", message).groups()])
