@@ -138,7 +138,6 @@ class LogDirectory:
 
     def cleaner_offset(self, log: Log) -> int:
         """Return the checkpointed offset below which `log` was compacted, or 0."""
-        del log
         return 0
 
     def schedule_deletion(self, path: str, due_ms: int, cause: DeletionCause) -> None:
