@@ -110,12 +110,13 @@ class Check:
                     scenario(judge := Judge(run))
         except (NotChecked, ClientError, NodeConnectionError) as error:
             self.show("not checked\n")
-            for line in run.output if run is not None and name.startswith(CLEAN) else ():
+            for line in run.output.excerpt() if run is not None and name.startswith(CLEAN) else ():
                 self.show(f"  | {line}\n")
             raise NotChecked(str(error).rstrip(".")) from error
         kinds = (fact.kind + " (accepted)" * ((name, fact.kind) in self.accepted) for fact in judge.facts)
-        self.show(f"{', '.join(dict.fromkeys(kinds)) or 'ok':<11} {time.monotonic() - began_s:5.1f} s\n")
-        for note in judge.notes:
+        result = "one by one" if name == ODD_INPUT and judge.facts else ", ".join(dict.fromkeys(kinds))
+        self.show(f"{result or 'ok':<11} {time.monotonic() - began_s:5.1f} s\n")
+        for note in () if judge.facts and name == ODD_INPUT else judge.notes:
             self.show(f"  Note: {shorten(note)}\n")
         return judge
 
@@ -150,7 +151,7 @@ class Check:
                 inputs=inputs,
                 effects=[shorten(effect) for effect in fact.effects],
                 timeline=timeline(run.notes, run.events, run.topics),
-                output=list(run.output),
+                output=run.output.excerpt(),
                 fix=usual_fix(fact.kind, name),
                 command=shlex.join([*self.options, "--scenario", name, "--", *self.service.command]),
             )

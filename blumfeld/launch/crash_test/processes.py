@@ -9,7 +9,6 @@ instance's process group.
 from __future__ import annotations
 
 import os
-import re
 import signal
 import subprocess
 import sys
@@ -31,7 +30,6 @@ MAX_LINE_BYTES: Final = 2_000
 MAX_OUTPUT_BYTES: Final = 16 << 20
 KILL_TIMEOUT_S: Final = 10.0
 POLL_S: Final = 0.01
-_COLOUR: Final = re.compile(r"\x1b\[[0-9;]*m")
 
 
 class Instance:
@@ -125,7 +123,7 @@ def _signal(pids: Sequence[int], number: int) -> list[int]:
 def _copy_lines(output: IO[bytes], on_line: Callable[[str], None]) -> None:
     with output:
         while line := output.readline(MAX_LINE_BYTES):
-            on_line(_COLOUR.sub("", line.decode(errors="replace")).rstrip())
+            on_line(line.decode(errors="replace").rstrip())
 
 
 def run_shell(option: str, command: str, environment: Mapping[str, str], timeout_s: float) -> str:

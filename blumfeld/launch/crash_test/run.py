@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import signal
 import time
-from collections import defaultdict, deque
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -21,6 +21,7 @@ from blumfeld.launch.crash_test.baseline import Baseline, Service
 from blumfeld.launch.crash_test.broker import Broker, Partition
 from blumfeld.launch.crash_test.content import PROBE, Content
 from blumfeld.launch.crash_test.inputs import Input
+from blumfeld.launch.crash_test.output import ServiceOutput
 from blumfeld.launch.crash_test.processes import Instance, run_shell
 
 INSTANCE_VARIABLE: Final = "BLUMFELD_INSTANCE"
@@ -34,7 +35,6 @@ MAX_PATIENCES: Final = 10
 """The limit on a whole run, as a multiple of the time that it may spend without progress."""
 MAX_EVENTS: Final = 50_000
 MAX_PROBE_LINES: Final = 20_000
-OUTPUT_LINES: Final = 15
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,13 +56,13 @@ class Run:
         self.fed: dict[int, Fed] = {}
         self.events: list[Event] = []
         self.notes: list[tuple[int, str]] = []
+        self.output = ServiceOutput()
         self.instances: dict[int, Instance] = {}
         self.offsets: dict[str, dict[Partition, int]] = {}
         """The committed offsets of each group that has committed any of an input topic."""
         self.fetched: set[Partition] = set()
         """The input partitions that were fetched since the service was last started."""
         self.exits = self.fired = self._exits_in_a_row = 0
-        self._outputs: list[tuple[str, deque[str]]] = []
         self._probed: list[Content] = []
         self._members: dict[str, set[str]] = defaultdict(set)
         self._producers: dict[str, set[str]] = defaultdict(set)
@@ -81,14 +81,6 @@ class Run:
     def idle_s(self) -> float:
         """The time since the last progress."""
         return time.monotonic() - self._progress_s
-
-    @property
-    def output(self) -> list[str]:
-        """The last lines of the first instance, which met the fault, and of the latest one."""
-        lines: list[str] = []
-        for heading, own in self._outputs:
-            lines = [*lines[-OUTPUT_LINES // 2 :], heading, *own] if lines and own else lines or list(own)
-        return lines
 
     def note(self, text: str) -> None:
         """Add a line to the timeline."""
@@ -137,10 +129,11 @@ class Run:
         """Start an instance."""
         if not self.instances:
             self.fetched.clear()
-        self._outputs[1:] = [(f"[{_name(number)} starts]", deque(maxlen=OUTPUT_LINES))]
         self.note(f"{_name(number)} starts")
         environment = {"PYTHONUNBUFFERED": "1", **self.broker.environment, INSTANCE_VARIABLE: str(number)}
-        self.instances[number] = Instance(self.service.command, environment, self._outputs[-1][1].append)
+        self.instances[number] = Instance(
+            self.service.command, environment, self.output.begin(f"[{_name(number)} starts]")
+        )
 
     def kill(self, number: int = 1, text: str = "is killed") -> None:
         """Kill an instance, and do at once what the session timeout and the transaction timeout would do."""
@@ -185,7 +178,7 @@ class Run:
 
         Give up after `idle_s` without progress, and in a crash loop. Without `restarts`, give up at the first exit.
         """
-        self._progress_s = time.monotonic()
+        self._progress_s = first_exit_s = time.monotonic()
         while True:
             self._poll()
             if condition():
@@ -194,7 +187,10 @@ class Run:
                 if instance.exit_code is not None:
                     self.exits += 1
                     self.kill(number, _exit_text(instance))
-                    if not restarts or self._exits_in_a_row >= len(RESTART_DELAYS_S):
+                    if not self._exits_in_a_row:
+                        first_exit_s = time.monotonic()
+                    is_slow_loop = time.monotonic() > first_exit_s + self.patience_s
+                    if not restarts or is_slow_loop or self._exits_in_a_row >= len(RESTART_DELAYS_S):
                         return False
                     time.sleep(RESTART_DELAYS_S[self._exits_in_a_row])
                     self._exits_in_a_row += 1

@@ -240,7 +240,7 @@ def odd_input(judge: Judge, names: Sequence[str]) -> None:
     table_topics = {inputs[index].topic for index in run.baseline.tables}
     run.feed_records([record for record in records if record[0].topic in table_topics])
     begin(judge, (), lambda: run.feed_records([record for record in records if record[0].topic not in table_topics]))
-    judge.finish()
+    judge.finish(restarts=len(names) == 1)  # an exit is enough to try the records one by one
     if not any(isinstance(event, Read) and event.topic in run.topics for event in run.events):
         raise NotChecked("the service did not fetch the odd record")
 

@@ -102,7 +102,7 @@ class Judge:
             Fact("no-exit", f"The service was still running {self.run.service.timeout_s:g} s after SIGTERM.")
         )
 
-    def finish(self) -> None:
+    def finish(self, *, restarts: bool = True) -> None:
         """Feed the remaining inputs, wait for the service, stop it, and judge its effects."""
         run = self.run
         # Without a new effect that follows the redelivered records, only a commit shows that they were handled.
@@ -110,7 +110,7 @@ class Judge:
         run.feed(range(len(run.baseline.inputs)))
         if not run.instances:
             run.start()
-        is_finished = run.until(self.is_finished)
+        is_finished = run.until(self.is_finished, restarts=restarts)
         behaviour = f"made no progress for {run.idle_s:.0f} s" if run.instances else f"exited {run.exits} times"
         if any(fact.kind == "no-exit" for fact in self.facts):
             run.stop(1, BRIEF_STOP_S)
