@@ -105,6 +105,7 @@ def command(
       kill-before-txn-end  Kill it before a transaction is committed
       kill-after-txn-end   Kill it after a transaction is committed
       sigterm              Send SIGTERM while the output is held
+      retry-output         Fail one output record retriably, and kill it
       reject-output        Reject one output record for good
       outage               Refuse connections for two seconds
       second-instance      Let a second instance join and leave

@@ -35,7 +35,9 @@ MAX_FETCH_WAIT_MS: Final = 100
 MAX_SEARCHED_BYTES: Final = 1 << 20
 """The size up to which a batch is searched for a fault's text, which happens on the event loop."""
 MAX_OUTAGE_S: Final = 30.0
-ACTIONS: Final = ("hold-request", "hold-response", "reject")
+_DROPS: Final = {"hold-request": REQUEST, "hold-response": REPLY}
+# After MESSAGE_TOO_LARGE, the Java producer would split and resend the batch until its delivery timeout.
+_ERRORS: Final = {"reject": ErrorCode.INVALID_RECORD, "reject-retriably": ErrorCode.NOT_ENOUGH_REPLICAS}
 _FAULT_ID: Final = "crash-test"
 
 
@@ -97,33 +99,42 @@ def start(node: Node, *, topics: list[str]) -> None:
 
 
 def add_fault(
-    node: Node, *, api: str, action: str, topic: str | None = None, partition: int = 0, offset: int = -1, text: str = ""
+    node: Node,
+    *,
+    api: str,
+    action: str,
+    topics: list[str] | None = None,
+    partition: int = 0,
+    offset: int = -1,
+    text: str = "",
 ) -> None:
     """Hold or reject the requests that concern one record, until `crash-test/release` is called.
 
-    A Produce request matches if it writes `text` to `topic`, and an EndTxn request if it commits after such a write. An
-    offset commit matches if it passes `offset` in `partition` of `topic`. Without `topic`, all of them match.
+    A Produce request matches if it writes `text` to one of `topics`, and an EndTxn request if it commits after such a
+    write. An offset commit matches if it passes `offset` in `partition` of one. Without `topics`, all of them match.
     """
-    if action not in ACTIONS:
-        raise BadRequest(f"action must be one of {', '.join(ACTIONS)}, got {action!r}")
+    if action not in (*_DROPS, *_ERRORS):
+        raise BadRequest(f"action must be one of {', '.join([*_DROPS, *_ERRORS])}, got {action!r}")
     broker, state, apis = cast("Broker", node.member), node.component(CrashTest), parse_apis(api)
     if not apis or apis - {ApiKey.PRODUCE, ApiKey.OFFSET_COMMIT, ApiKey.TXN_OFFSET_COMMIT, ApiKey.END_TXN}:
         raise BadRequest(f"api must be produce, offset_commit, txn_offset_commit or end_txn, got {api!r}")
-    is_written = topic is None
+    is_written = not topics
 
     def is_match(request: Any) -> bool:
         nonlocal is_written
         if request.KEY is ApiKey.END_TXN:
             return is_written and bool(request.committed)
-        if topic is None:
+        if not topics:
             return request.KEY in apis
         if request.KEY is ApiKey.PRODUCE:
-            topics = (found for found in request.topic_data if _topic_name(broker, found) == topic)
-            batches = (data.records for found in topics for data in found.partition_data)
+            written = (found for found in request.topic_data if _topic_name(broker, found) in topics)
+            batches = (data.records for found in written for data in found.partition_data)
             has_record = any(not text or _has_text(records, text.encode().lower()) for records in batches)
             is_written |= has_record
             return has_record and ApiKey.PRODUCE in apis
-        commits = (item for found in request.topics if _topic_name(broker, found) == topic for item in found.partitions)
+        commits = (
+            item for found in request.topics if _topic_name(broker, found) in topics for item in found.partitions
+        )
         return any(item.partition_index == partition and item.committed_offset > offset for item in commits)
 
     def condition(request: Any) -> bool:
@@ -137,11 +148,10 @@ def add_fault(
     state.fault = Fault(
         id=_FAULT_ID,
         apis=apis | {ApiKey.PRODUCE} if ApiKey.END_TXN in apis else apis,
-        topic=topic if action == "reject" else None,
+        topic=topics[0] if topics and action in _ERRORS else None,
         condition=condition,
-        # After MESSAGE_TOO_LARGE, the Java producer would split and resend the batch until its delivery timeout.
-        error=ErrorCode.INVALID_RECORD if action == "reject" else None,
-        drop={"hold-request": REQUEST, "hold-response": REPLY}.get(action),
+        error=_ERRORS.get(action),
+        drop=_DROPS.get(action),
         entropy=broker.env.entropy,
     )
     node.component(FaultInjector).add(state.fault)

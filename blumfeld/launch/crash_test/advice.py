@@ -20,6 +20,10 @@ _FIXES: Final[dict[tuple[Kind, str], str]] = {
         "At SIGTERM, stop polling, finish the records in progress, flush the producer and check the results. Only then "
         "commit and close the consumer, which may commit automatically."
     ),
+    ("lost", "retry-output"): (
+        "Commit an offset only when all earlier records of its partition are complete too. If records are handled "
+        "concurrently, a later one can finish first. Check the result of a write that has run out of retries."
+    ),
     ("lost", "reject-output"): (
         "Check the result of every write: a flush also returns after a failure. If a write failed, send the input to a "
         "dead letter topic, or stop without committing it or any later offset. Closing a consumer can commit too."
@@ -29,8 +33,8 @@ _FIXES: Final[dict[tuple[Kind, str], str]] = {
         "write failed, do not commit its input or any later offset."
     ),
     ("lost", "second-instance"): (
-        "When partitions are revoked, finish their records, commit only the finished ones, and discard their cached "
-        "state. Do the same at SIGTERM."
+        "When partitions are revoked, finish their records, flush the producer, commit only the finished records, and "
+        "discard their cached state. Do the same at SIGTERM."
     ),
     ("lost", ODD_INPUT): (
         "Handle errors for each record, not for the whole batch. Skip the odd record or send it to a dead letter "

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
-from contextlib import AbstractContextManager, closing
+from contextlib import AbstractContextManager, closing, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
@@ -82,11 +82,11 @@ class Check:
     def _check_odd_input(self, names: Sequence[str]) -> None:
         """Try all odd records in one run. If that does not pass, try them one by one up to the first finding."""
         together = [name for name in names if all(name != scenario for scenario, _ in self.accepted)]
-        try:
-            if len(together) > 1 and not self._attempt(ODD_INPUT, partial(odd_input, names=together)).facts:
-                self._report.checked += together
-        except NotChecked:
-            pass  # the single runs give their own reasons
+        has_failed = False
+        with suppress(NotChecked):  # the single runs give their own reasons
+            if len(together) > 1:
+                has_failed = bool(self._attempt(ODD_INPUT, partial(odd_input, names=together)).facts)
+                self._report.checked += () if has_failed else together
         known = len(self._report.findings)
         for name in (name for name in names if name not in self._report.checked):
             if len(self._report.findings) > known:
@@ -94,6 +94,8 @@ class Check:
                 self._report.not_checked.append((name, reason))
             else:
                 self._check(name)
+        if has_failed and len(self._report.findings) == known:
+            self._report.not_checked.append((ODD_INPUT, "the odd records passed one by one, but not together"))
 
     def _attempt(self, name: str, scenario: Callable[[Judge], None]) -> Judge:
         """Run a scenario on a new broker. Raises `NotChecked`."""
@@ -126,11 +128,14 @@ class Check:
         for place in dict.fromkeys(places):
             what = "line(s) of --probe" if place == PROBE else f"record(s) in {place}"
             masks = ", ".join(sorted(path for masked, path in expectation.masks if masked == place))
+            what += ", the last of each key" * any(table == place for table, _ in expectation.tables)
             self.show(f"  Effects: {places.count(place)} {what}{f'; masked: {masks}' if masks else ''}\n")
         for place, is_owned in sorted(expectation.unstable):
             if is_owned or place not in places:
                 reason = f"the effects in {place} differ between runs without faults, and are not compared"
                 self._report.not_checked.append((CLEAN, reason))
+        if places == [PROBE] and len(self._baseline.inputs) > 1 and not expectation.caused[0].owner:
+            self._report.not_checked.append((CLEAN, "one line of --probe cannot show a loss; print one for each row"))
         if self.service.probe is not None and PROBE not in (*places, *(place for place, _ in expectation.unstable)):
             self._report.not_checked.append((CLEAN, "--probe showed no change, so only topics are compared"))
 

@@ -19,6 +19,7 @@ QUIET_S: Final = 0.7
 COMMIT_MARGIN_S: Final = 5.0
 """The time that is added to `--timeout` for the first commit, because Kafka Streams commits exactly every 30 s."""
 SLOW_COMMIT_S: Final = 15.0
+_SEED_HINT: Final = "If it needs topics that it does not create, list them in --seed"
 _RESET_HINT: Final = "If the service keeps state outside Kafka, clear it with --reset"
 
 
@@ -29,7 +30,7 @@ def first(judge: Judge) -> None:
     if not run.until(lambda: run.fetched, restarts=False):
         what = f"did not fetch from {' or '.join(run.topics)} within {run.service.timeout_s:g} s (--timeout)"
         what = what if run.instances else "exited before it fetched any input"
-        raise NotChecked(f"the service {what}. It must connect to $KAFKA_BOOTSTRAP_SERVERS, or to the port of --port")
+        raise NotChecked(f"the service {what}. It must connect to $KAFKA_BOOTSTRAP_SERVERS, or to --port. {_SEED_HINT}")
     start_s, idle = time.monotonic() - began_s, run.effects()
     for topic in run.topics:
         if run.fed:  # the records of a later topic may refer to those of an earlier one
@@ -43,10 +44,10 @@ def first(judge: Judge) -> None:
     baseline.has_transactions = any(isinstance(event, End) and event.committed for event in run.events)
     effects = run.effects(is_final=True)
     if not has_commits:
-        raise NotChecked(f"the service committed no offset of its input within {run.service.timeout_s:g} s (--timeout)")
+        raise NotChecked(f"the service committed no offset within {run.service.timeout_s:g} s. {_SEED_HINT}")
     baseline.expectation = Expectation([item.content for item in baseline.inputs], idle, effects)
     if not baseline.expectation.caused and run.service.probe is None:
-        raise NotChecked(f"the service wrote no records for its input. Show its effects with --probe. {_RESET_HINT}")
+        raise NotChecked(f"the service wrote no records for its input. Show its effects with --probe. {_SEED_HINT}")
     if not baseline.expectation.caused:
         raise NotChecked(f"the service wrote no records for its input, and --probe showed no change. {_RESET_HINT}")
     baseline.divide_inputs()
@@ -70,11 +71,13 @@ def _wait_until_done(run: Run, idle: list[Content]) -> tuple[float, float]:
             run.note_progress()
         is_endless = now_s > committed_s + run.service.timeout_s
         quiet_s = max(QUIET_S, 2 * gap_s) if changed_s > fed_s else run.service.timeout_s / 3
+        if all(content.place == PROBE for content in effects):  # an outbox may still be relayed to a topic
+            quiet_s = max(quiet_s, HOLD_S)
         return run.has_committed_all() and (now_s > changed_s + quiet_s or is_endless)
 
     run.until(is_done, idle_s=run.service.timeout_s + COMMIT_MARGIN_S)
     if not run.instances:
-        raise NotChecked(f"the service exited {run.exits} times without any fault, and did not finish its input")
+        raise NotChecked(f"the service exited {run.exits} times without any fault, and did not finish. {_SEED_HINT}")
     run.baseline.uncommitted = run.uncommitted()
     return gap_s, committed_s - fed_s
 

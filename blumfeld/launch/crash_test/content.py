@@ -54,6 +54,15 @@ class Content:
         return phrases(self.text).union(*map(phrases, self.fields.values()))
 
 
+def probe_lines(text: str) -> list[Content]:
+    """Return the effects that a probe has printed: its lines, or the items of one JSON array of objects."""
+    lines = [line for line in text.split("\n") if line.strip()]
+    with suppress(ValueError, RecursionError):
+        if isinstance(items := exact_json.loads(text), list) and all(isinstance(item, dict) for item in items):
+            lines = [exact_json.dumps(item, ensure_ascii=False) for item in items]
+    return [Content.of(PROBE, {"value": line}) for line in lines]
+
+
 def _fields(name: str, text: str) -> Iterator[tuple[str, str]]:
     with suppress(ValueError, RecursionError):
         return iter(list(islice(_leaves(name, exact_json.loads(text)), MAX_FIELDS)))

@@ -63,21 +63,23 @@ class Expectation:
         self._input_count = len(inputs)
         self._idle_lines = {content.text for content in idle if content.place == PROBE}
         self._ownership = Ownership(inputs, [content for content in first if content.text not in self._idle_lines])
-        self._tables: set[tuple[str, bool]] = set()
+        self.tables: set[tuple[str, bool]] = set()
         """The streams of which only the last record for each key is compared."""
         self.masks: set[tuple[str, str]] = set()
         self.unstable: set[tuple[str, bool]] = set()
         # A record that names no input may be a heartbeat or a notice of a start or a stop.
         anonymous = Counter(c.place for c in first if c.place != PROBE and self._ownership.owner(c) is None)
         self._ignored = {(place, False) for place, count in anonymous.items() if count == 1}
-        self._ignored.update((content.place, False) for content in idle if content.place != PROBE)
+        self._busy_places = {content.place for content in idle} - {PROBE}
+        self._ignored.update((place, False) for place in self._busy_places)
         self._first = first
         self._mentions = {(c.place, index) for c in first for index in self._ownership.mentioned(c)}
         self.effects = self.select(first)
 
     def confirm(self, second: Sequence[Content], now_s: float) -> None:
         """Mask the fields that differ in a second clean run, and drop the streams whose effects differ in number."""
-        for treatment in self._tables, self.unstable:
+        self._first, second = self._without_repeats(self._first, second), self._without_repeats(second, self._first)
+        for treatment in self.tables, self.unstable:
             runs = [Counter((e.stream, e.owner) for e in self.select(run)) for run in (self._first, second)]
             treatment.update(stream for stream, _ in (runs[0] - runs[1]) + (runs[1] - runs[0]))
         self.effects, others = self.select(self._first), self.select(second)
@@ -93,7 +95,22 @@ class Expectation:
         difference = self.compare(second, range(self._input_count))
         self.unstable.update(clean.stream for clean, _ in (*difference.changed, *difference.raised))
         self.unstable.update(effect.stream for effect in difference.missing)
+        for stream in {effect.stream for effect in self.effects if not effect.owner and effect.content.place != PROBE}:
+            alike = [self._identity(effect) for effect in self.effects if effect.stream == stream]
+            if len(set(alike)) == 1 and (len(alike) == 1 or any(effect.owner for effect in self.effects)):
+                self._ignored.add(stream)
         self.effects = self.select(self._first)
+
+    def _without_repeats(self, contents: Sequence[Content], others: Sequence[Content]) -> list[Content]:
+        """Drop the effects that a single input has more often than in another run, as after a rebalance."""
+        allowed, kept = Counter((c.place, self._ownership.owner(c)) for c in others), []
+        known = set(allowed)
+        for content in contents:
+            key = content.place, (owner := self._ownership.owner(content))
+            allowed[key] -= 1
+            if allowed[key] >= 0 or key not in known or owner is None or len(owner.inputs) > 1:
+                kept.append(content)
+        return kept
 
     @property
     def caused(self) -> list[Effect]:
@@ -125,7 +142,7 @@ class Expectation:
         for effect in absent:
             place, candidates = effect.content.place, spare[effect.content.place]
             eligible = (e for e in candidates if e.owner == effect.owner or (place, e.owner) not in known)
-            other = min(eligible, key=lambda e: (e.owner != effect.owner, len(self._changes(effect, e))), default=None)
+            other = min(eligible, key=lambda e: (e.owner != effect.owner, len(self.changes(effect, e))), default=None)
             if other is None:
                 result.missing.append(effect)
             else:
@@ -146,6 +163,11 @@ class Expectation:
         mentions = ((content.place, index) for content in contents for index in self.mentioned(content))
         return {index: place for place, index in mentions if (place, index) not in self._mentions}
 
+    def anonymous(self, contents: Iterable[Content]) -> list[str]:
+        """Return the place of each effect that names no input and exceeds the number of those in a clean run."""
+        found, clean = (Counter(c.place for c in run if not self.mentioned(c)) for run in (contents, self._first))
+        return [place for place in (found - clean).elements() if place not in self._busy_places]
+
     def mentioned(self, content: Content) -> set[int]:
         """Return the inputs whose IDs appear anywhere in an effect."""
         return self._ownership.mentioned(content)
@@ -157,18 +179,20 @@ class Expectation:
             effect = Effect(content, self._ownership.owner(content))
             if effect.stream not in self._ignored and effect.stream not in self.unstable:
                 key = frozenset(item for item in content.fields.items() if item[0].startswith("key"))
-                selected[(effect.stream, key) if key and effect.stream in self._tables else position] = effect
+                selected[(effect.stream, key) if key and effect.stream in self.tables else position] = effect
         return list(selected.values())
 
     def _identity(self, effect: Effect) -> _Identity:
         place, fields = effect.content.place, effect.content.fields
         return place, effect.owner, frozenset(item for item in fields.items() if (place, item[0]) not in self.masks)
 
-    def _changes(self, clean: Effect, actual: Effect) -> set[str]:
-        return {path for path, _ in self._identity(clean)[2] ^ self._identity(actual)[2]}
+    def changes(self, clean: Effect, actual: Effect) -> dict[str, str]:
+        """Return the unmasked fields in which an effect differs, with their actual values."""
+        paths = {path for path, _ in self._identity(clean)[2] ^ self._identity(actual)[2]}
+        return {path: actual.content.fields.get(path, "") for path in paths}
 
     def _is_raised(self, clean: Effect, actual: Effect) -> bool:
-        paths = self._changes(clean, actual)
+        paths = self.changes(clean, actual)
         pairs = [[number(effect.content.fields.get(path, "")) for effect in (clean, actual)] for path in paths]
         # A field that is zero in clean runs is a duration or a count of errors rather than a total.
         return bool(pairs) and all(before and after and after / before > 1 for before, after in pairs)

@@ -31,6 +31,13 @@ class Input:
     def partition(self) -> tuple[str, int]:
         return self.topic, self.message.partition or 0
 
+    def refers_to(self, other: Input) -> bool:
+        """Return whether this input has the other's key, or names it from another topic as a join does."""
+        if self.topic == other.topic:
+            return self.message.key is not None and self.message.key == other.message.key
+        keys = {value for path, value in other.content.fields.items() if path.startswith("key")}
+        return bool(keys) and keys <= set(self.content.fields.values())
+
 
 def with_partitions(inputs: Sequence[Input], counts: Mapping[str, int]) -> list[Input]:
     """Give each input a partition, unless its line names one that exists.

@@ -37,7 +37,7 @@ class ServiceOutput:
 
 def _tail(lines: Sequence[str], count: int) -> list[str]:
     """Return the last lines, preceded by the last error if a stack trace or a shutdown has pushed it out of them."""
-    plain = [_COLOUR.sub("", line) for line in lines]
+    plain = [_COLOUR.sub("", line) for line in lines if line]
     error = max((index for index, line in enumerate(plain) if _ERROR.search(line)), default=len(plain))
     if error >= len(plain) - count - ERROR_LINES:
         return plain[min(error, max(len(plain) - count, 0)) :]

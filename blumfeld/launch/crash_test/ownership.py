@@ -6,6 +6,7 @@ a customer, makes all of them the owner of an effect.
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
@@ -59,8 +60,11 @@ class Ownership:
 
     def mentioned(self, effect: Content) -> set[int]:
         """Return the inputs whose IDs appear anywhere in an effect, such as a dead letter."""
-        matches = self._matches(effect, _ANYWHERE)
-        return {index for column, owner in matches if column in self._columns for index in owner.inputs}
+        found: set[int] = set()
+        for column, owner in self._matches(effect, _ANYWHERE):
+            if column in self._columns and (_is_distinctive(owner.id) or _is_named(effect, column[1], owner.id)):
+                found.update(owner.inputs)
+        return found.union(own.inputs) if (own := self.owner(effect)) else found
 
     def _matches(self, effect: Content, path: str) -> Iterator[tuple[_Column, Owner]]:
         for phrase in effect.phrases if path == _ANYWHERE else phrases(effect.fields.get(path, "")):
@@ -92,6 +96,15 @@ class Ownership:
         return max(
             (rule for rule, found in matched.items() if is_credible(set(found.values()))), key=rank, default=None
         )
+
+
+def _is_named(effect: Content, path: str, text: str) -> bool:
+    """Return whether a short ID appears under its own name or as the key, and not for example as an offset."""
+    name = path.rpartition(".")[2].lower()
+    is_field = any(
+        value.lower() == text and (at == "key" or at.lower().endswith(name)) for at, value in effect.fields.items()
+    )
+    return is_field or re.search(rf"{re.escape(name)}\W{{1,8}}{re.escape(text)}\b", effect.text.lower()) is not None
 
 
 def _is_distinctive(text: str) -> bool:

@@ -19,7 +19,7 @@ from blumfeld.control.evidence.events import Begin, Closed, Commit, Committed, E
 from blumfeld.launch.crash_test import NotChecked
 from blumfeld.launch.crash_test.baseline import Baseline, Service
 from blumfeld.launch.crash_test.broker import Broker, Partition
-from blumfeld.launch.crash_test.content import PROBE, Content
+from blumfeld.launch.crash_test.content import Content, probe_lines
 from blumfeld.launch.crash_test.inputs import Input
 from blumfeld.launch.crash_test.output import ServiceOutput
 from blumfeld.launch.crash_test.processes import Instance, run_shell
@@ -282,7 +282,7 @@ class Run:
                 lines = run_shell("--probe", self.service.probe, self.broker.environment, self.service.timeout_s)
                 if lines.count("\n") > MAX_PROBE_LINES:
                     raise NotChecked(f"--probe printed more than {MAX_PROBE_LINES} lines")
-                self._probed = [Content.of(PROBE, {"value": line}) for line in lines.split("\n") if line.strip()]
+                self._probed = probe_lines(lines)
             self._next_probe_s = time.monotonic() + max(PROBE_INTERVAL_S, time.monotonic() - began_s)
         return [*self.broker.output(), *self._probed]
 

@@ -24,7 +24,10 @@ HOLD_AFTER_SIGTERM_S: Final = 1.5
 OUTAGE_S: Final = 2.0
 RETRY_GAP_S: Final = 2.5
 """The time after which a service that has not repeated a rejected write is taken to have stopped trying."""
-_PER_INSTANCE: Final = f"from ${INSTANCE_VARIABLE}, which is 1 or 2"
+HOLD_IN_REBALANCE_S: Final = 4.0
+"""The time for which output is held after a second instance joins. The first notices it within a heartbeat of 3 s."""
+_KILLED: Final = "is killed, and its held output is discarded"
+_OWN: Final = f"from ${INSTANCE_VARIABLE}, which is 1 or 2"
 _HELD_OUTPUT: Final = "the broker holds the service's output: nothing is written or acknowledged"
 
 
@@ -50,12 +53,19 @@ def _meet_fault(judge: Judge, description: str, **fault: Any) -> None:
     """Run the service until a fault fires."""
     run, baseline = judge.run, judge.run.baseline
     begin(judge, run.baseline.main, lambda: run.add_fault(description, **fault))
-    run.until(lambda: run.fetched, restarts=False)
+    if not run.until(lambda: run.fetched, restarts=False):
+        raise NotChecked(f"the service {'did not fetch' if run.instances else 'exited before it fetched'} its input")
     if not run.until(lambda: run.fired, idle_s=HOLD_S + 1.2 * max(baseline.commit_s, baseline.gap_s), restarts=False):
         run.feed(range(len(baseline.inputs)))  # some services commit only when the next record arrives
     if not run.until(lambda: run.fired, restarts=False):
         what = f"sent no matching {fault['api'].partition(',')[0]} request" if run.instances else "exited first"
         raise NotChecked(f"the fault did not fire, because the service {what}")
+
+
+def _all_output(baseline: Baseline) -> dict[str, Any]:
+    """Return the arguments of a fault that holds the output. Other writes, such as a notice of the start, pass."""
+    topics = sorted({effect.content.place for effect in _outputs(baseline)})
+    return {"api": "produce", "action": "hold-request", "topics": topics}
 
 
 def _at_output(baseline: Baseline) -> dict[str, Any]:
@@ -64,8 +74,8 @@ def _at_output(baseline: Baseline) -> dict[str, Any]:
         return {}
     _, effect = baseline.target(outputs)
     if effect is None or effect.owner is None or effect.owner.id.encode() not in effect.content.data.lower():
-        return {"topic": (effect or outputs[0]).content.place}
-    return {"topic": effect.content.place, "text": effect.owner.id}
+        return {"topics": [(effect or outputs[0]).content.place]}
+    return {"topics": [effect.content.place], "text": effect.owner.id}
 
 
 def _at_commit(judge: Judge) -> tuple[str, dict[str, Any]]:
@@ -75,7 +85,7 @@ def _at_commit(judge: Judge) -> tuple[str, dict[str, Any]]:
     topic, partition = place = baseline.inputs[target].partition
     earlier = sum(baseline.inputs[index].partition == place for index in baseline.main if index < target)
     offset = judge.run.broker.seeded_end(place) + earlier
-    fault = {"api": "offset_commit,txn_offset_commit", "topic": topic, "partition": partition, "offset": offset}
+    fault = {"api": "offset_commit,txn_offset_commit", "topics": [topic], "partition": partition, "offset": offset}
     return f"the commit that passes {topic}-{partition} offset {offset}", fault
 
 
@@ -85,10 +95,10 @@ def _is_overtaken(judge: Judge) -> bool:
 
 def _hold_output(judge: Judge) -> None:
     run, baseline = judge.run, judge.run.baseline
-    _meet_fault(judge, _HELD_OUTPUT, api="produce", action="hold-request")
+    _meet_fault(judge, _HELD_OUTPUT, **_all_output(run.baseline))
     deadline_s = time.monotonic() + max(HOLD_S, 1.2 * baseline.commit_s)
     run.until(lambda: _is_overtaken(judge) or time.monotonic() > deadline_s, restarts=False)
-    run.kill(text="is killed, and its held output is discarded")
+    run.kill(text=_KILLED)
     judge.finish()
 
 
@@ -108,15 +118,16 @@ def _kill_at(judge: Judge, *, is_applied: bool, is_transaction: bool) -> None:
 def _sigterm(judge: Judge) -> None:
     run = judge.run
     if _outputs(run.baseline):
-        _meet_fault(judge, _HELD_OUTPUT, api="produce", action="hold-request")
+        _meet_fault(judge, _HELD_OUTPUT, **_all_output(run.baseline))
     else:
         begin(judge, run.baseline.main)
-        before = {effect.content.text for effect in run.baseline.expectation.effects}
-        before -= {effect.content.text for effect in run.baseline.expectation.caused}
-        if not run.until(
-            lambda: (run.offsets and run.has_committed_all()) or any(c.text not in before for c in run.effects()),
-            restarts=False,
-        ):
+        idle = {effect.content.text for effect in run.baseline.expectation.effects}
+        idle -= {effect.content.text for effect in run.baseline.expectation.caused}
+
+        def has_begun() -> bool:
+            return run.has_committed_all() or (bool(run.fetched) and any(c.text not in idle for c in run.effects()))
+
+        if not run.until(has_begun, restarts=False):
             raise NotChecked("the service had no effect before SIGTERM was due")
     release_s: float | None = time.monotonic() + HOLD_AFTER_SIGTERM_S
 
@@ -132,14 +143,16 @@ def _sigterm(judge: Judge) -> None:
     judge.finish()
 
 
-def _reject_output(judge: Judge) -> None:
+def _fail_output(judge: Judge, *, is_retriable: bool) -> None:
     run, fault = judge.run, _at_output(judge.run.baseline)
     judge.sees_errors = True
     what = f"the write of {fault['text']}" if "text" in fault else "each write"
-    description = f"the broker rejects {what} to {fault['topic']} with INVALID_RECORD, which is not retriable"
-    _meet_fault(judge, description, api="produce", action="reject", **fault)
+    error = "NOT_ENOUGH_REPLICAS, which is" if is_retriable else "INVALID_RECORD, which is not"
+    description = f"the broker rejects {what} to {fault['topics'][0]} with {error} retriable"
+    _meet_fault(judge, description, api="produce", action="reject-retriably" if is_retriable else "reject", **fault)
     run.feed(range(len(run.baseline.inputs)))  # a later success may commit past the failure
-    fired, deadline_s = run.fired, time.monotonic() + 2 * max(HOLD_S, run.baseline.commit_s)
+    idle_s = max(RETRY_GAP_S, 1.2 * run.baseline.commit_s)
+    fired, deadline_s = run.fired, time.monotonic() + (idle_s if is_retriable else 2 * max(HOLD_S, idle_s))
 
     def has_decided() -> bool:
         nonlocal fired
@@ -148,9 +161,12 @@ def _reject_output(judge: Judge) -> None:
             run.note_progress()
         return _is_overtaken(judge) or not judge.missing() or time.monotonic() > deadline_s
 
-    run.until(has_decided, idle_s=max(RETRY_GAP_S, 1.2 * run.baseline.commit_s), restarts=False)
+    run.until(has_decided, idle_s=idle_s, restarts=False)
     # Stopping at the record is correct. An operator would then remove the cause and restart the service.
-    run.stop(1, BRIEF_STOP_S)
+    if is_retriable:
+        run.kill()
+    else:
+        run.stop(1, BRIEF_STOP_S)
     run.note("the broker accepts the record from now on")
     judge.finish()
 
@@ -159,7 +175,7 @@ def _outage(judge: Judge) -> None:
     judge.sees_errors = True
     if fault := _at_output(judge.run.baseline):
         _meet_fault(
-            judge, f"the broker receives a write to {fault['topic']}", api="produce", action="hold-request", **fault
+            judge, f"the broker receives a write to {fault['topics'][0]}", api="produce", action="hold-request", **fault
         )
     else:
         request, fault = _at_commit(judge)
@@ -179,32 +195,41 @@ def _second_instance(judge: Judge) -> None:
     if all(run.broker.partition_counts[topic] == 1 for topic in run.topics):
         raise NotChecked("the seed gives the input only one partition")
     first, known = {event.member for event in run.events if isinstance(event, Member)}, len(run.events)
-    transactional_ids = {event.transactional_id for event in run.events if isinstance(event, End)}
+    names = {event.transactional_id for event in run.events if isinstance(event, End)}
     run.start(2)
     second = run.instances[2]
 
-    def has_joined() -> bool:
+    def has_second(condition: Callable[[], object]) -> object:
         for event in run.events[known:]:
-            is_init = isinstance(event, End) and event.api == "INIT_PRODUCER_ID"
-            if event.error == "FENCED_INSTANCE_ID" or (is_init and event.transactional_id in transactional_ids):  # type: ignore[attr-defined]
-                raise NotChecked(
-                    f"the instances share a transactional.id or group.instance.id; derive it {_PER_INSTANCE}"
-                )
-            if isinstance(event, Member):
-                run.feed(main[: len(main) * 2 // 3])  # these records meet the rebalance
+            is_init = isinstance(event, End) and event.api == "INIT_PRODUCER_ID" and event.transactional_id in names
+            if is_init or event.error == "FENCED_INSTANCE_ID":
+                raise NotChecked(f"the instances share a transactional.id or group.instance.id; derive it {_OWN}")
         if second.exit_code is not None:
-            raise NotChecked(
-                f"the second instance exited; if it needs its own port or directory, derive that {_PER_INSTANCE}"
-            )
+            raise NotChecked(f"the second instance exited; if it needs its own port or directory, derive that {_OWN}")
+        return condition()
+
+    def has_partition() -> bool:
         return bool(run.broker.assigned_members(groups) - first)
 
-    if has_partition := run.until(has_joined):
-        run.note("the second instance has a partition")
+    run.until(lambda: has_second(lambda: any(isinstance(event, Member) for event in run.events[known:])))
+    if _outputs(run.baseline):  # the partitions are then revoked while output is in flight
+        run.add_fault(_HELD_OUTPUT, **_all_output(run.baseline))
+    run.feed(main[: len(main) * 2 // 3])
+    due_s = time.monotonic() + HOLD_IN_REBALANCE_S
+    run.until(lambda: has_second(lambda: _is_overtaken(judge) or has_partition() or time.monotonic() > due_s))
+    if run.fired and _is_overtaken(judge):
+        run.kill(2)
+        run.kill(text=_KILLED)
+        judge.finish()
+        return
+    run.release(discard=False)
+    if has_joined := run.until(lambda: has_second(has_partition)):
+        run.note("the second instance has a partition, and no output is held")
         run.feed(main)
         run.until(judge.is_finished)
     judge.stop(2)
     judge.finish()
-    if not has_partition and not judge.facts:
+    if not has_joined and not judge.facts:
         raise NotChecked("the second instance received no partition")
 
 
@@ -218,24 +243,24 @@ def odd_input(judge: Judge, names: Sequence[str]) -> None:
         indexes = [i for i in (*run.baseline.effectful, *run.baseline.tables) if inputs[i].topic == topic]
         partition = Counter(inputs[index].partition for index in indexes).most_common(1)[0][0]
         indexes = [index for index in indexes if inputs[index].partition == partition]
-        original = replaced = inputs[indexes[0]]
-        # The service may forget or hold back everything that has the odd record's key.
-        keys = {value for path, value in original.content.fields.items() if path.startswith("key")}
-        excused.update(
-            i for i, item in enumerate(inputs) if i == indexes[0] or keys & set(item.content.fields.values())
-        )
+        # Each replaced input needs a later one, and they share a key if possible, so that few inputs are excused.
+        key = inputs[indexes[0]].message.key
+        replaceable = sorted(indexes[:-1], key=lambda index: inputs[index].message.key != key)
         for number, oddity in enumerate(oddities):
-            base = replaced if oddity.keeps_value else original
-            message = oddity.apply(base.message)
-            odd = replace(base, message=message, content=run.broker.content_of(topic, message))
-            odd = replace(odd, source=f"{base.source} with {oddity.description}")
+            index = replaceable[0] if oddity.keeps_value and replaceable else indexes[0]
+            base, message = inputs[index], oddity.apply(inputs[index].message)
+            if oddity.keeps_value and message == base.message:
+                continue  # the ordinary input is like that already
+            source = f"{base.source} with {oddity.description}"
+            odd = replace(base, source=source, message=message, content=run.broker.content_of(topic, message))
+            positions = [index for _, index in records]
             if not oddity.keeps_value:  # an ordinary record follows each odd one, and shows that it was passed
-                following = indexes[min(number, len(indexes) - 1)]
-                records.insert([index for _, index in records].index(following), (odd, None))
-            elif message != base.message and len(indexes) == 1:
-                raise NotChecked(f"it needs two inputs with effects in one partition of {topic}")
-            elif message != base.message:
-                records[[index for _, index in records].index(indexes[0])], replaced = (odd, indexes[0]), odd
+                records.insert(positions.index(indexes[min(number, len(indexes) - 1)]), (odd, None))
+            elif replaceable:
+                records[positions.index(replaceable.pop(0))] = odd, index
+            else:
+                raise NotChecked(f"it needs more inputs with effects in one partition of {topic}")
+            excused.update(i for i, item in enumerate(inputs) if i == index or item.refers_to(base))
     judge.excused, judge.sees_errors = excused, True
     table_topics = {inputs[index].topic for index in run.baseline.tables}
     run.feed_records([record for record in records if record[0].topic in table_topics])
@@ -252,7 +277,8 @@ SCENARIOS: Final[dict[str, Callable[[Judge], None]]] = {
     "kill-before-txn-end": partial(_kill_at, is_applied=False, is_transaction=True),
     "kill-after-txn-end": partial(_kill_at, is_applied=True, is_transaction=True),
     "sigterm": _sigterm,
-    "reject-output": _reject_output,
+    "retry-output": partial(_fail_output, is_retriable=True),
+    "reject-output": partial(_fail_output, is_retriable=False),
     "outage": _outage,
     "second-instance": _second_instance,
     **{name: partial(odd_input, names=[name]) for name in ODDITIES},
@@ -261,7 +287,7 @@ SCENARIOS: Final[dict[str, Callable[[Judge], None]]] = {
 
 def obstacle(name: str, baseline: Baseline) -> str | None:
     """Return the reason why a scenario does not apply to a service, or None if it does."""
-    if name in ("hold-output", "reject-output") and not _outputs(baseline):
+    if name.endswith("-output") and not _outputs(baseline):
         return "the service has no effects on topics"
     if name.endswith("txn-end") and not baseline.has_transactions:
         return "the service uses no transactions"

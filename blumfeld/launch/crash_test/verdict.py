@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from typing import Final, Literal, get_args
 
 from blumfeld.control.evidence.events import Read
+from blumfeld.launch.crash_test import NotChecked
 from blumfeld.launch.crash_test.content import PROBE, Content
 from blumfeld.launch.crash_test.effects import Difference, Effect
 from blumfeld.launch.crash_test.run import Fed, Run
@@ -48,6 +49,7 @@ class Judge:
     sees_errors: bool = False
     facts: list[Fact] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
+    _doubt: str = ""
     _may_still_repeat: bool = False
     _seen: tuple[Sequence[Content], int] | None = None
     _difference: Difference = field(default_factory=Difference)
@@ -63,7 +65,9 @@ class Judge:
                 self.run.note_progress()
             self._diverted = expectation.diverted(seen[0])
             if self.sees_errors:
-                for effect in (*now.new, *(actual for _, actual in now.changed)):
+                # A changed status can record the error. A changed total, which several inputs own, cannot.
+                statuses = (actual for _, actual in now.changed if actual.owner and len(actual.owner.inputs) == 1)
+                for effect in (*now.new, *statuses):
                     self._diverted |= dict.fromkeys(expectation.mentioned(effect.content), effect.content.place)
         return [effect for effect in self._difference.missing if not self._is_excused(effect)]
 
@@ -121,6 +125,8 @@ class Judge:
         waiting = (*missing, *(clean for clean, _ in difference.changed if not is_finished))
         self._judge_progress([effect for effect in waiting if not self.is_committed(effect)], behaviour)
         self._judge_repeats()
+        if self._doubt and not self.facts:
+            raise NotChecked(self._doubt)
         if run.exits and not self.facts:
             self.notes.append(f"the service exited {run.exits} time(s) and was restarted")
 
@@ -129,15 +135,14 @@ class Judge:
             self._diverted.get(i) for e in self._difference.missing for i in (e.owner.inputs if e.owner else ())
         }
         self.notes += (f"some inputs went to {place} instead" for place in sorted(filter(None, diverted)))
-        if not lost:
+        if sum(effect.owner is None for effect in self._difference.missing) > len(self.excused) > 0:
+            self._doubt = "effects are missing, but they name no input, so the odd record may account for them"
+        if not lost or self._seen is None:
             return
-        expectation, count = self.run.baseline.expectation, len({effect.owner or id(effect) for effect in lost})
-        anonymous = [effect for effect in self._difference.new if not expectation.mentioned(effect.content)]
+        anonymous = self.run.baseline.expectation.anonymous(self._seen[0]) if self.sees_errors else []
         odd_count = sum(record.index is None for record in self.run.records)
-        if self.sees_errors and len(anonymous) - odd_count >= count:
-            self.notes.append(
-                f"{len(lost)} effect(s) are missing, but {anonymous[0].content.place} may have their dead letters"
-            )
+        if len(anonymous) - odd_count >= len({effect.owner or id(effect) for effect in lost}):
+            self._doubt = f"effects are missing, but {anonymous[0]} may hold their dead letters, which name no input"
             return
         self.run.baseline.has_lost = True
         summary = f"{len(lost)} effect(s) never appeared, although the offsets of their inputs are committed."
@@ -159,14 +164,7 @@ class Judge:
         )
 
     def _judge_repeats(self) -> None:
-        difference, deliveries = self._difference, self._deliveries()
-        # Odd records shift the offsets, which an effect may contain.
-        raised = [
-            (clean, actual)
-            for clean, actual in difference.raised
-            if not self.excused
-            and any(deliveries[index] > 1 for index in self.run.baseline.expectation.inputs_of(clean))
-        ]
+        difference, raised = self._difference, self._raised_by_redelivery()
         repeated = [effect for effect in difference.repeated if not self._is_odd(effect)]
         effects = [
             *map(_describe, repeated),
@@ -185,6 +183,15 @@ class Judge:
             self.notes.append(
                 f"{len(changed)} effect(s) changed, such as {_describe(now)} instead of {was.content.text}"
             )
+
+    def _raised_by_redelivery(self) -> list[tuple[Effect, Effect]]:
+        if self.excused:
+            return []  # odd records shift the offsets, which an effect may contain
+        expectation, deliveries = self.run.baseline.expectation, self._deliveries()
+        again = [p for p in self._difference.raised if any(deliveries[i] > 1 for i in expectation.inputs_of(p[0]))]
+        # A number that has the same new value without a redelivery is no total, but for example a generation.
+        others = [expectation.changes(*pair) for pair in self._difference.raised if pair not in again]
+        return [pair for pair in again if expectation.changes(*pair) not in others]
 
     def _is_odd(self, effect: Effect) -> bool:
         return any(index in self.excused for index in self.run.baseline.expectation.inputs_of(effect))

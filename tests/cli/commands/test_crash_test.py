@@ -69,7 +69,7 @@ def test_the_fixed_example_passes_every_scenario():
     assert done.returncode == 0, done.stderr + done.stdout
     assert done.stdout.splitlines()[-2:] == [
         "Not checked (kill-before-txn-end, kill-after-txn-end): the service uses no transactions.",
-        "No findings in 13 checked scenarios.",
+        "No findings in 14 checked scenarios.",
     ]
 
 
@@ -82,6 +82,9 @@ def test_the_fixed_example_passes_every_scenario():
         ("kill-after-txn-end", ["--exactly-once"], "transactions offsets-outside", "duplicated"),
         ("sigterm", [], "no-flush", "lost"),
         ("reject-output", [], "ignore-errors", "lost"),
+        ("hold-output", [], "notice commit-first", "lost"),
+        ("retry-output", [], "short-flush", "lost"),
+        ("second-instance", [], "commit-at-revoke", "lost"),
         ("invalid-json", [], "drop-batch", "lost"),
         pytest.param("second-instance", [], "zombie", "stuck", marks=pytest.mark.full),
     ],
@@ -155,7 +158,7 @@ def test_a_service_that_ignores_sigterm():
 def test_what_cannot_be_checked_does_not_pass(options, traits, reason):
     done = crash_test("--json", *ORDERS, *options, "--", *SERVICE, *traits.split())
     report = json.loads(done.stdout)
-    assert (done.returncode, report["findings"], len(report["not_checked"])) == (1, [], 15)
+    assert (done.returncode, report["findings"], len(report["not_checked"])) == (1, [], 16)
     assert all(reason in entry["reason"] for entry in report["not_checked"]), report
 
 

@@ -1,8 +1,8 @@
 """A service for the tests of `crash-test`. It is correct, unless its arguments name a bug.
 
-Forms: `consumer-protocol`, `transactions`, `table` (SQLite instead of a topic), `avro`, `join`, `outbox`.
+Forms: `consumer-protocol`, `transactions`, `table` (SQLite instead of a topic), `avro`, `join`, `outbox`, `notice`.
 Bugs: `commit-first`, `ignore-errors`, `offsets-outside`, `no-dedup`, `drop-batch`, `no-flush`, `ignore-sigterm`,
-`zombie`, `no-commit`.
+`zombie`, `no-commit`, `short-flush`, `commit-at-revoke`.
 """
 
 import json
@@ -101,14 +101,32 @@ def commit():
         print("the commit failed:", error)
 
 
+def on_revoke(*_):
+    if "zombie" in traits:
+        stopping.wait()
+    if "commit-at-revoke" in traits:
+        commit()
+
+
 if "transactions" in traits:
     producer.init_transactions()
 if "outbox" in traits:
     threading.Thread(target=relay, daemon=True).start()
-on_revoke = (lambda *_: stopping.wait()) if "zombie" in traits else (lambda *_: None)
+if "notice" in traits:
+    producer.produce("lifecycle", "started")
+    flush()
 consumer.subscribe(["customers", "orders"] if "join" in traits else ["orders"], on_revoke=on_revoke)
 while not stopping.is_set():
     if not (batch := [message for message in consumer.consume(4, 0.02) if not message.error()]):
+        if "commit-at-revoke" in traits and not producer.flush(0):
+            commit()
+        continue
+    if traits & {"short-flush", "commit-at-revoke"}:
+        for message in batch:
+            handle(message)
+        if "short-flush" in traits:
+            producer.flush(0.5)  # it does not wait for a record that is being retried
+            commit()
         continue
     if "commit-first" in traits:
         commit()

@@ -6,7 +6,7 @@ import uuid
 
 import pytest
 
-from blumfeld.launch.crash_test.content import PROBE, Content
+from blumfeld.launch.crash_test.content import PROBE, Content, probe_lines
 from blumfeld.launch.crash_test.effects import Expectation
 
 NOW_S = 1_800_000_000
@@ -149,3 +149,33 @@ def test_effects_that_differ_in_number_are_not_compared():
 def test_deeply_nested_and_huge_values_are_only_text():
     assert record("out", "[" * 100_000).fields == {"value": "[" * 100_000}
     assert len(record("out", list(range(100_000))).fields) == 2_000
+
+
+def test_a_duplicate_in_a_clean_run_does_not_hide_losses():
+    def keyed(orders):
+        return [record("invoices", {"order": order["id"]}, order["customer"]) for order in orders]
+
+    expectation = learn(keyed(ORDERS + ORDERS[:2]), keyed(ORDERS + ORDERS[5:6]))
+    assert counts(expectation.compare(keyed(ORDERS[6:]), ALL)) == {"missing": 6}
+
+
+def test_heartbeats_that_begin_late_are_neither_effects_nor_lost():
+    beats = [record("health", "alive", "billing")] * 3
+    assert learn(beats, beats[1:]).caused == []
+    expectation = learn([*invoices(ORDERS), *beats], [*invoices(ORDERS), *beats])
+    assert counts(expectation.compare(invoices(ORDERS), ALL)) == {}
+
+
+def test_a_further_dead_letter_without_an_id_is_noticed():
+    clean = [*invoices(ORDERS[1:]), record("dead", {"partition": 0, "error": "invalid"})]
+    assert learn(clean, clean).anonymous([*clean, record("dead", {"partition": 1, "error": "rejected"})]) == ["dead"]
+
+
+def test_an_offset_is_not_taken_for_a_short_id():
+    orders = [order | {"id": n} for n, order in enumerate(ORDERS, 1)]
+    expectation = learn(invoices(orders), invoices(orders), orders)
+    assert expectation.diverted([record("dead", {"offset": 3, "payload": json.dumps(orders[6])})]) == {6: "dead"}
+
+
+def test_a_probe_may_print_one_json_array():
+    assert [line.text for line in probe_lines('[{"id": 1},\n{"id": 2}]\n')] == ['{"id": 1}', '{"id": 2}']
