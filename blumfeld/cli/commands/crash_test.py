@@ -91,9 +91,12 @@ def command(
 ) -> None:
     """Find where the service CMD loses records or gets stuck, without any test code.
 
-    CMD gets the same variables as under `blumfeld run`, such as $KAFKA_BOOTSTRAP_SERVERS. Two clean runs show its
-    effects: the records that it writes to other topics, and the lines that --probe prints. Each scenario then runs it
-    on a new broker, with one fault. The findings are lost, stuck, no-exit and duplicated.
+    CMD gets the same variables as under `blumfeld run`, such as $KAFKA_BOOTSTRAP_SERVERS, and is restarted if it exits.
+    Two clean runs show its effects: the records that it writes to other topics, and the lines that --probe prints. Each
+    scenario then runs it on a new broker, with one fault. A small service takes about a minute.
+
+    A line of FILE looks like {"key": "ana", "value": {"id": "o-1"}}. An input is lost if it is committed without its
+    effects. The service is stuck if it stops before them, and no-exit means that it outlives SIGTERM.
 
     The exit code is 3 if there are findings, 0 if there are none, and 1 if no scenario could be checked.
 

@@ -26,7 +26,8 @@ _FIXES: Final[dict[tuple[Kind, str], str]] = {
     ),
     ("lost", "reject-output"): (
         "Check the result of every write: a flush also returns after a failure. If a write failed, send the input to a "
-        "dead letter topic, or stop without committing it or any later offset. Closing a consumer can commit too."
+        "dead letter topic, or stop without committing it or any later offset, which blocks the partition until the "
+        "cause is removed. Closing a consumer can commit too."
     ),
     ("lost", "outage"): (
         "Let the producer retry for longer than a broker restart takes, and check the result of every write. If a "
@@ -61,10 +62,9 @@ _FIXES: Final[dict[tuple[Kind, str], str]] = {
         "orchestrator kills a process that outlives its grace period."
     ),
     ("duplicated", ""): (
-        "A record whose offset is not committed is delivered again. For topics, write the output and the offsets in "
-        "one transaction (sendOffsetsToTransaction). For a database, store an ID from the input under a unique key, "
-        "in the same database transaction as the effect. An ID that is generated or kept in memory does not survive a "
-        "restart."
+        "A record whose offset is not committed is delivered again. For a database, store an ID from the input under a "
+        "unique key, in the same transaction as the effect; an ID that is generated or kept in memory does not survive "
+        "a restart. For topics, write the output and the offsets in one Kafka transaction."
     ),
 }
 """The fixes by kind and scenario. The empty name stands for all other scenarios."""

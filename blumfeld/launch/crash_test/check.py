@@ -86,7 +86,9 @@ class Check:
         with suppress(NotChecked):  # the single runs give their own reasons
             if len(together) > 1:
                 has_failed = bool(self._attempt(ODD_INPUT, partial(odd_input, names=together)).facts)
-                self._report.checked += () if has_failed else together
+                if not has_failed:
+                    self._report.checked += together
+                    self.show(f"  Together: {', '.join(together)}\n")
         known = len(self._report.findings)
         for name in (name for name in names if name not in self._report.checked):
             if len(self._report.findings) > known:
@@ -129,7 +131,9 @@ class Check:
             what = "line(s) of --probe" if place == PROBE else f"record(s) in {place}"
             masks = ", ".join(sorted(path for masked, path in expectation.masks if masked == place))
             what += ", the last of each key" * any(table == place for table, _ in expectation.tables)
-            self.show(f"  Effects: {places.count(place)} {what}{f'; masked: {masks}' if masks else ''}\n")
+            self.show(
+                f"  Effects: {places.count(place)} {what}{f'; masked because they vary: {masks}' if masks else ''}\n"
+            )
         for place, is_owned in sorted(expectation.unstable):
             if is_owned or place not in places:
                 reason = f"the effects in {place} differ between runs without faults, and are not compared"

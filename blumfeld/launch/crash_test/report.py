@@ -102,4 +102,4 @@ def shorten(text: str) -> str:
 
 
 def _first(lines: Sequence[str]) -> list[str]:
-    return [*lines[:MAX_LISTED], *([f"and {len(lines) - MAX_LISTED} more"] if len(lines) > MAX_LISTED else [])]
+    return list(lines) if len(lines) <= MAX_LISTED + 1 else [*lines[:MAX_LISTED], f"and {len(lines) - MAX_LISTED} more"]

@@ -118,7 +118,7 @@ class Run:
 
     def outage(self, seconds: float) -> None:
         """Let the broker refuse connections, and return when it accepts them again."""
-        self.note("the broker closes all connections and refuses new ones")
+        self.note("the broker drops that request, closes all connections and refuses new ones")
         self.broker.control.call("crash-test/outage", seconds=seconds)
         self.note("the broker accepts connections again")
         self._next_expiry_s = time.monotonic() + self.service.timeout_s / 3  # live members need time to reconnect
@@ -149,18 +149,23 @@ class Run:
             self._poll()
             self._read_offsets()
 
-    def stop(self, number: int, wait_s: float, on_poll: Callable[[], None] = lambda: None) -> bool:
-        """Send SIGTERM to an instance, and return whether it exited within `wait_s`. Otherwise it is killed."""
+    def stop(self, number: int, wait_s: float, is_kill_due: Callable[[], bool] = bool, why: str = "") -> bool:
+        """Send SIGTERM to an instance, and return False if it had to be killed after `wait_s`.
+
+        `is_kill_due` is called repeatedly, and ends the wait with a kill if it returns true.
+        """
         instance = self.instances.get(number)
         if instance is None or self.baseline.ignores_sigterm:
             self.kill(number)
             return True
-        self.note(f"{_name(number)} gets SIGTERM")
+        self.note(f"{_name(number)} gets SIGTERM{why}")
         instance.terminate(others_after_s=wait_s / 2)
         deadline_s = time.monotonic() + wait_s
         while not (has_stopped := instance.has_stopped()) and time.monotonic() < deadline_s:
             self._poll()
-            on_poll()
+            if is_kill_due():
+                self.kill(number, "is killed, as at the end of its grace period")
+                return True
             time.sleep(POLL_S)
         self.kill(number, _exit_text(instance) if has_stopped else f"still runs after {wait_s:g} s, and is killed")
         return has_stopped

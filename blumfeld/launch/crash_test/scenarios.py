@@ -86,7 +86,7 @@ def _at_commit(judge: Judge) -> tuple[str, dict[str, Any]]:
     earlier = sum(baseline.inputs[index].partition == place for index in baseline.main if index < target)
     offset = judge.run.broker.seeded_end(place) + earlier
     fault = {"api": "offset_commit,txn_offset_commit", "topics": [topic], "partition": partition, "offset": offset}
-    return f"the commit that passes {topic}-{partition} offset {offset}", fault
+    return f"the commit for offset {offset} of {topic}-{partition}", fault
 
 
 def _is_overtaken(judge: Judge) -> bool:
@@ -131,14 +131,18 @@ def _sigterm(judge: Judge) -> None:
             raise NotChecked("the service had no effect before SIGTERM was due")
     release_s: float | None = time.monotonic() + HOLD_AFTER_SIGTERM_S
 
-    def release_for_a_service_that_waits() -> None:
+    def is_kill_due() -> bool:
         nonlocal release_s
-        if release_s is not None and run.fired and time.monotonic() > release_s:
-            release_s = None
-            run.note("the broker writes the held output")
-            run.release(discard=False)
+        if release_s is None or not run.fired:
+            return False
+        if time.monotonic() < release_s:
+            return _is_overtaken(judge)
+        release_s = None  # the service waits for its output, as it should
+        run.note("the broker writes the held output")
+        run.release(discard=False)
+        return False
 
-    if not run.stop(1, run.service.timeout_s, release_for_a_service_that_waits):
+    if not run.stop(1, run.service.timeout_s, is_kill_due):
         judge.add_no_exit()
     judge.finish()
 
@@ -146,9 +150,9 @@ def _sigterm(judge: Judge) -> None:
 def _fail_output(judge: Judge, *, is_retriable: bool) -> None:
     run, fault = judge.run, _at_output(judge.run.baseline)
     judge.sees_errors = True
-    what = f"the write of {fault['text']}" if "text" in fault else "each write"
+    what = f"each batch with {fault['text']}" if "text" in fault else "each batch"
     error = "NOT_ENOUGH_REPLICAS, which is" if is_retriable else "INVALID_RECORD, which is not"
-    description = f"the broker rejects {what} to {fault['topics'][0]} with {error} retriable"
+    description = f"the broker rejects {what} for {fault['topics'][0]} with {error} retriable"
     _meet_fault(judge, description, api="produce", action="reject-retriably" if is_retriable else "reject", **fault)
     run.feed(range(len(run.baseline.inputs)))  # a later success may commit past the failure
     idle_s = max(RETRY_GAP_S, 1.2 * run.baseline.commit_s)
@@ -175,11 +179,11 @@ def _outage(judge: Judge) -> None:
     judge.sees_errors = True
     if fault := _at_output(judge.run.baseline):
         _meet_fault(
-            judge, f"the broker receives a write to {fault['topics'][0]}", api="produce", action="hold-request", **fault
+            judge, f"the broker holds a write to {fault['topics'][0]}", api="produce", action="hold-request", **fault
         )
     else:
         request, fault = _at_commit(judge)
-        _meet_fault(judge, f"the broker receives {request}", action="hold-request", **fault)
+        _meet_fault(judge, f"the broker holds {request}", action="hold-request", **fault)
     judge.run.outage(OUTAGE_S)
     judge.finish()
 

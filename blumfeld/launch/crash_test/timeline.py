@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator, Sequence
 from blumfeld.control.evidence.events import NO_RESPONSE, Commit, End, Event, Read, Write
 from blumfeld.launch.evidence.events import offsets
 
-FIRST_LINES, LAST_LINES = 11, 3
+FIRST_LINES, LAST_LINES = 12, 3
 
 
 def timeline(notes: Sequence[tuple[int, str]], events: Sequence[Event], input_topics: Collection[str]) -> list[str]:

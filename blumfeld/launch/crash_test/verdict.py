@@ -95,9 +95,9 @@ class Judge:
         needs_commit = self._may_still_repeat or not any(is_due)
         return run.has_committed_all() or run.idle_s > QUIET_S + needs_commit * 2 * baseline.commit_s
 
-    def stop(self, number: int) -> None:
+    def stop(self, number: int, why: str = "") -> None:
         """Stop an instance with SIGTERM, and record it if the instance does not exit."""
-        if not self.run.stop(number, self.run.service.timeout_s):
+        if not self.run.stop(number, self.run.service.timeout_s, why=why):
             self.add_no_exit()
 
     def add_no_exit(self) -> None:
@@ -119,7 +119,7 @@ class Judge:
         if any(fact.kind == "no-exit" for fact in self.facts):
             run.stop(1, BRIEF_STOP_S)
         else:
-            self.stop(1)  # it may write its effects at shutdown
+            self.stop(1, ", because the run is over")  # it may write its effects at shutdown
         missing, difference = self.missing(is_final=True), self._difference
         self._judge_losses([effect for effect in missing if self.is_committed(effect)])
         waiting = (*missing, *(clean for clean, _ in difference.changed if not is_finished))

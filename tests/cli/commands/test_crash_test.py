@@ -59,7 +59,7 @@ def test_the_buggy_example_loses_orders_as_the_readme_shows():
             assert line in done.stdout
     assert "the broker holds the service's output" in done.stdout
     assert "billed o-1" in done.stdout
-    assert "masked: value.id" in done.stdout
+    assert "masked because they vary: value.id" in done.stdout
 
 
 @pytest.mark.slow
@@ -115,7 +115,7 @@ def test_schema_encoded_records_on_a_seeded_broker():
     options = ["--registry", "--seed", "seed.json", "--scenario", "reject-output"]
     done = crash_test(*ORDERS, *options, "--", *SERVICE, "avro", "ignore-errors")
     assert done.returncode == 3, done.stderr + done.stdout
-    assert "12 record(s) in invoices; masked: value.id\n" in done.stdout
+    assert "12 record(s) in invoices; masked because they vary: value.id\n" in done.stdout
     assert '"order": "o-1' in done.stdout.partition("Missing:")[2]
 
 
