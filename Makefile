@@ -9,7 +9,7 @@ FRAMES ?= 100000
 # Set CONSTRAINTS= to install the newest versions instead of the pinned ones.
 CONSTRAINTS ?= constraints.txt
 
-.PHONY: help constraints docs run test test-system test-interop test-full test-install test-compiled wheel test-containers test-kafka smoke check check-platforms accidents bench bench-cluster chaos churn fuzz fuzz-compiled sim sim-cluster sim-full-disk sim-groups sim-raft sim-shares sim-storage sim-transactions clean venv
+.PHONY: help constraints docs run test test-system test-interop test-full test-install test-compiled wheel test-containers test-frameworks test-kafka smoke check check-platforms accidents bench bench-cluster chaos churn fuzz fuzz-compiled sim sim-cluster sim-full-disk sim-groups sim-raft sim-shares sim-storage sim-transactions clean venv
 
 venv: $(VENV)/.installed  ## install all extras and the development tools
 
@@ -75,6 +75,9 @@ check-platforms: venv  ## run mypy for macOS and Windows
 
 test-containers: venv  ## start the image with the Testcontainers modules; needs Docker or podman (ARGS="--engine podman java go")
 	$(BIN)/python -m tests.testcontainers_modules $(ARGS)
+
+test-frameworks: venv  ## run crash-test on services in six frameworks; needs Java, Maven, Node.js and Go (ARGS="nestjs watermill")
+	$(BIN)/python -m tests.frameworks $(ARGS)
 
 test-kafka: venv  ## run Apache Kafka's own integration tests; needs Linux, Java and Maven (ARGS=--sample, ARGS=--help)
 	$(BIN)/python -m tests.kafka_suite $(ARGS)

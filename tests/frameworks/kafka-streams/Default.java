@@ -1,0 +1,46 @@
+// Writes an invoice for each order, with the default settings of Kafka Streams.
+package billing;
+
+import com.fasterxml.jackson.databind.JsonNode;
+import com.fasterxml.jackson.databind.ObjectMapper;
+import java.io.IOException;
+import java.util.Properties;
+import org.apache.kafka.common.errors.SerializationException;
+import org.apache.kafka.common.serialization.Serdes;
+import org.apache.kafka.streams.KafkaStreams;
+import org.apache.kafka.streams.StreamsBuilder;
+import org.apache.kafka.streams.kstream.Consumed;
+import org.apache.kafka.streams.kstream.Produced;
+
+public class Default {
+    static final ObjectMapper JSON = new ObjectMapper();
+
+    static JsonNode parse(String topic, byte[] value) {
+        try {
+            return value == null ? null : JSON.readTree(value);
+        } catch (IOException error) {
+            throw new SerializationException(error);
+        }
+    }
+
+    static String bill(JsonNode order) {
+        var invoice = JSON.createObjectNode().put("order", order.get("id").asText());
+        return invoice.put("cents", order.get("cents").asInt()).toString();
+    }
+
+    public static void main(String[] arguments) {
+        var settings = new Properties();
+        settings.put("bootstrap.servers", System.getenv("KAFKA_BOOTSTRAP_SERVERS"));
+        settings.put("application.id", "billing");
+
+        var builder = new StreamsBuilder();
+        var json = Serdes.<JsonNode>serdeFrom((topic, value) -> value.toString().getBytes(), Default::parse);
+        builder.stream("orders", Consumed.with(Serdes.String(), json))
+                .mapValues(Default::bill)
+                .to("invoices", Produced.with(Serdes.String(), Serdes.String()));
+
+        var streams = new KafkaStreams(builder.build(), settings);
+        Runtime.getRuntime().addShutdownHook(new Thread(streams::close));
+        streams.start();
+    }
+}
