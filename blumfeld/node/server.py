@@ -222,11 +222,11 @@ class Node:
             assert authorized_controller is not None
             await self._listen_for_controllers(controller, authorized_controller)
         self._shutdown_actions.append(raft.stop)
+        self._shutdown_actions += final_actions  # A start that fails can already have delivered metadata to them.
         self._raft = raft
         self._controller = controller
         self._tick()
         await raft.start()
-        self._shutdown_actions += final_actions
         if self.broker is not None:
             await self._serve_clients(self.broker)
         if config.int("blumfeld.control.port") >= 0:

@@ -73,7 +73,7 @@ class ControllerRegistrar:
         self._channel = channel
         self._registration = registration
         self._is_active = is_active
-        self._registered = False
+        self._registered = self._stopped = False
         self._send_task: asyncio.Task[None] | None = None
 
     def __call__(self, delta: MetadataDelta, image: MetadataImage) -> None:
@@ -81,10 +81,12 @@ class ControllerRegistrar:
         del delta
         known = image.cluster.controllers.get(self._registration.controller_id)
         self._registered = known is not None and known.incarnation_id == self._registration.incarnation_id
-        if not self._registered and self._send_task is None and not self._is_active():
+        if not (self._registered or self._stopped) and self._send_task is None and not self._is_active():
             self._send_task = asyncio.get_running_loop().create_task(self._send())
 
     async def stop(self) -> None:
+        """Stop sending for good. Metadata updates continue to arrive until the Raft replica has stopped."""
+        self._stopped = True
         if self._send_task is not None:
             self._send_task.cancel()
             await asyncio.wait([self._send_task])

@@ -85,3 +85,11 @@ async def test_stop_ends_the_retries() -> None:
     sent = harness.sent
     await harness.settle()
     assert harness.sent == sent
+
+
+async def test_metadata_that_arrives_after_the_stop_sends_nothing() -> None:
+    harness = Harness()
+    await harness.registrar.stop()
+    harness.publish()
+    await harness.settle()
+    assert harness.sent == 0
