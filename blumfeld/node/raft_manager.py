@@ -19,6 +19,7 @@ from blumfeld.config.listeners import (
 from blumfeld.node.advertised_addresses import is_own_quorum, with_advertised_host
 from blumfeld.node.errors import StartError
 from blumfeld.node.formatting import (
+    METADATA_DIRECTORY,
     format_quorum,
     former_directory_id,
     initial_controllers,
@@ -26,6 +27,7 @@ from blumfeld.node.formatting import (
     is_blank,
     metadata_directory,
 )
+from blumfeld.storage.directories.strays import SKIP_PROPERTY
 
 if TYPE_CHECKING:
     from blumfeld.config.kafka_config import Config
@@ -123,6 +125,7 @@ def _options(config: Config) -> RaftOptions:
         request_timeout_ms=config.int("controller.quorum.request.timeout.ms"),
         retry_backoff_ms=config.int("controller.quorum.retry.backoff.ms"),
         auto_join=config.bool("controller.quorum.auto.join.enable"),
+        may_skip_backup=METADATA_DIRECTORY in config.list(SKIP_PROPERTY),
         segment_bytes=config.int("metadata.log.segment.bytes"),
         segment_ms=config.int("metadata.log.segment.ms"),
         snapshot_bytes=config.int("metadata.log.max.record.bytes.between.snapshots"),

@@ -152,7 +152,7 @@ class Admission:
         if self._env.disk.exists(paths.join(directory, marker_files.SUPERSEDED)):
             raise HistoryConflictError(_SUPERSEDED.format(directory=directory))
         try:
-            return self._storage.open(self._static_voters)
+            return self._storage.open(self._static_voters, self._has_other_voters)
         except _DAMAGE as error:
             from blumfeld.cluster.raft.io.damaged_log import discard_damaged_log
 
@@ -171,6 +171,13 @@ class Admission:
             if not is_discarded:
                 raise
         return self._storage.open(self._static_voters)
+
+    def _has_other_voters(self) -> bool:
+        from blumfeld.cluster.raft.io.damaged_log import has_other_voters
+        from blumfeld.cluster.raft.io.salvage import salvage
+
+        found = salvage(self._env.disk, self._storage.directory)
+        return has_other_voters(found, self._key.id, self._static_voters, bool(self._servers))
 
     def _mark_superseded(self) -> HistoryConflictError:
         """Record on disk that `blumfeld recover quorum` has rebuilt the quorum without this voter.

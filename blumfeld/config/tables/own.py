@@ -29,7 +29,8 @@ OPTIONS = (
         Type.LIST,
         [],
         "The partitions, such as orders-0, whose replica continues without a permanent stray log that does not fit on "
-        "the disk. The records of that stray log are lost. Any other replica stays offline until there is room.",
+        "the disk. The records of that stray log are lost. Any other replica stays offline until there is room. "
+        "With __cluster_metadata-0, a sole voter truncates its metadata log without a backup that does not fit.",
     ),
     Option(
         "blumfeld.max.open.files",

@@ -94,9 +94,9 @@ def without_expiring(batches, disk):
 
 def needed_bytes(message):
     """Return the room that a message asks for."""
-    return int(re.search(r"That needs (\d+) bytes", message)[1])
+    return int(re.search(r"needs (\d+) bytes", message)[1])
 
 
 def consent(message):
     """Return the property that a message offers for continuing without a copy."""
-    return dict([re.search(r"restart this broker with (\S+)=(\S+)", message).groups()])
+    return dict([re.search(r"restart this \w+ with (\S+)=(\S+)", message).groups()])

@@ -11,9 +11,10 @@ import pytest
 from blumfeld.client.admin.leaders import UNCLEAN, Leaders
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.producing import Message, Producer
+from blumfeld.cluster.raft.io.backups import list_backups
 from blumfeld.config.kafka_config import load
 from blumfeld.storage.directories.strays import list_strays
-from blumfeld.testing.simulation import SimulatedCluster, Universe
+from blumfeld.testing.simulation import ProcessEnded, SimulatedCluster, Universe
 from blumfeld.testing.simulation import cluster as simulated_cluster
 from tests.sim.accidents.accident import CLIENT_ERRORS
 from tests.sim.full_disk import capacity
@@ -21,13 +22,14 @@ from tests.sim.universe.world import contents
 
 RECORDS, RECORD_BYTES = 20, 100_000
 SEGMENT = f"/data/orders-0/{0:020}.log"
+METADATA = "/data/__cluster_metadata-0"
 ADVICE = pytest.mark.parametrize("advice", ["room", "consent"])
 
 
 class Scene:
-    """Brokers with a dedicated controller, and the topics `orders` and `other` on all of them."""
+    """Brokers with dedicated controllers, and the topics `orders` and `other` on all of them."""
 
-    def __init__(self, universe, brokers, caplog, monkeypatch):
+    def __init__(self, universe, brokers, controllers, caplog, monkeypatch):
         self.universe, self.caplog, self._settings = universe, caplog, {}
 
         def remember(**settings):
@@ -36,7 +38,7 @@ class Scene:
 
         monkeypatch.setattr(simulated_cluster, "load", remember)
         properties = {"min.insync.replicas": "1", "broker.session.timeout.ms": "4000"}
-        self.cluster = SimulatedCluster(universe, brokers=brokers, controllers=1, properties=properties)
+        self.cluster = SimulatedCluster(universe, brokers=brokers, controllers=controllers, properties=properties)
         self.brokers = [self.cluster.nodes[number] for number in range(1, brokers + 1)]
 
     async def start(self):
@@ -94,8 +96,8 @@ class Scene:
         assert node.host.disk.read_file(SEGMENT) == segment
         assert [path for path in capacity.sizes(node.host.disk) if "stray" in path] == []
 
-    async def follow(self, advice, node):
-        message = self.refusals()[-1]
+    async def follow(self, advice, node, message=None):
+        message = message or self.refusals()[-1]
         await node.stop()
         if advice == "room":
             capacity.leave_free(node.host.disk, capacity.needed_bytes(message) + 4096)  # A start writes a few bytes.
@@ -117,7 +119,11 @@ class Scene:
 @pytest.fixture
 def run(caplog, monkeypatch):
     universe = Universe(1, log_level=logging.WARNING)
-    yield lambda scenario, brokers: universe.run(scenario(Scene(universe, brokers, caplog, monkeypatch)))
+
+    def run(scenario, brokers, controllers=1):
+        universe.run(scenario(Scene(universe, brokers, controllers, caplog, monkeypatch)))
+
+    yield run
     universe.close()
     assert not universe.failures
 
@@ -242,3 +248,42 @@ def test_an_old_leader_without_room_does_not_blame_the_new_leader(run, advice):
         assert "corrupt" not in scene.caplog.text
 
     run(scenario, 2)
+
+
+async def tear_metadata_on_a_full_disk(scene):
+    """Kill the last controller, leave an invalid batch in its log, and return the node and the segment's contents."""
+    await scene.start()
+    node = scene.cluster.nodes[max(scene.cluster.nodes)]
+    node.kill()
+    disk, path = node.host.disk, f"{METADATA}/{0:020}.log"
+    disk.write_file_atomically(path, contents := disk.read_file(path) + b"torn" * 100)
+    capacity.leave_free(disk, 100_000)
+    return node, contents
+
+
+@ADVICE
+def test_a_sole_voter_does_not_truncate_its_metadata_without_a_backup(run, advice):
+    async def scenario(scene):
+        node, segment = await tear_metadata_on_a_full_disk(scene)
+        with pytest.raises(ProcessEnded):
+            await node.start()
+        (refusal,) = node.faults
+        assert node.host.disk.read_file(f"{METADATA}/{0:020}.log") == segment
+        assert [path for path in capacity.sizes(node.host.disk) if "/backups/" in path] == []
+        await scene.follow(advice, node, refusal)
+        assert len(list_backups(node.host.disk, METADATA)) == (advice == "room")
+        assert (node.faults, node.leaks) == ([refusal], [])
+        await scene.client.create_topic("later", 1, 1, {})
+        await scene.check_working(scene.brokers[0], "none", 0)
+
+    run(scenario, 1)
+
+
+def test_one_of_three_voters_truncates_its_metadata_without_a_backup(run):
+    async def scenario(scene):
+        node, _ = await tear_metadata_on_a_full_disk(scene)
+        await node.start()
+        assert "without a full backup" in scene.caplog.text
+        await scene.check_working(scene.brokers[0], "none", 0)
+
+    run(scenario, 1, controllers=3)

@@ -56,6 +56,8 @@ class RaftOptions(NamedTuple):
     """
     checks_history: bool = False
     """Whether to compare logs with each leader before following it (`cluster/raft/history.py`)."""
+    may_skip_backup: bool = False
+    """Whether the operator lets a sole voter truncate its log at startup without a backup that does not fit."""
     fetch_max_wait_ms: int = 500
     fetch_max_bytes: int = 8 << 20
     max_batch_bytes: int = 8 << 20

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from blumfeld.cluster.raft import quorum_state
 from blumfeld.cluster.raft.io import backups, marker_files
-from blumfeld.cluster.raft.io.salvage import salvage
+from blumfeld.cluster.raft.io.salvage import Salvaged, salvage
 from blumfeld.env import paths
 
 if TYPE_CHECKING:
@@ -39,8 +39,7 @@ def discard_damaged_log(
     disk = env.disk
     found = salvage(disk, directory)
     earlier_floor = marker_files.read(disk, directory, marker_files.VOTE_FLOOR)
-    voters = found.voters.ids or static_voters.ids
-    if earlier_floor is None and not (voters - {node_id} if voters else has_other_servers):
+    if earlier_floor is None and not has_other_voters(found, node_id, static_voters, has_other_servers):
         return False
     backup = backups.back_up(env, directory, backups.DAMAGED)
     floor = max(found.end, earlier_floor or marker_files.START, key=marker_files.in_log_order)
@@ -57,6 +56,12 @@ def discard_damaged_log(
         backup,
     )
     return True
+
+
+def has_other_voters(found: Salvaged, node_id: int, static_voters: VoterSet, has_other_servers: bool) -> bool:
+    """Return whether another voter can supply the records of a damaged log, of which `found` is the readable part."""
+    voters = found.voters.ids or static_voters.ids
+    return bool(voters - {node_id}) if voters else has_other_servers
 
 
 def _remove_outdated_backups(disk: Disk, directory: str, latest: str) -> None:

@@ -19,7 +19,7 @@ from blumfeld.cluster.raft.io.files import TOPIC_ID
 from blumfeld.cluster.raft.io.recovery import recover
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.env import paths
-from blumfeld.env.disk import make_durable_directories
+from blumfeld.env.disk import make_durable_directories, room_advice
 from blumfeld.protocol.batch import CorruptBatch, RecordBatch, iterate_batches
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.causes import DeletionCause, StrayCause
@@ -33,7 +33,7 @@ from blumfeld.storage.producer_state.snapshots import SUFFIX as PRODUCER_SNAPSHO
 from blumfeld.storage.segment.log_segment import SUFFIXES
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
 
     from blumfeld.cluster.raft.core.events import AdvanceLogStart, AppendEpochStart, AppendFetched, AppendVoters
     from blumfeld.cluster.raft.core.options import RaftOptions
@@ -70,8 +70,12 @@ class RaftStorage:
 
     # --- Opening and closing ---
 
-    def open(self, static_voters: VoterSet) -> tuple[LogOutline, quorum_state.ElectionState | None]:
+    def open(
+        self, static_voters: VoterSet, has_other_voters: Callable[[], bool] = lambda: False
+    ) -> tuple[LogOutline, quorum_state.ElectionState | None]:
         """Verify and recover the files, and return the `LogOutline` and election state. Blocks on disk I/O.
+
+        Without room for a backup, the log is truncated only if `has_other_voters` or the operator has consented.
 
         Raises OSError, CorruptBatch, CorruptLog, CorruptQuorumStateError or InconsistentLogError.
         """
@@ -82,7 +86,7 @@ class RaftStorage:
         for name in disk.list(self._strays.root) if disk.exists(self._strays.root) else ():
             self._strays.track(paths.join(self._strays.root, name))
         self._strays.delete_due(self._clock.time_ms())
-        backup = None if possible_damage is None else self._back_up(possible_damage)
+        backup = None if possible_damage is None else self._back_up(possible_damage, has_other_voters)
         log_dir = LogDirectory(paths.parent(directory), disk, self._clock)
         log_dir.strays, log_dir.keeps_strays = self._strays, backup is None and not log_dir.disk_is_memory
         fetched = checkpoint.find_fetched_snapshot(disk, directory)
@@ -153,22 +157,28 @@ class RaftStorage:
         self._load_vote_floor(recovered.outline.end)
         return recovered.outline, election
 
-    def _back_up(self, damage: str) -> str | None:
+    def _back_up(self, damage: str, has_other_voters: Callable[[], bool]) -> str | None:
         """Make a backup that expires, and return its path. Without room, the truncated bytes alone may be kept."""
         try:
             reason = backups.TRUNCATED + strays.expiry_suffix(self._clock.time_ms())
             path = backups.back_up(self._env, self.directory, reason)
             self._strays.track(path)
         except OSError as error:
-            if error.errno in strays.DISK_FULL:
+            if error.errno not in strays.DISK_FULL:
+                advice = f"Make sure that {self.directory} is writable"
+            elif self._options.may_skip_backup or has_other_voters():
                 message = "Truncating the metadata log without a full backup (%s): %s. Later records may be committed"
                 _log.warning(message, error, damage)
                 return None
-            raise OSError(
-                error.errno,
-                f"Cannot back up the metadata log before truncating it ({damage}): {error.strerror or error}. Make "
-                f"sure that {self.directory} is writable",
-            ) from error
+            else:
+                advice = (
+                    "No records were removed, because they may be committed and no other voter has them. "
+                    f"{room_advice(self._disk, self.directory)}, then restart this node. To continue without the "
+                    f"backup and risk losing the latest metadata changes, restart this node with {strays.SKIP_PROPERTY}"
+                    f"=__cluster_metadata-0 and remove that property afterwards"
+                )
+            problem = f"Cannot back up the metadata log before truncating it ({damage}): {error.strerror or error}"
+            raise OSError(error.errno, f"{problem}. {advice}") from error
         return path
 
     def _load_vote_floor(self, end: OffsetAndEpoch) -> None:

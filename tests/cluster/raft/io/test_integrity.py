@@ -21,7 +21,7 @@ from blumfeld.env.clock import ManualClock
 from blumfeld.env.environment import Env
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.storage.directories.strays import HEADROOM_BYTES, list_strays
-from tests.cluster.raft.io.small_storage import DIRECTORY, SMALL, opened
+from tests.cluster.raft.io.small_storage import DIRECTORY, SMALL, opened, storage_of
 
 BATCH_BYTES = 129
 ONE_SEGMENT = RaftOptions()
@@ -137,7 +137,7 @@ def test_a_backup_that_does_not_fit_is_replaced_by_a_copy_of_the_truncated_batch
     disk.open(segment_files(disk, DIRECTORY)[0][1]).write_at(5 * BATCH_BYTES + 7, b"\x09")
     disk.max_free_bytes = HEADROOM_BYTES + 4 * BATCH_BYTES
     disk.total_bytes = lambda _: HEADROOM_BYTES
-    assert opened(disk)[1].end.offset == 5
+    assert storage_of(disk).open(NO_VOTERS, has_other_voters=lambda: True)[0].end.offset == 5
     assert "without a full backup" in caplog.text
     assert backups.list_backups(disk, DIRECTORY) == []
     assert [stray.size_bytes for stray in list_strays(disk, f"{DIRECTORY}/{backups.BACKUPS}")] == [BATCH_BYTES]
