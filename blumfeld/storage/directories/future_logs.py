@@ -86,8 +86,8 @@ def truncate_to_match(future: Log, current: Log) -> None:
 def append_from(future: Log, current: Log, records: Records) -> None:
     """Append records that were read from the current log to the future log.
 
-    If the future log ends below the current log's start offset, the future log is first emptied and restarted at the
-    first offset to be copied. The high watermark is copied too.
+    If the future log ends below the current log's start offset, the future log is first emptied and restarted at that
+    offset. The high watermark is copied too.
 
     Raises:
         StorageError: The future log rejected the records.
@@ -95,7 +95,9 @@ def append_from(future: Log, current: Log, records: Records) -> None:
     """
     start = current.log_start_offset
     if future.log_end_offset < start:
-        future.truncate_and_start_at(RecordBatch(records).base_offset if len(records) else start, StrayCause.DUPLICATE)
+        # The first batch can begin before the start offset, or after it if compaction has removed records.
+        first = min(RecordBatch(records).base_offset, start) if len(records) else start
+        future.truncate_and_start_at(first, StrayCause.DUPLICATE)
     if len(records):
         result = future.append_as_follower(records)
         if result.error is not ErrorCode.NONE:

@@ -22,7 +22,7 @@ from blumfeld.storage.directories.strays import expiry_ms, list_strays
 from blumfeld.storage.errors import StorageError
 from blumfeld.storage.log import extent
 from blumfeld.storage.log.unified_log import Log
-from tests.storage.builders import read
+from tests.storage.builders import batch, read
 from tests.storage.manager_harness import ID_A, ID_B, MINUTE_MS, LogManagerHarness, all_offsets, fill
 
 
@@ -285,3 +285,18 @@ def test_resumed_move_keeps_the_whole_future_log_if_its_extra_records_cannot_be_
     move.cancel()
     assert [stray.size_bytes for stray in list_strays(two.disk, "/b")] == [future.size]
     assert len(logs.online_directories()) == 2
+
+
+def test_a_moved_log_whose_first_records_were_compacted_away_reports_no_loss(two):
+    log, future = moving(two, count=0, copied=0)
+    for offset in (0, 10):
+        log.append_as_follower(batch(b"a", base_offset=offset))
+    log.update_high_watermark(11)
+    log.advance_log_start_offset(5)
+    future_logs.append_from(future, log, read(log, 5).records)
+    future_logs.prepare(future)
+    moved = two.manager.swap_future("t", 0)
+    moved.roll()
+    moved.flush()
+    reopened = two.restart().get("t", 0)
+    assert (reopened.log_start_offset, read(reopened, 5).next_offset) == (5, 11)
