@@ -63,7 +63,8 @@ def truncate_to(log: Log, offset: int, cause: StrayCause | None) -> bool:
                 quarantine.take_segment(holder)
                 log.segments[-1] = _create_segment(log, holder.base_offset)
             log.log_end_offset = log.active.truncate_to(offset)
-            assert log.log_end_offset <= offset, f"{log} ends beyond offset {offset} after its truncation"
+            if log.log_end_offset > offset:
+                raise BadBatch(log.active.size, f"the last batch below offset {offset} has a corrupt base offset")
             flush.mark_truncated(log)
             _finish_truncation(log)
     except (OSError, BadBatch) as error:

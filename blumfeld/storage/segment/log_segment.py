@@ -327,6 +327,8 @@ class Segment:
         after = self.base_offset
         for _, header, _ in scan(self.data.use(), start, self.size, chunk_bytes=65536):
             after = header[BASE_OFFSET] + header[LAST_OFFSET_DELTA] + 1
+        if after <= self.base_offset:  # The CRC does not cover the base offset.
+            raise BadBatch(start, f"the last batch ends at offset {after}, before the segment begins")
         return after
 
     # Truncation, sealing and closing

@@ -6,6 +6,8 @@ import pytest
 
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.faulty_disk import FaultyDisk
+from blumfeld.storage.errors import CorruptLog
+from blumfeld.storage.log.unified_log import Log
 from tests.storage.builders import NOW, LogHarness, batch, keeps_deleted_files, sized_batch
 
 
@@ -255,3 +257,25 @@ def test_truncation_rebuilds_a_corrupt_time_index(bench: LogHarness, damage: str
     found = bench.look_up(None)
     assert found is not None
     assert (found.timestamp, bench.log.active.offset_of_max_timestamp) == (NOW, 4)
+
+
+def overwrite_base_offset(bench, path, position, base_offset):
+    file = bench.disk.open(path)
+    file.write_at(position, base_offset.to_bytes(8, "big", signed=True))
+    file.close()
+
+
+def test_a_corrupt_base_offset_at_the_new_end_is_a_storage_error(bench: LogHarness) -> None:
+    bench.fill(3)
+    overwrite_base_offset(bench, bench.log.active.data.path, 1000, -5)
+    with pytest.raises(OSError, match="before the segment begins"):
+        bench.log.truncate_to(2)
+
+
+def test_a_corrupt_base_offset_at_the_end_is_damage_even_without_checkpoints(bench: LogHarness) -> None:
+    bench.fill(3)
+    log = bench.log
+    log.close()
+    overwrite_base_offset(bench, log.active.data.path, 2000, -1)
+    with pytest.raises(CorruptLog, match="before the segment begins"):
+        Log.open(log.directory, log.config, bench.disk, ManualClock(), clean=True)
