@@ -159,7 +159,7 @@ class Check:
                 summary=fact.summary,
                 inputs=inputs,
                 effects=[shorten(effect) for effect in fact.effects],
-                timeline=timeline(run.notes, run.events, run.topics),
+                timeline=timeline(run.notes, run.events, run.topics, is_stuck=fact.kind == "stuck"),
                 output=run.output.excerpt(),
                 fix=usual_fix(fact.kind, name),
                 command=shlex.join([*self.options, "--scenario", name, "--", *self.service.command]),

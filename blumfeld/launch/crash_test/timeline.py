@@ -5,15 +5,22 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Sequence
+from typing import Final
 
 from blumfeld.control.evidence.events import NO_RESPONSE, Commit, End, Event, Read, Write
 from blumfeld.launch.evidence.events import offsets
 
-FIRST_LINES, LAST_LINES = 12, 3
+MAX_LINES: Final = 16
+LAST_LINES_OF_A_LOOP: Final = 3
 
 
-def timeline(notes: Sequence[tuple[int, str]], events: Sequence[Event], input_topics: Collection[str]) -> list[str]:
-    """Return the lines, each with its time since the first. Each note is a time in milliseconds and a text."""
+def timeline(
+    notes: Sequence[tuple[int, str]], events: Sequence[Event], input_topics: Collection[str], *, is_stuck: bool
+) -> list[str]:
+    """Return the lines, each with its time since the first. Each note is a time in milliseconds and a text.
+
+    A long timeline loses its first lines, or the repetitions if the service is stuck.
+    """
     notes = sorted(notes, key=lambda note: note[0])
     times = [at_ms for at_ms, _ in notes]
     between: dict[int, list[Event]] = defaultdict(list)
@@ -28,8 +35,9 @@ def timeline(notes: Sequence[tuple[int, str]], events: Sequence[Event], input_to
     for index, note in enumerate(notes):
         entries += [note, *sorted(_summaries(between[index], input_topics), key=lambda entry: entry[0])]
     lines = [f"{(at_ms - times[0]) / 1000:5.1f} s  {text}" for at_ms, text in entries]
-    if len(lines) > FIRST_LINES + LAST_LINES + 1:
-        lines[FIRST_LINES:-LAST_LINES] = [f"{'...':>7}  {len(lines) - FIRST_LINES - LAST_LINES} more steps"]
+    if (excess := len(lines) - MAX_LINES) > 1:
+        first = MAX_LINES - LAST_LINES_OF_A_LOOP if is_stuck else 0
+        lines[first : first + excess] = [f"{'...':>7}  {excess} more steps"]
     return lines
 
 
