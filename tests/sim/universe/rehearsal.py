@@ -11,6 +11,7 @@ from random import Random
 from blumfeld.env.disk import make_durable_directories
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.protocol.records import Record, build_batch
+from blumfeld.storage.directories.log_directory import LogDirectory
 from blumfeld.storage.log.unified_log import Log
 from tests.sim.universe.log_checks import CheckedLog
 from tests.sim.universe.stored import Batch, file_at
@@ -31,7 +32,11 @@ def rehearse_recovery(original: CheckedLog, random: Random) -> None:
             disk.write_file_atomically(f"{source.directory}/{name}", bytes(file.content).ljust(file.size, b"\0"))
 
     def reopen(step: str, recovery_point: int, *, clean: bool = False) -> CheckedLog:
-        log = Log.open(source.directory, source.config, disk, clock, clean=clean, recovery_point=recovery_point)
+        log_dir = LogDirectory(source.log_dir.path, disk, clock)
+        log_dir.id = source.log_dir.id  # Without an ID, the copy would not update its `extent-checkpoint`.
+        log = Log.open(
+            source.directory, source.config, disk, clock, clean=clean, recovery_point=recovery_point, log_dir=log_dir
+        )
         return CheckedLog(f"a copy of {original.name} after {step}", disk, log, random)
 
     def check(copy: CheckedLog, expected: list[Batch], kept: int) -> None:
