@@ -38,6 +38,7 @@ MAX_OUTAGE_S: Final = 30.0
 _DROPS: Final = {"hold-request": REQUEST, "hold-response": REPLY}
 # After MESSAGE_TOO_LARGE, the Java producer would split and resend the batch until its delivery timeout.
 _ERRORS: Final = {"reject": ErrorCode.INVALID_RECORD, "reject-retriably": ErrorCode.NOT_ENOUGH_REPLICAS}
+_APIS_WITH_CONTENT: Final = {ApiKey.PRODUCE, ApiKey.OFFSET_COMMIT, ApiKey.TXN_OFFSET_COMMIT, ApiKey.END_TXN}
 _FAULT_ID: Final = "crash-test"
 
 
@@ -116,7 +117,7 @@ def add_fault(
     if action not in (*_DROPS, *_ERRORS):
         raise BadRequest(f"action must be one of {', '.join([*_DROPS, *_ERRORS])}, got {action!r}")
     broker, state, apis = cast("Broker", node.member), node.component(CrashTest), parse_apis(api)
-    if not apis or apis - {ApiKey.PRODUCE, ApiKey.OFFSET_COMMIT, ApiKey.TXN_OFFSET_COMMIT, ApiKey.END_TXN}:
+    if not apis or (topics and apis - _APIS_WITH_CONTENT):
         raise BadRequest(f"api must be produce, offset_commit, txn_offset_commit or end_txn, got {api!r}")
     is_written = not topics
 

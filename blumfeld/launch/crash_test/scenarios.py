@@ -177,7 +177,11 @@ def _fail_output(judge: Judge, *, is_retriable: bool) -> None:
 
 def _outage(judge: Judge) -> None:
     judge.sees_errors = True
-    if fault := _at_output(judge.run.baseline):
+    if judge.run.baseline.has_transactions:
+        # Once a transaction has had offsets, librdkafka itself can hang after an outage (client-defects.md).
+        description = "the broker holds a request of the first transaction"
+        _meet_fault(judge, description, api="produce,add_offsets_to_txn,txn_offset_commit", action="hold-request")
+    elif fault := _at_output(judge.run.baseline):
         _meet_fault(
             judge, f"the broker holds a write to {fault['topics'][0]}", api="produce", action="hold-request", **fault
         )

@@ -98,7 +98,7 @@ def test_a_scenario_finds_its_bug(scenario, options, traits, kind):
     ("scenarios", "options", "traits"),
     [
         ("kill-before-commit,outage,second-instance", [], "consumer-protocol"),
-        ("kill-before-txn-end,kill-after-txn-end,reject-output", ["--exactly-once"], "transactions"),
+        ("kill-before-txn-end,kill-after-txn-end,reject-output,outage", ["--exactly-once"], "transactions"),
         ("kill-before-commit,sigterm,odd-input", [*TABLE, "--exactly-once"], "table"),
         ("hold-output,reject-output", RESET, "outbox"),
     ],
