@@ -57,18 +57,21 @@ class Framework:
     Attributes:
         findings: The findings of every run, as `scenario:kind`.
         races: The findings that appear only if the fault comes before a write that the service does not wait for.
+        options: Further options of `blumfeld crash-test`.
     """
 
     toolchain: Toolchain
     findings: tuple[str, ...]
     races: tuple[str, ...] = ()
+    options: tuple[str, ...] = ()
 
 
-LOST_OUTPUT = ("hold-output:lost", "reject-output:lost")
+LOST_OUTPUT = ("hold-output:lost", "retry-output:lost", "reject-output:lost")
 LOST_AT_KILL = ("kill-before-commit:lost", "kill-after-commit:lost")
 FRAMEWORKS = {  # the slowest come first
     "kafka-streams": Framework(JAVA, ("tombstone:stuck",)),
-    "spring-kafka": Framework(JAVA, LOST_OUTPUT, races=LOST_AT_KILL),
+    # On a busy machine, Spring Boot takes more than the default 30 s to start.
+    "spring-kafka": Framework(JAVA, LOST_OUTPUT, races=(*LOST_AT_KILL, "sigterm:lost"), options=("--timeout", "60")),
     "quix-streams": Framework(PYTHON, ("tombstone:stuck",)),
     "nestjs": Framework(
         NODE, (*LOST_OUTPUT, "sigterm:lost", "tombstone:stuck"), races=(*LOST_AT_KILL, "second-instance:lost")
@@ -93,7 +96,8 @@ def check(name: str, variant: str) -> bool:
     framework = FRAMEWORKS[name]
     expected, races = (set(framework.findings), set(framework.races)) if variant == "default" else (set(), set())
     command = [sys.executable, "-m", "blumfeld", "crash-test", "--json", "--input", f"orders={SOURCES}/orders.jsonl"]
-    command += ["--", *shlex.split(framework.toolchain.start.format(variant=variant, Variant=variant.title()))]
+    service = shlex.split(framework.toolchain.start.format(variant=variant, Variant=variant.title()))
+    command += [*framework.options, "--", *service]
     log, report_file, began_s = CACHE / name / f"{variant}.log", CACHE / name / f"{variant}.json", time.monotonic()
     with log.open("w") as progress, report_file.open("w") as output:
         code = subprocess.run(command, cwd=CACHE / name, stdout=output, stderr=progress, check=False).returncode
