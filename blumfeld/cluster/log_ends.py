@@ -30,6 +30,8 @@ UNUSABLE: Final = -2
 
 The `end_offset` of such a replica is its log end offset before the loss.
 """
+NOT_EMPTY: Final = -2
+"""The special `end_offset` of a replica that has lost records, if its log ended at an unknown offset above 0."""
 
 MAX_ENTRIES: Final = 100_000
 """The maximum number of partitions whose log end offsets one heartbeat reports. That many entries take 3.6 MB."""

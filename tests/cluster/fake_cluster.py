@@ -227,6 +227,7 @@ class FakeBroker:
             wake_soon=self._wake_soon,
             fetchers=self.follows,
             propose=self._propose,
+            is_leader_intact=lambda *_: True,
             report_directory=lambda topic_id, index, directory_id: self.directories.update(
                 {(topic_id, index): directory_id}
             ),

@@ -24,6 +24,8 @@ def offset_for_leader_epoch(
     """Return the end offset of the requested leader epoch for each partition.
 
     A partition gets an error if this broker is not its leader or the client's current leader epoch does not match.
+    A damaged follower sends this request before it sets its log aside, so a follower also gets an error if a segment
+    file is missing.
     """
     return broker.time_slicer.result_of(_look_up(broker, request))
 
@@ -43,6 +45,9 @@ def _look_up(
                 error = ErrorCode.FENCED_LEADER_EPOCH
             else:
                 error = partition.check_epoch(data.current_leader_epoch, must_lead=True)
+                is_checked = error is ErrorCode.NONE and request.replica_id >= 0
+                if is_checked and not broker.replicas.logs.damaged.has_all_segments(partition.log):
+                    error = ErrorCode.KAFKA_STORAGE_ERROR
             result = _PartitionResponse(partition=data.partition, error_code=error)
             if partition is not None and error is ErrorCode.NONE:
                 result.leader_epoch, result.end_offset = partition.log.end_offset_for_epoch(data.leader_epoch)

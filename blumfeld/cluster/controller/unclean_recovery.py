@@ -17,6 +17,7 @@ Invariants:
 - An automatic election needs evidence that the best log is complete. Either a candidate's log still exists, or a
   candidate's log was lost and the best log ends at the offset that this candidate recorded at its clean shutdown. A
   candidate's empty log counts as evidence only if no other replica has records.
+- An automatic election never chooses an empty log while a replica with a damaged log has, or may have, records.
 - An unclean election waits only for the reports of active brokers, which arrive with their next heartbeat.
 - The log of a broker that sends no reports (Apache Kafka, older Blumfeld) is assumed to be intact.
 """
@@ -27,7 +28,8 @@ from collections.abc import Callable, Sequence
 from enum import Enum, auto
 from typing import TYPE_CHECKING
 
-from blumfeld.cluster.log_ends import UNUSABLE
+from blumfeld.cluster.log_ends import NOT_EMPTY, UNUSABLE
+from blumfeld.cluster.metadata.directories import LOST_DIRECTORY
 from blumfeld.cluster.metadata.topics import NO_LEADER
 from blumfeld.named_tuple import NamedTuple
 
@@ -59,13 +61,18 @@ class Status(Enum):
 class Replica(NamedTuple):
     """The state of one replica's log during unclean recovery.
 
-    If the log is lost, `end_offset` is its end offset before the loss, or -1 if that is unknown.
+    If the log is lost, `end_offset` is its end offset before the loss, `NOT_EMPTY`, or -1 if that is unknown.
     """
 
     id: int
     status: Status
     last_epoch: int = -1
     end_offset: int = -1
+
+    @property
+    def has_lost_records(self) -> bool:
+        """Whether the log is lost and was not empty. Its remaining files may still hold records."""
+        return self.status is Status.LOST and (self.end_offset > 0 or self.end_offset == NOT_EMPTY)
 
 
 def collect_log_states(
@@ -90,9 +97,10 @@ def collect_log_states(
         if end is not None and end.last_epoch == UNUSABLE:
             replicas.append(Replica(replica_id, Status.LOST, end_offset=end.end_offset))
         elif not acceptable(replica_id, directory):
-            replicas.append(
-                Replica(replica_id, Status.OFFLINE if broker.has_online_directory(directory) else Status.LOST)
-            )
+            status = Status.OFFLINE if broker.has_online_directory(directory) else Status.LOST
+            # A damaged log may have records until its broker reports otherwise.
+            is_awaited = directory == LOST_DIRECTORY and broker.active and report is not None and end is None
+            replicas.append(Replica(replica_id, status, end_offset=NOT_EMPTY if is_awaited else -1))
         elif end is not None:
             replicas.append(Replica(replica_id, Status.REPORTED, end.last_epoch, end.end_offset))
         else:
@@ -113,6 +121,9 @@ def choose_automatically(
         return NO_LEADER
     best = _best(replicas, candidates)
     if best is None:
+        return NO_LEADER
+    may_be_empty = best.end_offset == 0 or best.status is Status.AWAITED
+    if may_be_empty and any(replica.has_lost_records for replica in replicas):
         return NO_LEADER
     if best.id in candidates:
         should_wait = absent and has_just_started(best.id) and _is_unconfirmed(best, surviving)

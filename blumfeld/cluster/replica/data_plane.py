@@ -12,6 +12,7 @@ from blumfeld.cluster.metadata.cluster import ClusterImage
 from blumfeld.cluster.replica.alter_partition_manager import AlterPartitionManager
 from blumfeld.cluster.replica.directory_assignments import DirectoryAssignments
 from blumfeld.cluster.replica.follower_state import Membership
+from blumfeld.cluster.replica.leader_check import LeaderCheck
 from blumfeld.cluster.replica.replica_fetcher_manager import ReplicaFetcherManager
 from blumfeld.cluster.replica.replica_manager import ReplicaManager
 from blumfeld.concurrency.time_slicing import TimeSlicer
@@ -68,6 +69,7 @@ class DataPlane:
             lambda partition, offset: logs.maintenance.request_flush(partition.log, offset),
         )
         self._directories = DirectoryAssignments(channel, self.membership)
+        self._leader_check = LeaderCheck(env, self.membership, listener, self._reopen)
         self.replicas = ReplicaManager(
             logs,
             self.membership,
@@ -78,6 +80,7 @@ class DataPlane:
             fetchers=self._fetchers,
             propose=self._alter_partition_manager.submit,
             report_directory=self._directories.submit,
+            is_leader_intact=self._leader_check.is_intact,
         )
         self._isr_timer: asyncio.TimerHandle | None = None
         self._time_slicer = TimeSlicer(env.clock.monotonic)
@@ -129,6 +132,7 @@ class DataPlane:
             self._isr_timer.cancel()
             self._isr_timer = None
         await self._time_slicer.stop()
+        await self._leader_check.stop()
         await self.replicas.stop()
         await self._fetchers.stop()
         await self._alter_partition_manager.stop()
@@ -137,6 +141,9 @@ class DataPlane:
     def _check_isrs(self) -> None:
         self._schedule_isr_check()
         self._time_slicer.do(self.replicas.shrink_isrs_steps())
+
+    def _reopen(self, topic: str, index: int) -> None:
+        self.replicas.reopen(topic, index)
 
     def _notify_waiters(self, partition: Partition) -> None:
         self.replicas.notify_waiters(partition)

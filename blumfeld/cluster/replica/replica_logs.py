@@ -10,6 +10,8 @@ Invariants:
   again when another replica leads, when an unclean election accepts the loss, or when the files are restored. As an
   exception, a partition's only replica continues without the missing records if its log is missing or ends early, and
   the remaining files are undamaged (`IncompleteLog`).
+- A damaged log is set aside only after the leader has confirmed that it has its own log (`leader_check.py`), and only
+  when the controller no longer counts this replica as a possible leader.
 """
 
 from __future__ import annotations
@@ -48,7 +50,10 @@ def recovery_advice(topic: str, index: int, registration: PartitionRegistration)
 class ReplicaLogs:
     """Opens and removes a broker's replica logs on behalf of the replica manager."""
 
-    def __init__(self, logs: LogManager, node_id: int) -> None:
+    def __init__(
+        self, logs: LogManager, node_id: int, is_leader_intact: Callable[[str, int, PartitionRegistration], bool]
+    ) -> None:
+        self._is_leader_intact = is_leader_intact
         self._logs = logs
         self._node_id = node_id
         self._removals = RecordedRemovals(node_id)
@@ -113,7 +118,7 @@ class ReplicaLogs:
     def _handle_loss(self, topic: str, index: int, registration: PartitionRegistration) -> None:
         """Handle a replica whose log has lost records.
 
-        If another replica leads and this one is not in the ISR or ELR, the log is renamed to a stray log and the
+        If another replica leads with an intact log and this one cannot lead, the log is renamed to a stray log and the
         partition is replicated again from the leader. If this is the only replica and its log lacks files but is
         otherwise undamaged, the replica continues without the lost records. Otherwise the replica cannot be opened.
         """
@@ -124,7 +129,9 @@ class ReplicaLogs:
             was_lost = registration.directory(node_id) == LOST_DIRECTORY and logs.get(topic, index) is None
             if was_lost and is_replicated and not registration.has_leader:
                 raise StorageError(f"the log of {topic}-{index} was lost before this broker started")
-        elif registration.has_leader and node_id not in (*registration.isr, *registration.elr):
+        elif registration.has_leader and not self._may_lead(registration):
+            if not self._is_leader_intact(topic, index, registration):
+                raise damage
             for stored in logs.stored_logs((topic, index)):
                 if stored.log is None:
                     logs.damaged.set_aside(stored, StrayCause.DAMAGED_LOG)

@@ -23,6 +23,7 @@ import logging
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Final, Protocol
 
+from blumfeld.cluster.log_ends import NOT_EMPTY
 from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType
 from blumfeld.cluster.metadata.delta import difference
 from blumfeld.cluster.metadata.directories import LOST_DIRECTORY, MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY
@@ -104,6 +105,7 @@ class ReplicaManager:
         fetchers: The replica fetchers.
         propose: Sends an ISR proposal to the controller.
         report_directory: Reports a replica's log directory to the controller.
+        is_leader_intact: Returns whether the leader of a damaged replica has its log (`LeaderCheck.is_intact`).
     """
 
     def __init__(
@@ -118,6 +120,7 @@ class ReplicaManager:
         fetchers: FetcherControl,
         propose: Callable[[IsrProposal], None],
         report_directory: Callable[[bytes, int, bytes], None],
+        is_leader_intact: Callable[[str, int, PartitionRegistration], bool],
     ) -> None:
         self.logs = logs
         self.membership = membership
@@ -133,7 +136,7 @@ class ReplicaManager:
         self._report_directory = report_directory
         self._by_id: dict[bytes, dict[int, Partition]] = {}
         self._by_name: dict[str, dict[int, Partition]] = {}
-        self._replica_logs = ReplicaLogs(logs, membership.node_id)
+        self._replica_logs = ReplicaLogs(logs, membership.node_id, is_leader_intact)
         self._unusable: dict[bytes, dict[int, str]] = {}
         """The errors of the replicas that failed to open, keyed by topic id and partition.
 
@@ -183,9 +186,11 @@ class ReplicaManager:
     def lost_end_offset(self, topic: str, index: int) -> int:
         """Return the log end offset that a replica had before it lost records.
 
-        The offset was recorded at the last clean shutdown. Return -1 if it is unknown.
+        The offset was recorded at the last clean shutdown. Without one, return `NOT_EMPTY` if the log is known to have
+        had records, and -1 otherwise.
         """
-        return self.logs.damaged.lost_end_offset(topic, index)
+        end = self.logs.damaged.lost_end_offset(topic, index)
+        return NOT_EMPTY if end <= 0 and self.logs.damaged.had_records(topic, index) else end
 
     # Notifications
 
@@ -265,10 +270,13 @@ class ReplicaManager:
             return
         self._retire(partition, partition.leader_epoch)
         self._unusable.setdefault(partition.topic_id, {})[partition.index] = ""  # A deletion must still find the log.
-        topic = self.image.topics.get_by_id(partition.topic_id)
-        if topic is not None:
-            now = self._clock.monotonic()
-            self._apply_partition(topic.name, topic.id, partition.index, topic.partitions[partition.index], now)
+        self.reopen(partition.topic, partition.index)
+
+    def reopen(self, name: str, index: int) -> None:
+        """Try again to open a replica that is out of service."""
+        topic = self.image.topics.get(name)
+        if topic is not None and index in self._unusable.get(topic.id, ()):
+            self._apply_partition(name, topic.id, index, topic.partitions[index], self._clock.monotonic())
         self._fetchers.drop_idle()
 
     # Log directories

@@ -19,7 +19,8 @@ from blumfeld.storage.directories.managed_log_directory import ManagedLogDirecto
 from blumfeld.storage.directories.quarantine import Quarantine
 from blumfeld.storage.directories.stored_logs import StoredLog
 from blumfeld.storage.errors import CorruptLog, IncompleteLog, NoRoomForCopy
-from blumfeld.storage.log import new_logs, verification
+from blumfeld.storage.log import new_logs, segment_check, verification
+from blumfeld.storage.segment.files import TOO_MANY_OPEN_FILES
 from blumfeld.storage.segment.log_segment import LOG_SUFFIX
 
 if TYPE_CHECKING:
@@ -82,6 +83,19 @@ class DamagedLogs:
         except OSError as error:
             log_dir.fail(error, f"verifying {log.topic_partition}")
             raise
+
+    def has_all_segments(self, log: Log) -> bool:
+        """Return whether every segment file of an open log exists. If one does not, the log is closed soon."""
+        try:
+            names = set(self._disk.list(log.directory)) if log.is_on_disk else set()
+            for segment in log.segments:
+                if segment.size and segment.data.path.rpartition("/")[2] not in names:
+                    segment_check.check(log, segment)  # The cleaner may only have renamed the file.
+        except OSError as error:
+            if error.errno not in TOO_MANY_OPEN_FILES:
+                log.log_dir.fail(error, f"checking {log.topic_partition}")
+            return False
+        return True
 
     def mark_lost(self, stored: StoredLog, message: str) -> None:
         """Mark a partition as damaged because its log was renamed to a stray log.
@@ -222,6 +236,11 @@ class DamagedLogs:
             if key in directory.damaged and directory.clean_epoch is not None:
                 return directory.checkpointed_end(key)
         return -1
+
+    def had_records(self, topic: str, partition: int) -> bool:
+        """Return whether the checkpoints show that a damaged log had records."""
+        key = (topic, partition)
+        return any(key in each.damaged and each.checkpointed_end(key) > 0 for each in self._manager.directories)
 
     def stored(self, only: TopicPartition | None) -> list[StoredLog]:
         """Return the damaged logs of one partition, or of all partitions."""

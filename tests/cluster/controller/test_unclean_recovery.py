@@ -7,7 +7,15 @@ from typing import Any
 
 import pytest
 
-from blumfeld.cluster.log_ends import LOG_ENDS_TAG, MAX_ENTRIES, UNUSABLE, LogEnd, decode_log_ends, encode_log_end
+from blumfeld.cluster.log_ends import (
+    LOG_ENDS_TAG,
+    MAX_ENTRIES,
+    NOT_EMPTY,
+    UNUSABLE,
+    LogEnd,
+    decode_log_ends,
+    encode_log_end,
+)
 from blumfeld.cluster.metadata.directories import LOST_DIRECTORY
 from blumfeld.cluster.metadata.topics import RECOVERING
 from blumfeld.protocol.errors import ErrorCode
@@ -118,6 +126,26 @@ def test_a_survivor_that_ends_where_the_lost_log_ended_is_complete(
     assert cluster.leader == -1
     cluster.start(2, survivor, clean=True)
     assert cluster.leader == leader
+
+
+@pytest.mark.parametrize("lost_end", [100, NOT_EMPTY])
+@pytest.mark.parametrize("starting", [(1, 2), (2, 1)])
+def test_an_empty_log_is_not_elected_over_a_damaged_one_with_records(lost_end, starting):
+    cluster = Outage(replicas=(1, 2))
+    cluster.kill(1, 2)
+    for broker_id in starting:
+        cluster.start(broker_id, BLANK if broker_id == 1 else (UNUSABLE, lost_end))
+    assert cluster.leader == -1
+    assert cluster.elect_unclean() == ErrorCode.NONE
+    assert cluster.leader == 2
+
+
+def test_an_empty_log_is_elected_if_the_lost_one_had_no_records():
+    cluster = Outage(replicas=(1, 2))
+    cluster.kill(1, 2)
+    cluster.start(1, BLANK)
+    cluster.start(2, (UNUSABLE, 0))
+    assert cluster.leader == 1
 
 
 def test_a_lost_replica_leaves_the_elr() -> None:

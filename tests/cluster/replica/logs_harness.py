@@ -44,6 +44,7 @@ class Broker:
             wake=Mock(),
             fetchers=Mock(),
             propose=Mock(),
+            is_leader_intact=lambda *_: True,
             report_directory=lambda _topic_id, _index, directory: self.reported.append(directory),
         )
         delta = MetadataDelta(EMPTY_IMAGE).replay_all(self.history)

@@ -153,3 +153,36 @@ async def test_advice_works_if_every_replica_lacks_the_segment(world, advice):
     await wait_until_in_sync(brokers)
     await world.produce("orders", "later")
     assert await values(world) == [*expected, b"later"]
+
+
+@pytest.mark.parametrize(
+    ("replicas", "how", "base_offset"),
+    [(2, "read", 3), (2, "in turn", 0), (3, "in turn", 3), (3, "stop", 3), (3, "kill", 0)],
+)
+@simulated(brokers=3, config=CONFIG)
+async def test_no_log_is_set_aside_for_a_leader_with_the_same_gap(world, replicas, how, base_offset):
+    leader = await write_three_segments(world, replicas)
+    brokers = sorted(holders(world), key=lambda broker: broker is leader)
+    for broker in brokers:
+        delete_segment(broker, base_offset)
+    if how == "read":
+        with pytest.raises((RequestFailed, TimeoutError)):
+            await values(world)
+    elif how == "in turn":
+        for broker in brokers:
+            await broker.stop()
+            await broker.start()
+            await asyncio.sleep(1)
+    else:
+        await asyncio.gather(*(end(broker, how) for broker in brokers))
+        await asyncio.gather(*(broker.start() for broker in brokers))
+    await asyncio.sleep(5)
+    assert not holders(world)
+    events = world.universe.event_log()
+    assert "Copying orders-0" not in events
+    topic, partition = re.search(r"elect-leaders --unclean --topic (\S+) --partition (\d+)", events).groups()
+    await elect(world, UNCLEAN, topic, int(partition))
+    await wait_until_in_sync(brokers)
+    assert [replica(broker).log_end_offset for broker in brokers] == [9] * replicas
+    await world.produce("orders", "later")
+    assert await values(world) == [*VALUES[:base_offset], *VALUES[base_offset + 3 :], b"later"]

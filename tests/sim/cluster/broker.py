@@ -202,6 +202,7 @@ class SimBroker:
             fetchers=self.fetching,
             propose=self._propose,
             report_directory=lambda *_: None,
+            is_leader_intact=lambda *_: True,
         )
         self.log_ends = LogEndReporter(self.replicas)
         self.broker = Broker(

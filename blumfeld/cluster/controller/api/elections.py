@@ -346,35 +346,37 @@ def _elect_leader(state: ControllerState, name: str, index: int, election_type: 
     election = Election.PREFERRED if preferred else Election.UNCLEAN
     changes, entry = PartitionChangeBuilder(state), PartitionEntry(topic, index, partition)
     record = changes.change(entry, Target(), election=election)
-    if record is not None and record.leader >= 0:
+    logs = [] if preferred else changes.collect_log_states(entry, partition.replicas)
+    damaged = [log.id for log in logs if log.has_lost_records and state.image.cluster.is_active(log.id)]
+    empty = [log.id for log in logs if log.end_offset == 0] if damaged else []
+    if record is not None and record.leader >= 0 and record.leader not in empty:
         records.append(record)
         return NO_ERROR
     if preferred:
         return ApiError.of(ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE)
-    awaited = [
-        replica.id
-        for replica in changes.collect_log_states(entry, partition.replicas)
-        if replica.status is Status.AWAITED
-    ]
+    awaited = [log.id for log in logs if log.status is Status.AWAITED]
     if awaited:
         message = f"Broker {awaited[0]} has not reported its log end offset yet. Retry the election in a few seconds."
         return ApiError(ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE, message)
-    record = _recreate(state.image.cluster, entry)
+    record = _recreate(state.image.cluster, entry, damaged)
     if record is None:
         return ApiError.of(ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE)
     records.append(record)
     return NO_ERROR
 
 
-def _recreate(cluster: ClusterImage, entry: PartitionEntry) -> PartitionChangeRecord | None:
-    """Return the record that recreates a partition with an empty log after every replica has lost its log.
+def _recreate(cluster: ClusterImage, entry: PartitionEntry, damaged: Sequence[int]) -> PartitionChangeRecord | None:
+    """Return the record that recreates a partition from what is left after every replica has lost records.
 
     A replica on an active broker is elected and assigned to a working log directory, where the broker creates the log.
     This happens only when an operator requests an unclean election, because logs that appear lost may be on a disk that
     is merely unmounted. Return None if no replica is on an active broker.
+
+    The replicas in `damaged` may still have records and are preferred, starting with the last leader.
     """
     partition = entry.partition
-    broker = next((cluster.brokers[replica] for replica in partition.replicas if cluster.is_active(replica)), None)
+    order = (*(r for r in (*partition.isr, *partition.last_known_elr) if r in damaged), *damaged, *partition.replicas)
+    broker = next((cluster.brokers[replica] for replica in order if cluster.is_active(replica)), None)
     if broker is None or not broker.directories:
         return None
     usable = [directory for directory in broker.directories if directory not in (broker.cordoned_directories or ())]
