@@ -28,6 +28,7 @@ from blumfeld.storage.cleaner.compaction import (
 )
 from blumfeld.storage.directories import checkpoint
 from blumfeld.storage.directories.managed_log_directory import ManagedLogDirectory
+from blumfeld.storage.errors import NoRoomForCopy
 from blumfeld.storage.log import retention
 from blumfeld.storage.log.log_config import LogConfig
 from blumfeld.storage.log.log_validator import Origin
@@ -213,7 +214,7 @@ class World:
                 self.counts["power cut within recovery"] += 1
                 end, crashed, lossless = self.disk.crash, True, False
                 continue
-            except OSError:
+            except (OSError, NoRoomForCopy):  # The operator repairs the disk or frees space, and restarts.
                 self.counts["disk error within recovery"] += 1
                 self.disk.recover()
                 end, lossless = self.disk.kill, False
