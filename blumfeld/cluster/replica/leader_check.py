@@ -14,6 +14,7 @@ import asyncio
 import logging
 from typing import TYPE_CHECKING, Final
 
+from blumfeld.concurrency.time_slicing import yield_to_loop
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 
 if TYPE_CHECKING:
@@ -80,7 +81,7 @@ class LeaderCheck:
                     self._passed = {(*key, epoch)} if key in intact else set()
                     self._retry(*key)
                     self._passed = set()
-                    await asyncio.sleep(0)
+                    await yield_to_loop()
                 if leader in self._pending:
                     await asyncio.sleep(RETRY_BACKOFF_S)
         finally:
