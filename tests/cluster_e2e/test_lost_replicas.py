@@ -110,7 +110,8 @@ def test_a_follower_that_is_stuck_on_a_corrupt_batch_names_the_file_and_the_fix(
         flip_a_bit(damaged)
         follower.restart()
         kafka.wait_until(lambda: f"{damaged} is damaged at byte" in leader.logs, "the leader names the file")
-        assert f"the directory t-0 of broker {leader_id}. Stop broker {leader_id}" in follower.logs
+        assert f"the directory t-0 of broker {leader_id}. If that finds no damage" in follower.logs
+        assert f"Otherwise: Stop broker {leader_id}" in follower.logs
         assert follower.logs.count("Cannot replicate t-0") == 1
         leader.stop()
         damaged.parent.rename(tmp_path / "moved")
