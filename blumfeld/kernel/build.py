@@ -24,20 +24,42 @@ _LIBRARY: str = _NAMING["REQUEST_PATH_LIBRARY"]
 _OPTIMIZATION = "2"
 # Without site-packages, the generated code does not depend on the packages that happen to be installed.
 _SETUP = """
-import sys
+import os, sys
+from concurrent.futures import ThreadPoolExecutor
 from mypyc.build import mypycify
 from setuptools import setup
+from setuptools.command.build_ext import build_ext
+
+class ParallelBuild(build_ext):
+    # build_ext's own --parallel runs one compiler per extension, and all modules are in one extension.
+    def build_extensions(self):
+        compile_files = self.compiler.compile
+        compile_files([])  # MSVC initializes itself on first use, which is not thread-safe
+        processors = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+
+        def compile_in_pool(sources, **options):
+            largest_first = sorted(sources, key=os.path.getsize, reverse=True)
+            with ThreadPoolExecutor(min(processors, 8)) as pool:  # the limit bounds the memory use
+                return list(pool.map(lambda source: compile_files([source], **options)[0], largest_first))
+
+        self.compiler.compile = compile_in_pool
+        super().build_extensions()
 
 level, group, *files = sys.argv[1:]
 options = ["--config-file=", "--no-site-packages", "--ignore-missing-imports", "--follow-imports=silent"]
-is_msvc = sys.platform == "win32"  # MSVC runs out of memory on one large file
-modules = mypycify([*options, *files], opt_level=level or "0", debug_level="0", group_name=group, multi_file=is_msvc)
-if not is_msvc:
-    for module in modules:
-        module.extra_compile_args = [*module.extra_compile_args, "-w"]  # overrides mypyc's -Werror
-        module.extra_link_args = ["-Wl,-x"]  # strips the local symbols
+extensions = mypycify(
+    [*options, *files], opt_level=level or "0", debug_level="0", group_name=group, multi_file=len(files) > 1
+)
+extensions = [extension for extension in extensions if extension.name in (group, f"{group}__mypyc")]
+for extension in extensions:
+    # mypyc writes the headers to the directory of the group's package, and the C files of the modules above it.
+    extension.include_dirs.append(os.path.join("build", *group.split(".")[:-1]))
+    if sys.platform != "win32":
+        extension.extra_compile_args = [*extension.extra_compile_args, "-w"]  # overrides mypyc's -Werror
+        extension.extra_link_args = ["-Wl,-x"]  # strips the local symbols
 if level:
-    setup(name="kernel", packages=[], ext_modules=modules, script_args=["--quiet", "build_ext", "--inplace"])
+    commands, arguments = {"build_ext": ParallelBuild}, ["--quiet", "build_ext", "--inplace"]
+    setup(name="kernel", packages=[], ext_modules=extensions, cmdclass=commands, script_args=arguments)
 """
 _GENERATE = "import json; from blumfeld.protocol.native_source import generate; print(json.dumps(generate()))"
 # mypyc imports the modules of a group directly, so this one entry point replaces an extension file per module.
