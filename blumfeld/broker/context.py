@@ -3,6 +3,7 @@
 `Broker` holds the components of one broker. It is assembled in `node/`; handlers use its components and never construct
 them. `NodeContext` holds only the components that controllers also have. A `Context` lives for one request.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -11,6 +11,7 @@ completes.
 An unknown API key, an unsupported version or an undecodable body raises `ProtocolError`, which closes the connection as
 in Apache Kafka. However, an ApiVersions request with an unknown version gets a version 0 response instead (KIP-511).
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

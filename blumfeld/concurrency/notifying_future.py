@@ -3,6 +3,7 @@
 A connection uses this callback to queue itself in the scheduler. On a busy broker, an ordinary done callback would
 delay each response by one more pass of the scheduler.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

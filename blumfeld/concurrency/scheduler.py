@@ -20,6 +20,7 @@ Invariants:
 - Each queue is served in FIFO order, so no worker starves.
 - No callback is scheduled while the loop is idle.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

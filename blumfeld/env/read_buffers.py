@@ -8,6 +8,7 @@ Invariants:
 - A buffer is never handed out while a view of it exists.
 - The pool holds at most `MAX_POOLED_BYTES`.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

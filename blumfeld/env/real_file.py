@@ -1,4 +1,5 @@
 """The implementation of `File` on the real file system. `disk.py` has the interface and its invariants."""
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

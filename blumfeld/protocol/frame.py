@@ -6,6 +6,7 @@ Invariants:
 - Headers are encoded and decoded by hand for speed. A test checks that the bytes match `messages/header.py`.
 - Every malformed frame raises ProtocolError.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -6,6 +6,7 @@ Invariants:
   compiled form behave alike.
 - Compiled code never releases the GIL, so both classes let other threads run whenever they move to a new buffer.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

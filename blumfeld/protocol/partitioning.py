@@ -2,6 +2,7 @@
 
 The mapping must match Apache Kafka's, so that all brokers and tools agree on the partition.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

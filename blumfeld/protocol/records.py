@@ -5,6 +5,7 @@ and validate them with `blumfeld.kernel`.
 
 Invariant: for any input, reading a batch terminates, uses memory bounded by `max_bytes`, and raises only CorruptBatch.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -15,6 +15,7 @@ import blumfeld
 from blumfeld.kernel import REQUEST_PATH_FORM
 from blumfeld.kernel.build import request_path_modules
 from blumfeld.kernel.naming import REQUEST_PATH_LIBRARY
+from blumfeld.protocol import native_source
 from blumfeld.testing import Cluster
 
 PACKAGE = Path(blumfeld.__file__).parent
@@ -38,6 +39,16 @@ def run(script: str, directory: Path, **variables: str) -> str:
 def test_the_list_names_existing_modules_once() -> None:
     assert len(set(MODULES)) == len(MODULES)
     assert [name for name in MODULES if not (PACKAGE.parent / f"{name.replace('.', '/')}.py").exists()] == []
+
+
+def test_exactly_the_compiled_modules_say_that_they_are_compiled() -> None:
+    noted = {
+        ".".join(file.relative_to(PACKAGE.parent).with_suffix("").parts)
+        for file in PACKAGE.rglob("*.py")
+        if b'"""\n# mypyc compiles ' in file.read_bytes()
+    }
+    generated = {"blumfeld.protocol.native_wire", *(f"blumfeld.protocol.messages.{n}" for n in native_source.MODULES)}
+    assert noted == {*MODULES, *generated} - {"blumfeld.kernel.source"}  # the kernel's docstring has its own rules
 
 
 def test_no_nested_function_captures_another() -> None:

@@ -17,6 +17,7 @@ Differences from Apache Kafka:
 - With follower fetching enabled, followers learn of a new high watermark immediately instead of with the next records
   or after `replica.fetch.wait.max.ms`.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -3,6 +3,7 @@
 Unknown partitions fail individually while the others are committed. Each offset is stored with its topic ID, so the
 offset no longer applies if the topic is deleted and re-created.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

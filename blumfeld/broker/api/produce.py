@@ -11,6 +11,7 @@ Compressed and large batches are validated first (`broker/produce/record_validat
 Differences from Apache Kafka:
 - If a request lists a partition twice, both batches are appended.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -2,6 +2,7 @@
 
 Version 2 adds the renewal of acquisition locks (KIP-1222).
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -9,6 +9,7 @@ loaded. Fetches of many partitions are processed in time slices (`broker/share/s
 Unlike Apache Kafka, the broker reads at most `PARTITION_BYTES` per partition, unless the first batch is larger, and
 omits partitions with nothing to report.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -22,6 +22,7 @@ Invariants:
   minutes, or else a consumer's session if a follower needs the slot. Otherwise the fetch gets no session. (Apache Kafka
   also considers session sizes.)
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

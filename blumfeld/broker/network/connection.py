@@ -20,6 +20,7 @@ Invariants:
   JoinGroup, SyncGroup and Heartbeat) are dropped. Other requests that were waiting only for the scheduler, or for an
   acks=0 Produce request that is being decoded or validated, still run in order.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

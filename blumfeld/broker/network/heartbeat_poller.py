@@ -15,6 +15,7 @@ Invariants:
 - At most `budgets.HEARTBEAT_CONNECTIONS` connections are read before the event loop polls its other sockets.
 - No timer is scheduled while no data arrives.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

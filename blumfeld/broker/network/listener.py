@@ -6,6 +6,7 @@ begins. Limits that span listeners are in `connection_limits.py`.
 The listener uses `socket.request.max.bytes`, `connections.max.idle.ms`, `socket.listen.backlog.size` and
 `socket.receive.buffer.bytes`.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

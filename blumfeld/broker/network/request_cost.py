@@ -8,6 +8,7 @@ A measurement covers a whole turn (one run of the connection by the scheduler) a
 turn's last request. Timings use wall time, so preemption can make a fast turn look slow. One fast turn therefore marks
 an API as fast, but only several consecutive slow turns mark that API as slow again.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -7,6 +7,7 @@ Invariants:
   connections at a time may buffer that much (see `sasl_listener.py`).
 - After a session expires, the next request closes the connection unless it starts re-authentication (KIP-368).
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

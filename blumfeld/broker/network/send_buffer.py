@@ -9,6 +9,7 @@ Invariants:
 - Buffered responses are flushed within one event loop iteration, or as soon as they reach `FLUSH_THRESHOLD_BYTES`. Only
   the `FileSender` may hold data for longer.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -5,6 +5,7 @@ on the event loop (see `Budget`). The request's remaining batches go to the brok
 requests on the connection wait until the request completes. The batches are submitted a few at a time, so that
 concurrent requests share the thread. The thread holds only one decompressed batch at a time.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

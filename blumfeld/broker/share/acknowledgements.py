@@ -3,6 +3,7 @@
 This module checks only that the batches are well formed. The share-partition checks that the member holds the
 acquisition locks of the records.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -5,6 +5,7 @@ Record batches are normally not split, so a member may get more records than it 
 ever smaller groups, and individually on the last attempt. This isolates a poison record, so that its neighbours are not
 archived with it.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

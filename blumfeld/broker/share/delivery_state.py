@@ -22,6 +22,7 @@ Invariants:
 - The in-flight records are contiguous from `start` to `end`. Offsets in that range that are missing from the loaded
   state are treated as AVAILABLE, although they may have been delivered before.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -2,6 +2,7 @@
 
 Invariant: the runs are ordered and contiguous, and no two adjacent runs are equal apart from their offsets.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

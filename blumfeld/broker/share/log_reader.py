@@ -2,6 +2,7 @@
 
 Only batch headers are parsed.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -13,6 +13,7 @@ Invariants:
 - A share-partition is not idle while it writes to the dead letter queue, so the write outlasts the group's members.
 - Closing fails all pending requests, and nothing is written afterwards.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -9,6 +9,7 @@ Invariants:
 - A member that ends its session or loses its connection releases all of its records.
 - No share-partition is opened after `stop`, even if the broker still leads partitions and receives requests.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -4,6 +4,7 @@ Invariants:
 - A session's epoch is the one that its next request must carry. A request with another epoch changes nothing.
 - A member has at most one session per broker, and the session is tied to one connection.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -9,6 +9,7 @@ Invariants:
 - A request adds at most `budgets.FOLLOWER_NEW_PARTITIONS` partitions, to avoid blocking the event loops of both
   brokers. The next request follows immediately. If the leader grants no session, every request lists all partitions.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

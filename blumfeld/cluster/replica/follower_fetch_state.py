@@ -16,6 +16,7 @@ Invariants:
 - Idle partitions appear in neither requests nor responses. While all partitions are idle, the fetch wait time doubles
   up to `FetchOptions.idle_wait_ms`.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

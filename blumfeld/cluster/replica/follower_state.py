@@ -6,6 +6,7 @@ Invariants:
   (KIP-903) or in the previous fetch, since a delayed request can arrive after one from the restarted broker.
 - `last_caught_up` never decreases within a leader epoch.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

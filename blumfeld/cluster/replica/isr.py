@@ -10,6 +10,7 @@ Invariants:
 - After an error that leaves the outcome unknown, such as FENCED_LEADER_EPOCH, the proposal stays until new metadata
   arrives.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -15,6 +15,7 @@ Invariants:
 - No change is proposed while another is pending.
 - A follower's progress is discarded if another broker may have been leader since it was recorded.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

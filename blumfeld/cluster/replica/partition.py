@@ -13,6 +13,7 @@ Invariants:
 - A follower serves consumers only after the leader has confirmed its log in the current epoch. After a machine crash, a
   truncation may have been lost, leaving stale records below the checkpointed high watermark.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -3,6 +3,7 @@
 A partition does not send notifications itself. `ReplicaManager.notify_waiters` compares its state with the last
 notified state.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -10,6 +10,7 @@ Invariants:
   outnumber those of pending waiters by at most `_MAX_DEAD_ENTRIES`.
 - While there are waiters, the timer is set, and no later than the earliest deadline.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

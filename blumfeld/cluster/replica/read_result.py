@@ -1,4 +1,5 @@
 """Defines the result of reading from one partition for a fetch request."""
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -9,6 +9,7 @@ Invariants:
 - Nothing is fetched before this broker is registered, because the leader needs its broker epoch.
 - After a connection failure, the fetcher backs off for 50 ms, doubling up to replica.fetch.backoff.ms.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

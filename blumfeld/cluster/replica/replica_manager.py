@@ -16,6 +16,7 @@ Invariants:
   directory is online.
 - There is no task or timer per partition, except for the task of a move between log directories.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

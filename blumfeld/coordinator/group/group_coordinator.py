@@ -4,6 +4,7 @@ The service owns a `CoordinatorRuntime`, creates `__consumer_offsets`, and valid
 Methods return a response or a future of one; errors are error codes in the response. Connections and version-specific
 response layouts are left to the handlers.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

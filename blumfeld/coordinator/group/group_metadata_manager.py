@@ -6,6 +6,7 @@ consumer, share and streams groups is imported when such a group is first used.
 Invariant: replaying the log reproduces `durable_state()`, including all offsets. A classic group that was rebalancing
 returns to its previous generation.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

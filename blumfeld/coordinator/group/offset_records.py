@@ -2,6 +2,7 @@
 
 As in Apache Kafka 4.x, offsets are written as version 4, or as version 1 if the client set a retention time.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -6,6 +6,7 @@ Invariants:
 - `_open_producers` lists a producer for a partition if and only if `_pending` has an offset from that producer for that
   partition.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -3,6 +3,7 @@
 Members of the current generation may commit offsets. While a group is empty, any client may commit offsets for it.
 Requests arrive here with topic names: the API handlers have already resolved topic IDs and rejected unknown partitions.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

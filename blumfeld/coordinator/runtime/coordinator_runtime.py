@@ -12,6 +12,7 @@ Invariants:
 - While a test has paused the clock, only timers that are due within `_SHORT_DELAY_MS` expire. This exception lets
   groups complete a rebalance.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -16,6 +16,7 @@ Invariants:
 - If a decision has records, its responses wait until they are committed. Otherwise the responses are sent immediately,
   unless `await_commit` is set.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -2,6 +2,7 @@
 
 The partition is looked up on every use, because it may be removed during any await.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -11,6 +11,7 @@ Invariants:
 - Each request gets exactly one response, either from the state machine or as an error.
 - After `close`, nothing is appended and all pending requests have failed.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

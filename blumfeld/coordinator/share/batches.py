@@ -5,6 +5,7 @@ value wins, because records move from available to acknowledged or archived and 
 
 Invariant: the batches of a share partition are sorted, do not overlap, and do not start below its start offset.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

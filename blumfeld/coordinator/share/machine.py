@@ -13,6 +13,7 @@ Invariant: replaying the log reproduces `states`.
 The machine differs from Apache Kafka in two ways. It rejects a state batch with an invalid offset range. It also keeps
 the existing state if an initialization repeats the current state epoch and has no start offset.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

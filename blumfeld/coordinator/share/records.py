@@ -3,6 +3,7 @@
 A snapshot holds the full state of a share partition, and an update holds a later change. Tombstones use the snapshot
 key; updates have no tombstones.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -7,6 +7,7 @@ format as values.
 Invariant: as in Kafka, a record of an unknown type is skipped. It is assumed to come from a newer broker and to belong
 to a kind of group that this broker does not support. A known type that cannot be decoded raises ProtocolError.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

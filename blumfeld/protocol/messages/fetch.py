@@ -1,4 +1,5 @@
 """Fetch (key 1): read record batches, for consumers, followers and Raft replicas."""
+# mypyc compiles code that native_source.py generates from this module. See docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -2,6 +2,7 @@
 
 `frame.py` selects the header version for each message.
 """
+# mypyc compiles code that native_source.py generates from this module. See docs/internals/kernel.md.
 
 from __future__ import annotations
 

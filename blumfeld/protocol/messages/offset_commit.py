@@ -1,4 +1,5 @@
 """OffsetCommit (key 8): commit a group's offsets."""
+# mypyc compiles code that native_source.py generates from this module. See docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
 """The record that stores a committed offset in `__consumer_offsets`. `offsets_log.py` has the other record types."""
+# mypyc compiles code that native_source.py generates from this module. See docs/internals/kernel.md.
 
 from __future__ import annotations
 

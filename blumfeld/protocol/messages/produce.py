@@ -1,4 +1,5 @@
 """Produce (key 0): append record batches."""
+# mypyc compiles code that native_source.py generates from this module. See docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
 """ShareAcknowledge (key 79): acknowledge records that were acquired with ShareFetch (KIP-932)."""
+# mypyc compiles code that native_source.py generates from this module. See docs/internals/kernel.md.
 
 from __future__ import annotations
 

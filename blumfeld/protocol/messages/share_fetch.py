@@ -1,4 +1,5 @@
 """ShareFetch (key 78): acquire records for a share group member and acknowledge earlier ones (KIP-932)."""
+# mypyc compiles code that native_source.py generates from this module. See docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -6,6 +6,7 @@ Invariants:
 - Once `error` is set, the directory stays offline until it is opened again.
 - A file that is scheduled for deletion has already been renamed. It is deleted when due, or at the next startup.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -3,6 +3,7 @@
 An append validates all batches, rolls the segment if needed, writes once, and only then updates the log's state. The
 fast paths, `Log.append_as_leader` and `_append_plain_fetched`, must never accept a batch that the general path rejects.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -3,6 +3,7 @@
 The fields are named after Kafka's topic configs, with `_` instead of `.`. A `LogConfig` is immutable: a config change
 replaces it through `Log.update_config`.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

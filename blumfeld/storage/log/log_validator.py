@@ -6,6 +6,7 @@ recovery skip both sets of checks, so that they do not reject a batch that a lea
 
 Invariant: validation modifies neither the buffer nor the log.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

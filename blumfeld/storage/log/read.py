@@ -7,6 +7,7 @@ from the page cache. Records are never decoded.
 Invariant: a read returns complete batches exactly as stored. The first batch ends at or after the requested offset, and
 every batch ends below `upper`, the caller's exclusive offset limit.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

@@ -9,6 +9,7 @@ Invariants:
 - An accepted client batch has exactly the declared number of well-formed records, with consecutive offsets.
 - A validated batch is stored in a framing that Kafka's Java clients and the compression libraries read alike.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

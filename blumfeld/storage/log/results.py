@@ -3,6 +3,7 @@
 Failures are reported as an `ErrorCode` in the result, not as exceptions. An append that fails validation leaves the log
 unchanged. If an append fails with KAFKA_STORAGE_ERROR, its batches may have been written anyway.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

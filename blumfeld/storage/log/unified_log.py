@@ -12,6 +12,7 @@ Invariants:
 
 Except for the append fast path, the operations are implemented in the other modules of this package.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

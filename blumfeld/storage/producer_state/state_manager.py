@@ -11,6 +11,7 @@ Invariants:
 - A producer with an open transaction never expires.
 - `ongoing`, the table of open transactions, is ordered by first offset.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

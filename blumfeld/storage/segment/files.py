@@ -8,6 +8,7 @@ Invariants:
 - `use` cancels a close that waits for a pin, because a worker thread would otherwise close the file during its use.
 - Only pinned files can make the number of open files exceed the limit.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

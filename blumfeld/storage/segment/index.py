@@ -13,6 +13,7 @@ Invariants:
   entries. `seal` trims them.
 - The file contains the older entries, and the buffer `_tail` contains the newer ones that are not written yet.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 

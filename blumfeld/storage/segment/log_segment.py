@@ -8,6 +8,7 @@ Invariants:
   are rebuilt.
 - The indexes are sparse. An index that is missing or visibly corrupt is rebuilt.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 
