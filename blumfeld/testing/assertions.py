@@ -9,6 +9,8 @@ An assertion that limits the number of records passes only if every other record
 
 from __future__ import annotations
 
+import inspect
+import warnings
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
@@ -29,6 +31,10 @@ if TYPE_CHECKING:
 
 MAX_SHOWN_RECORDS: Final = 10
 MAX_SHOWN_DIFFERENCES: Final = 20
+
+
+class AssertionWarning(UserWarning):
+    """The warning that an assertion about records passed, but probably by mistake."""
 
 
 class _Search:
@@ -92,6 +98,17 @@ class _Search:
             raise AssertionError("\n".join(lines))
         if not times and (misfit := self._matcher.misfit(self._topic, [*self._records, *hidden])):
             raise AssertionError(f"{claim}, because {misfit}")
+
+    def warn_about_mistakes(self, *, has_watched: bool) -> None:
+        """Issue an `AssertionWarning` if a pass is probably a mistake. `has_watched` is true after a quiet period."""
+        __tracebackhide__ = True
+        reasons = [hint] if has_watched and (hint := blocked_loop_hint()) else []
+        if self.found:
+            reasons += self._matcher.mistakes_in_matches(self._topic, self.found)
+        else:
+            reasons += self._matcher.mistakes_in_absence(self._records)
+        for reason in dict.fromkeys(reasons):
+            _warn(f"the assertion about {self._topic} passed, but {reason}")
 
     def _read_hidden(self) -> list[Consumed]:
         """Return the committed records that an earlier open transaction hides from read_committed consumers."""
@@ -164,6 +181,15 @@ class _Search:
         return "\n  ".join([f"({extent}):", *map(self._matcher.format_record, records[-MAX_SHOWN_RECORDS:])])
 
 
+def _warn(text: str) -> None:
+    """Issue a warning that points at the first caller outside this package."""
+    __tracebackhide__ = True
+    frame, level = inspect.currentframe(), 1
+    while frame is not None and frame.f_globals.get("__name__", "").startswith("blumfeld."):
+        frame, level = frame.f_back, level + 1
+    warnings.warn(text, AssertionWarning, stacklevel=level)
+
+
 def _count(records: int) -> str:
     return "no record" if not records else "one record" if records == 1 else f"{records} records"
 
@@ -203,6 +229,7 @@ def assert_produced(
         search.prove_count(times, needs_topic=False)  # a dead letter topic may be created only on first use
     elif not search.found:
         raise search.failure(times)
+    search.warn_about_mistakes(has_watched=quiet_s > 0)
     return search.found
 
 
@@ -215,6 +242,7 @@ def assert_not_produced(kafka: Kafka, topic: str, matcher: Matcher, *, timeout_s
     search = _Search(kafka, topic, matcher, read_committed)
     poll(search.count, timeout_s)
     search.prove_count(0, needs_topic=True)
+    search.warn_about_mistakes(has_watched=timeout_s > 0)
 
 
 def assert_committed(kafka: Kafka, group: str, topic: str, offset: int | None, partition: int, timeout_s: float) -> int:

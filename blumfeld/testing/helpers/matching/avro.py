@@ -19,8 +19,11 @@ from blumfeld.testing.helpers.matching.differences import show
 from blumfeld.testing.helpers.matching.forms import instants
 from blumfeld.testing.helpers.matching.patterns import (
     Branch,
+    ByClass,
     Check,
     Default,
+    Fields,
+    Member,
     Misfit,
     OneOf,
     SomeFields,
@@ -36,12 +39,15 @@ def adapt(schema: Type, pattern: Any, path: str) -> Any:
     Raises `Misfit` if no value of the type `schema` can match.
     """
     if isinstance(pattern, Check):
-        return pattern
+        return pattern.adapted(partial(adapt, schema, path=path))
     if isinstance(pattern, OneOf):
         return fitting(partial(adapt, schema, option, path) for option in pattern.options)
     match schema.kind, pattern:
         case "union", _:
             return _adapt_union(schema, pattern, path)
+        case _, Member():
+            is_symbol = schema.kind == "enum" and pattern.name in schema.symbols
+            pattern = pattern.name if is_symbol else pattern.value
         case "record", dict():
             return _adapt_record(schema, pattern, path)
         case "map", dict():
@@ -101,9 +107,20 @@ def _adapt_union(union: Type, pattern: Any, path: str) -> Any:
         with suppress(Misfit):
             return _adapt_branch(union, pattern, path)
         attempts.append(partial(_adapt_branch, union, pattern, path))  # its error may be the most useful one
-    adapted = fitting(attempts)
+    try:
+        adapted = fitting(attempts)
+    except Misfit as error:
+        names = [name for name in branch_names(union) if name != "null"]
+        if len(names) > 1 and isinstance(pattern, dict) and [error.path] == [f"{path}.{key}" for key in pattern]:
+            reason = str(error).removeprefix(f"{error.path}: ")
+            raise Misfit(error.path, f"the union's branches are {', '.join(names)}, and {reason}") from None
+        raise
+    if isinstance(pattern, Fields) and pattern.class_name:
+        for branch in branches:
+            if branch.full_name.rpartition(".")[2] == pattern.class_name:
+                return ByClass([adapted], branch.full_name)
     # A serializer does not round a value that another branch can hold exactly.
-    is_exact = isinstance(adapted, OneOf) and isinstance(pattern, int | float) and pattern in adapted.options
+    is_exact = isinstance(adapted, OneOf) and type(pattern) in (int, float) and pattern in adapted.options
     return pattern if is_exact else adapted
 
 

@@ -7,19 +7,34 @@ assertion.
 
 from __future__ import annotations
 
+import copy
 import json
 import operator
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from datetime import date, datetime, time
 from decimal import Decimal
+from enum import Enum, Flag, auto
+from functools import partial
 from itertools import takewhile
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, cast
 from uuid import UUID
 
 from blumfeld.client.union_values import NamedBranch, without_branch_names
 from blumfeld.testing.helpers.matching import forms
-from blumfeld.testing.helpers.matching.patterns import Branch, Check, Default, OneOf, SomeFields
+from blumfeld.testing.helpers.matching.patterns import (
+    Branch,
+    ByClass,
+    Check,
+    Default,
+    Fields,
+    Misfit,
+    OneOf,
+    SomeFields,
+    key_name,
+    to_pattern,
+)
+from blumfeld.testing.helpers.matching.stand_ins import Enclose, StandIn, equal_if, stand_in
 
 MAX_SHOWN_CHARS: Final = 500
 MAX_VERBOSE_CHARS: Final = 100_000
@@ -36,6 +51,16 @@ _KINDS: Final = {
 }
 
 
+class Mode(Flag):
+    """The variants of a comparison."""
+
+    PLAIN = 0
+    IN_MATCHER = auto()
+    """The pattern is part of a matcher, so a scalar is ruled out only if no form of the value equals it."""
+    BY_CLASS = auto()
+    """A dataclass or model matches only the Avro branch that has its name, if there is one."""
+
+
 class Difference(NamedTuple):
     """One reason why a record does not match. `weight` estimates the number of fields that it affects."""
 
@@ -43,6 +68,8 @@ class Difference(NamedTuple):
     text: str
     is_certain: bool = True
     weight: int = 1
+    is_absent: bool = False
+    """Whether the reason is that the record lacks a field."""
 
     def __str__(self) -> str:
         return f"{self.path}: {self.text}"
@@ -79,19 +106,22 @@ def size(pattern: Any) -> int:
     return 1 + sum(map(size, children))
 
 
-def compare(pattern: Any, actual: Any, path: str) -> list[Difference]:
+def compare(pattern: Any, actual: Any, path: str, mode: Mode = Mode.PLAIN) -> list[Difference]:
     """Return the differences between a pattern and decoded data. An exception in a predicate propagates."""
     __tracebackhide__ = True
+    is_named = isinstance(actual, NamedBranch)
+    if isinstance(pattern, ByClass) and Mode.BY_CLASS in mode and is_named and actual.name != pattern.branch:
+        return [Difference(path, f"expected the union branch {pattern.branch}, found {actual.name}")]
     if isinstance(pattern, OneOf):
-        return min([compare(option, actual, path) for option in pattern.options], key=distance)
+        return min([compare(option, actual, path, mode) for option in pattern.options], key=distance)
     if isinstance(pattern, Check):
-        return check(pattern, actual, path)
+        return check(pattern, actual, path, mode=mode)
     if isinstance(pattern, Default):
         note = "; an omitted field must have its default value, unless partial=True"
-        return [each._replace(text=each.text + note) for each in compare(pattern.value, actual, path)]
+        return [each._replace(text=each.text + note) for each in compare(pattern.value, actual, path, mode)]
     if isinstance(pattern, Branch):
         if isinstance(actual, NamedBranch) and actual.name == pattern.name:
-            return compare(pattern.value, actual.value, path)
+            return compare(pattern.value, actual.value, path, mode)
         other = actual.name if isinstance(actual, NamedBranch) else _show_plain(actual)
         return [Difference(path, f"expected the union branch {pattern.name}, found {other}", weight=size(pattern))]
     if isinstance(actual, NamedBranch):
@@ -100,10 +130,10 @@ def compare(pattern: Any, actual: Any, path: str) -> list[Difference]:
     if isinstance(pattern, dict) and isinstance(actual, dict):
         for name, item in pattern.items():
             if name in actual:
-                found += compare(item, actual[name], f"{path}.{name}")
-            else:
+                found += compare(item, actual[name], f"{path}.{name}", mode)
+            elif not (item is None and isinstance(pattern, Fields) and pattern.may_omit_none):
                 text = f"expected {show(item)}, but the record has no such field"
-                found.append(Difference(f"{path}.{name}", text, weight=size(item)))
+                found.append(Difference(f"{path}.{name}", text, weight=size(item), is_absent=True))
         if not isinstance(pattern, SomeFields):
             for name in [name for name in actual if name not in pattern]:
                 shown = _show_plain(actual[name])
@@ -114,7 +144,7 @@ def compare(pattern: Any, actual: Any, path: str) -> list[Difference]:
         if len(pattern) != len(actual):
             found.append(Difference(path, f"expected {len(pattern)} item(s), found {len(actual)}"))
         for index, (item, other) in enumerate(zip(pattern, actual, strict=False)):
-            found += compare(item, other, f"{path}[{index}]")
+            found += compare(item, other, f"{path}[{index}]", mode)
         found += [
             Difference(f"{path}[{i}]", f"{show(v)} is missing") for i, v in enumerate(pattern) if i >= len(actual)
         ]
@@ -126,20 +156,160 @@ def compare(pattern: Any, actual: Any, path: str) -> list[Difference]:
     if _is_equal(pattern, actual):
         return []
     doubt = _doubt(pattern, actual)
+    if Mode.IN_MATCHER in mode and isinstance(pattern, Fields) and pattern.is_message and isinstance(actual, bytes):
+        doubt = "the record has no schema, so pass the Protobuf message without a matcher"
+    if Mode.IN_MATCHER in mode and not isinstance(pattern, dict | list | bool) and not isinstance(actual, bool):
+        try:
+            if forms.matches(lambda form: pattern == form, actual):
+                if doubt:
+                    return []
+                doubt = "the two are written differently, but may mean the same"
+        except forms.Undecided as error:
+            doubt = doubt or str(error)
+        doubt = doubt or binary_doubt(pattern, actual)
     return [Difference(path, contrast(pattern, actual) + (f"; {doubt}" if doubt else ""), not doubt, size(pattern))]
 
 
-def check(pattern: Check, actual: Any, path: str, other_forms: Sequence[object] = ()) -> list[Difference]:
+def check(
+    pattern: Check, actual: Any, path: str, other_forms: Sequence[object] = (), mode: Mode = Mode.PLAIN
+) -> list[Difference]:
     """Apply a predicate to a value, or a matcher to the value and its other forms."""
     __tracebackhide__ = True
-    actual = without_branch_names(actual)
+    plain = without_branch_names(actual)
+    inner: list[list[Difference]] = []  # the results for the expected values in the matcher
+
+    def is_equal(part: Any, value: Any, if_unsure: bool, others: Sequence[object] = ()) -> bool:
+        if isinstance(part, Check):
+            found = check(part, value, path, others, mode)
+        else:  # with other forms, the last one is the record's bytes
+            candidates = others[-1:] if others and isinstance(part, bytes) else [value, *others]
+            found = min([compare(part, each, path, mode | Mode.IN_MATCHER) for each in candidates], key=distance)
+        inner.append(found)
+        return not found or (if_unsure and not is_mismatch(found))
+
     try:
-        is_match = (
-            forms.matches(pattern.accepts, actual, other_forms) if pattern.is_matcher else pattern.accepts(actual)
-        )
+        if pattern.operator:
+            is_match = _decide(partial(_combine, pattern, actual, other_forms, is_equal), inner)
+            if is_match:
+                with suppress(forms.Undecided):
+                    forms.matches(pattern.accepts, plain, other_forms)  # lets the matcher capture the value
+        elif pattern.is_matcher:
+            is_match = _apply_whole(pattern, actual, path, other_forms, is_equal, inner)
+        else:
+            is_match = bool(pattern.accepts(plain))
     except forms.Undecided as doubt:
-        return [Difference(path, f"expected {pattern}, found {show(actual)}; {doubt}", is_certain=False)]
-    return [] if is_match else [Difference(path, f"expected {pattern}, found {show(actual)}")]
+        return [Difference(path, f"expected {pattern}, found {show(plain)}; {doubt}", is_certain=False)]
+    if is_match:
+        return []
+    is_absent = any(found and all(each.is_absent for each in found) for found in inner)
+    return [Difference(path, f"expected {pattern}, found {show(plain)}", is_absent=is_absent)]
+
+
+def _decide(answer: Callable[[bool], bool], inner: list[list[Difference]]) -> bool:
+    """Return a matcher's answer. Raises `Undecided` if it depends on how the undecided `inner` results are counted."""
+    result = answer(False)
+    doubt = next((found[0] for found in inner if found and not is_mismatch(found)), None)
+    if doubt is not None and answer(True) != result:
+        raise forms.Undecided(doubt.text.partition("; ")[2] or doubt.text)
+    return result
+
+
+def _combine(
+    pattern: Check, actual: Any, other_forms: Sequence[object], is_equal: Callable[..., bool], if_unsure: bool
+) -> bool:
+    """Evaluate a matcher that was taken apart, counting each undecided comparison as `if_unsure`."""
+    __tracebackhide__ = True
+    if pattern.operator == "json":
+        for text in (without_branch_names(actual), *other_forms):
+            try:
+                document = parse_json(cast("bytes", text))
+            except (TypeError, ValueError, RecursionError):
+                continue
+            if is_equal(pattern.parts[0], document, if_unsure):
+                return True
+        return False
+    if pattern.operator != "items":
+        results = (is_equal(part, actual, if_unsure, other_forms) for part in pattern.parts)
+        return all(results) if pattern.operator == "all" else any(results) != (pattern.operator == "not")
+    items = actual.value if isinstance(actual, NamedBranch) else actual
+    matcher = copy.copy(pattern.source)
+    is_contains = hasattr(matcher, "contained_values")
+    if not isinstance(items, list):
+        if not is_contains:
+            return False
+        # `Contains` also finds a substring or an object's key.
+        is_text = isinstance(items, str)
+        matcher.contained_values = [
+            key_name(value) if isinstance(value, UUID | Enum) or (type(value) is int and not is_text) else value
+            for value in matcher.contained_values
+        ]
+        plain = without_branch_names(items)
+        return any(forms.matches(each.__eq__, plain, other_forms) for each in (pattern.source, matcher))
+
+    def is_item(part: Any, index: int) -> bool:
+        return is_equal(part, [items[index]], if_unsure)
+
+    # The library keeps its rules for order and length, and compares the items' indexes with stand-ins.
+    operands = [equal_if(partial(is_item, part)) for part in pattern.parts]
+    if is_contains:
+        return all(operand in range(len(items)) for operand in operands)
+    matcher.allowed_type, matcher.items = list, operands
+    if matcher.positions is not None:
+        matcher.positions = dict(zip(matcher.positions, operands, strict=True))
+        if not all(-len(items) <= position < len(items) for position in matcher.positions):
+            return False
+    return bool(matcher.equals(list(range(len(items)))))
+
+
+def _apply_whole(
+    pattern: Check,
+    actual: Any,
+    path: str,
+    other_forms: Sequence[object],
+    is_equal: Callable[..., bool],
+    inner: list[list[Difference]],
+) -> bool:
+    """Apply a matcher to a value's forms, and to a stand-in, which decides if it corrects a result of `==`."""
+    is_misled = False
+
+    def answer(if_unsure: bool) -> bool:
+        def equals(other: Any, value: Any, enclose: Enclose) -> bool:
+            nonlocal is_misled
+            native = bool(without_branch_names(value) == other)
+            if isinstance(other, StandIn):
+                return native
+            try:
+                operand, enclosed = enclose(to_pattern(other, path, partial=pattern.partial), value)
+            except TypeError:  # a sentinel or a type
+                return native
+            with suppress(Misfit):
+                operand = pattern.adapt(operand)
+            result = is_equal(operand, enclosed, if_unsure)
+            is_misled |= result != native
+            return result
+
+        return bool(pattern.accepts(stand_in(actual, equals)))
+
+    corrected = doubt = None
+    try:
+        corrected = _decide(answer, inner)
+    except forms.Undecided as error:
+        doubt = error
+    except Exception:  # noqa: BLE001  the matcher needs the real value
+        is_misled = False
+    verdict = forms.matches(pattern.accepts, without_branch_names(actual), other_forms)
+    if doubt is not None and verdict == answer(False):
+        raise doubt
+    return corrected if is_misled and corrected is not None else verdict
+
+
+def binary_doubt(expected: Any, actual: Any) -> str:
+    """Explain that bytes may be an expected integer or UUID in binary, or return an empty string."""
+    number = expected.int if isinstance(expected, UUID) else expected
+    if not (actual and isinstance(actual, bytes) and isinstance(number, int)):
+        return ""
+    is_same = number in (int.from_bytes(actual), int.from_bytes(actual, signed=True))
+    return f"{show(actual)} may be {expected} in binary; pass these bytes" if is_same else ""
 
 
 def _is_equal(expected: Any, actual: Any) -> bool:
@@ -190,7 +360,8 @@ def contrast(expected: Any, actual: Any) -> str:
     one, other = (
         next((f" ({n})" for n, kind in _KINDS.items() if isinstance(v, kind)), "") for v in (expected, actual)
     )
-    if one == other or not (one and other):
+    is_comparable = isinstance(expected, Decimal) and forms.is_number(forms.read_number(actual))
+    if one == other or is_comparable or not (one and other):
         one = other = ""
     return f"expected {show(expected)}{one}, found {show(actual)}{other}"
 

@@ -14,8 +14,10 @@ from blumfeld.schemas.protobuf.json_printer import ANY, FREE_FORM_TYPES, TEXT_TY
 from blumfeld.testing.helpers.matching.differences import show
 from blumfeld.testing.helpers.matching.forms import WithDefaults
 from blumfeld.testing.helpers.matching.patterns import (
+    ANYTHING,
     Check,
     Default,
+    Member,
     Misfit,
     OneOf,
     SomeFields,
@@ -29,6 +31,8 @@ if TYPE_CHECKING:
     from blumfeld.schemas.codecs.protobuf import ProtobufCodec
 
 _WRAPPED_LONGS: Final = ("google.protobuf.Int64Value", "google.protobuf.UInt64Value")
+_ANY_LABELS: Final = (ANYTHING.label, "AnyThing", "AnyThing()")
+_IS_SET: Final = Check(lambda value: value is not None, "this member of the oneof to be set")
 
 
 def complete(codec: ProtobufCodec, descriptor: Any, value: Any) -> Any:
@@ -61,8 +65,10 @@ def _complete_item(codec: ProtobufCodec, field: Any, value: Any) -> Any:
 
 def adapt(codec: ProtobufCodec, descriptor: Any, pattern: Any, path: str) -> Any:
     """Return a pattern in the form of a completed message. Raises `Misfit` if no such message can match."""
-    if isinstance(pattern, Check) or descriptor.full_name in FREE_FORM_TYPES:
+    if descriptor.full_name in FREE_FORM_TYPES:
         return pattern
+    if isinstance(pattern, Check):
+        return pattern.adapted(partial(adapt, codec, descriptor, path=path))
     if isinstance(pattern, OneOf):
         return fitting(partial(adapt, codec, descriptor, option, path) for option in pattern.options)
     if not isinstance(pattern, dict):
@@ -79,7 +85,8 @@ def adapt(codec: ProtobufCodec, descriptor: Any, pattern: Any, path: str) -> Any
         elif name not in adapted:
             raise unknown_field(path, name, descriptor.full_name, descriptor.fields_by_name)
     for oneof in descriptor.oneofs:
-        names = [field.name for field in oneof.fields if not isinstance(adapted.get(field.name), Check | None)]
+        given = {field.name: adapted.get(field.name) for field in oneof.fields}
+        names = [name for name, item in given.items() if item is _IS_SET or not isinstance(item, Check | None)]
         if len(names) > 1:
             raise Misfit(path, f"only one of {' and '.join(names)} can be set")
     for field in () if isinstance(pattern, SomeFields) else descriptor.fields:
@@ -92,7 +99,12 @@ def adapt(codec: ProtobufCodec, descriptor: Any, pattern: Any, path: str) -> Any
 def _adapt_field(codec: ProtobufCodec, field: Any, pattern: Any, path: str) -> Any:
     if pattern is None:
         return _default(field)
-    if isinstance(pattern, Check) or not has_label(field, "repeated"):
+    if isinstance(pattern, Check):
+        oneof = field.containing_oneof  # an optional field of proto3 has a synthetic one
+        if pattern.label in _ANY_LABELS and oneof is not None and oneof.name.lstrip("X_") != field.name.lstrip("X_"):
+            return _IS_SET
+        return pattern.adapted(partial(_adapt_field, codec, field, path=path))
+    if not has_label(field, "repeated"):
         return _adapt_item(codec, field, pattern, path)
     entry = map_value(field)
     if entry is not None and isinstance(pattern, dict):
@@ -105,7 +117,12 @@ def _adapt_field(codec: ProtobufCodec, field: Any, pattern: Any, path: str) -> A
 def _adapt_item(codec: ProtobufCodec, field: Any, pattern: Any, path: str) -> Any:
     """Adapt the value of a singular field, or one item of a repeated field."""
     message = field.message_type
-    if isinstance(pattern, Check) or (field.type == field.TYPE_STRING and isinstance(pattern, TextScalar)):
+    if isinstance(pattern, Check):
+        return pattern.adapted(partial(_adapt_item, codec, field, path=path))
+    if isinstance(pattern, Member):
+        is_symbol = field.enum_type is not None and pattern.name in field.enum_type.values_by_name
+        pattern = pattern.name if is_symbol else pattern.value
+    if field.type == field.TYPE_STRING and isinstance(pattern, TextScalar):
         return pattern
     if message is not None and (
         not has_own_form(message)

@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial as bind
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
-from uuid import UUID
 
 from blumfeld.client import exact_json
 from blumfeld.testing.helpers import arguments, values
-from blumfeld.testing.helpers.matching import json_schema
+from blumfeld.testing.helpers.matching import json_schema, mistakes
 from blumfeld.testing.helpers.matching.decoding import RecordFormatter, SchemaData, Undecodable, decode, decode_json
 from blumfeld.testing.helpers.matching.differences import (
     Difference,
+    Mode,
+    binary_doubt,
     check,
     compare,
     contrast,
@@ -25,6 +27,7 @@ from blumfeld.testing.helpers.matching.differences import (
 )
 from blumfeld.testing.helpers.matching.patterns import (
     ANYTHING,
+    ByClass,
     Check,
     Misfit,
     OneOf,
@@ -32,6 +35,7 @@ from blumfeld.testing.helpers.matching.patterns import (
     is_matcher,
     predicate,
     to_pattern,
+    walk,
 )
 
 if TYPE_CHECKING:
@@ -99,6 +103,30 @@ class Matcher:
         """Explain why the expected key or value fits none of the topic's schemas, or return an empty string."""
         return self._value.misfit(topic, records) or self._key.misfit(topic, records)
 
+    def mistakes_in_absence(self, records: Sequence[Consumed]) -> Iterator[str]:
+        """Yield the reasons why it is probably a mistake that none of a topic's records matches."""
+        parts = [self._value, self._key, *(part for _, part in self._headers)]
+        yield from (text for part in parts for text in mistakes.silent_predicates(part.pattern))
+        yield from (text for part in parts for text in part.misfits_in_matchers())
+        if not any(isinstance(each, dict) for part in parts[:2] for each in walk(part.pattern)):
+            return
+        loose, compared = copy.copy(self), []
+        loose._value, loose._key = self._value.as_partial(), self._key.as_partial()
+        for record in records:
+            with suppress(Exception):  # a nested predicate need not handle the records that were ruled out
+                compared.append((record, loose.differences(record)))
+        if found := next((record for record, differences in compared if not is_mismatch(differences)), None):
+            yield f"it would fail with partial=True, which ignores the other fields of {self.format_record(found)}"
+            return
+        is_decisive = any(all(each.is_absent for each in differences) for _, differences in compared)
+        for part in parts[:2]:
+            yield from part.unknown_fields(records, is_decisive)
+
+    def mistakes_in_matches(self, topic: str, records: Sequence[Consumed]) -> Iterator[str]:
+        """Yield the reasons why it is probably a mistake that these records match."""
+        for part in (self._value, self._key):
+            yield from part.mistakes_in_matches(topic, records)
+
 
 class _Part:
     """The expected key, value or header value."""
@@ -110,6 +138,7 @@ class _Part:
         self.decodes = decodes
         self.is_predicate = callable(expected) and not is_matcher(expected)
         self.pattern = predicate(expected, name) if self.is_predicate else to_pattern(expected, name, partial=partial)
+        self._expected = expected
         self._serde = serde
         self._partial = partial
         self._message = expected if values.message_name(expected) else None
@@ -127,7 +156,7 @@ class _Part:
         kind = "JSON " if isinstance(shown, dict | list) and self._serde is None else ""
         return f"{kind}{self.name} {show(shown, MAX_EXPECTED_CHARS)}"
 
-    def compare(self, record: Consumed) -> list[Difference]:
+    def compare(self, record: Consumed, mode: Mode = Mode.PLAIN) -> list[Difference]:
         """Compare a record's key or value, which is decoded first if it has a schema."""
         __tracebackhide__ = True
         raw = getattr(record, self.name)
@@ -137,7 +166,7 @@ class _Part:
             data = decode(self._serde, record, self.name)
         except Undecodable as error:
             return self._compare_undecodable(raw, error)
-        return self.compare_plain(raw) if data is None else self._compare_decoded(data)
+        return self.compare_plain(raw) if data is None else self._compare_decoded(data, mode)
 
     def compare_plain(self, raw: bytes | None) -> list[Difference]:
         """Compare data that has no schema."""
@@ -183,9 +212,8 @@ class _Part:
             if document is _NOT_JSON:
                 return [Difference(name, f"{show(raw)} is not JSON: {problem}", weight=size(pattern) + 1)]
             return compare(pattern, document, name)
-        number = pattern.int if isinstance(pattern, UUID) else pattern
-        if raw and isinstance(number, int) and number in (int.from_bytes(raw), int.from_bytes(raw, signed=True)):
-            return [Difference(name, f"{show(raw)} may be {pattern} in binary; pass these bytes", is_certain=False)]
+        if doubt := binary_doubt(pattern, raw):
+            return [Difference(name, doubt, is_certain=False)]
         return min([compare(pattern, form, name) for form in reversed(forms)], key=distance)
 
     def _compare_undecodable(self, raw: bytes, error: Undecodable) -> list[Difference]:
@@ -199,7 +227,7 @@ class _Part:
                     return []
         return [Difference(self.name, f"cannot be decoded: {error}", is_certain=False)]
 
-    def _compare_decoded(self, data: SchemaData) -> list[Difference]:
+    def _compare_decoded(self, data: SchemaData, mode: Mode) -> list[Difference]:
         __tracebackhide__ = True
         actual, codec = data.value, cast("Any", data.loaded.codec)
         if self.is_predicate and not self.decodes:
@@ -216,7 +244,7 @@ class _Part:
             return compare(self.pattern if is_text else self._forms()[-1], actual, self.name)
         adapted = self._adapt(data.loaded, data.message)
         if not isinstance(adapted, Misfit):
-            return compare(adapted, actual, self.name)
+            return compare(adapted, actual, self.name, mode)
         reason = str(adapted).removeprefix(f"{adapted.path}: ")
         return [Difference(adapted.path, f"{reason} ({data.loaded.title})", weight=size(self.pattern))]
 
@@ -272,6 +300,60 @@ class _Part:
             return ""
         lines = [f"{title}: {reason}" for title, reason in list(reasons.items())[:MAX_SHOWN_SCHEMAS]]
         return "\n  ".join([f"the expected {self.name} fits none of the topic's schemas:", *lines])
+
+    def as_partial(self) -> _Part:
+        """Return this part as it is with `partial=True`, unless it expects an empty object, which any would match."""
+        if self._partial or any(isinstance(each, dict) and not each for each in walk(self.pattern)):
+            return self
+        return _Part(self.name, self._expected, self._serde, partial=True, decodes=self.decodes)
+
+    def misfits_in_matchers(self) -> Iterator[str]:
+        """Yield an explanation if, for each schema that the records have, a matcher's values do not fit it."""
+        found = [
+            next((each.misfit for each in walk(adapted) if isinstance(each, Check) and each.misfit), None)
+            for adapted in self._adapted.values()
+            if not isinstance(adapted, Misfit)
+        ]
+        if found and all(found):
+            yield f"a matcher holds a value that does not fit the schema: {found[0]}"
+
+    def unknown_fields(self, records: Sequence[Consumed], is_decisive: bool) -> Iterator[str]:
+        """Yield an explanation for each expected field that no JSON record has and no schema declares."""
+        documents, schemas = [], set()
+        for record in records:
+            with suppress(Undecodable):
+                if (data := decode(self._serde, record, self.name)) is None:
+                    documents.append(decode_json(getattr(record, self.name), self.name))
+                elif (codec := cast("Any", data.loaded.codec)).schema_type == "JSON":
+                    documents.append(data.value)
+                    schemas.add(codec)
+                elif not isinstance(self._adapt(data.loaded, data.message), Misfit):
+                    return  # Avro and Protobuf allow no unknown field
+        declared = repr([codec.documents for codec in schemas])
+        for name, text in mistakes.unknown_fields(self.pattern, documents, self.name, is_decisive):
+            if f"{name!r}:" not in declared:
+                yield text
+
+    def mistakes_in_matches(self, topic: str, records: Sequence[Consumed]) -> Iterator[str]:
+        """Yield an explanation for a match in another Avro branch, and for one that lacks the topic's schema."""
+        if self._serde is None or not any(isinstance(each, dict) for each in walk(self.pattern)):
+            return
+        from blumfeld.schemas.registry_client import RegistryError
+
+        if any(isinstance(each, ByClass) for adapted in self._adapted.values() for each in walk(adapted)):
+            for record in records:
+                if differences := self.compare(record, Mode.BY_CLASS):
+                    yield f"a class matched although another Avro branch has its name; {differences[0]}"
+                    break
+        with suppress(Undecodable, RegistryError):
+            plain = next((each for each in records if decode(self._serde, each, self.name) is None), None)
+            if plain and self._message is None and (subject := f"{topic}-{self.name}") in self._serde.client.subjects():
+                kind = self._serde.client.version(subject, "latest").schema_type
+                if kind != "JSON":
+                    yield (
+                        f"the {self.name} of record {plain.partition}:{plain.offset} is plain JSON, although the "
+                        f"subject {subject} has the schema type {kind}; check that the producer uses its serializer"
+                    )
 
     def _schemas(self, serde: Serde, topic: str, records: Sequence[Consumed]) -> Iterator[tuple[LoadedSchema, str]]:
         """Yield the schemas and message types of a topic's records, and then those of its subjects."""
