@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from blumfeld.launch.processes.broker import StartFailed as StartFailed
     from blumfeld.protocol.errors import ErrorCode as ErrorCode
     from blumfeld.schemas.registry_client import RegistryError as RegistryError
+    from blumfeld.testing.assertions import AssertionWarning as AssertionWarning
     from blumfeld.testing.clients import Clients as Clients
     from blumfeld.testing.cluster import BrokerHandle as BrokerHandle
     from blumfeld.testing.cluster import Cluster as Cluster
@@ -36,6 +37,7 @@ if TYPE_CHECKING:
     from blumfeld.testing.transactions import OpenTransaction as OpenTransaction
 
 _MODULES = {
+    "AssertionWarning": "blumfeld.testing.assertions",
     "BrokerHandle": "blumfeld.testing.cluster",
     "ClientError": "blumfeld.client.errors",
     "Clients": "blumfeld.testing.clients",
@@ -58,6 +60,7 @@ _MODULES = {
 }
 
 __all__ = [
+    "AssertionWarning",
     "BrokerHandle",
     "ClientError",
     "Clients",
