@@ -3,6 +3,7 @@
 The model knows each record's event and how it was written, so it neither decodes nor uses the product's comparison.
 """
 
+import enum
 import json
 import random
 from dataclasses import dataclass
@@ -14,9 +15,11 @@ from uuid import UUID
 
 import fastavro
 import pytest
-from dirty_equals import IsDatetime, IsInt, IsOneOf, IsPartialDict, IsUUID
+from dirty_equals import Contains, IsDatetime, IsInt, IsList, IsOneOf, IsPartialDict, IsUUID
 
 from blumfeld.testing import Cluster, Message
+
+pytestmark = pytest.mark.filterwarnings("ignore::blumfeld.testing.AssertionWarning")  # the mistakes are deliberate
 
 START = datetime(2024, 5, 1, tzinfo=UTC)
 CHOICES = {
@@ -121,8 +124,9 @@ def random_field(rng, name, value):
     }
     exact = value, lambda found: found == value
     choices = [exact, exact, exact, (ANY, lambda _: True), loose[name]]
-    if name in ("id", "at", "count", "price"):
-        choices += [(IsOneOf(value), exact[1]), (~IsOneOf(value), lambda found: found != value)]
+    choices += [(IsOneOf(value), exact[1]), (~IsOneOf(value), lambda found: found != value)]
+    if name == "weights":
+        choices += [(IsList(*value), exact[1]), (Contains(0.1), lambda weights: 0.1 in weights)]
     if name in ("id", "at", "count"):
         matcher, test = loose[name]
         choices.append((~matcher, lambda found: not test(found)))
@@ -225,12 +229,47 @@ def test_verdicts_agree_with_the_model_for_more_seeds(cluster, form):
         check_seed(cluster, seed, form, 40)
 
 
-def passes(assertion, *arguments):
+def passes(assertion, *arguments, **options):
     try:
-        assertion(*arguments, timeout=0)
+        assertion(*arguments, timeout=0, **options)
     except AssertionError:
         return False
     return True
+
+
+def spellings(value):
+    """Return a value and other literals that a test could write for it."""
+    found = [value, enum.Enum("Choice", {"ONE": value}).ONE]
+    if isinstance(value, datetime):
+        found += [value.isoformat(), value.isoformat().replace("+00:00", "Z"), int(value.timestamp() * 1000)]
+    elif isinstance(value, Decimal):
+        found += [str(value), float(value), value.normalize()]
+    elif isinstance(value, int):
+        found += [int(value), bool(value), float(value), str(value)]
+    return [*found, tuple(value) if isinstance(value, list) else str(value)]
+
+
+@pytest.mark.parametrize("form", ["plain", *SCHEMAS])
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in (1, 2))])
+def test_a_literal_keeps_its_verdict_inside_a_matcher(cluster, form, seed):
+    rng, kafka = random.Random(f"{form} {seed}"), cluster.kafka
+    topic, event = kafka.topic(), random_event(rng)
+    schema_id = cluster.registry.register(f"{topic}-value", SCHEMAS[form]) if form in SCHEMAS else 0
+    kafka.produce(topic, serialize(cluster, form, schema_id, "event" if schema_id else "json", event))
+
+    def verdict(expected):
+        if passes(kafka.assert_produced, topic, expected, partial=True):
+            return True
+        return False if passes(kafka.assert_not_produced, topic, expected, partial=True) else None
+
+    literals = [(name, each) for name in CHOICES for value in CHOICES[name] for each in spellings(value)]
+    for name, literal in rng.sample(literals, 40 if seed else 10):
+        if (plain := verdict({name: literal})) is None:  # the literal is undecided or does not fit the schema
+            continue
+        is_canonical = any(literal is value for value in CHOICES[name])
+        assert verdict({name: IsOneOf(literal)}) in ([plain] if is_canonical else [plain, None]), (name, literal)
+        assert verdict(IsOneOf({name: literal})) in (plain, None), (name, literal)
+        assert verdict({name: ~IsOneOf(literal)}) in (not plain, None), (name, literal)
 
 
 @pytest.mark.parametrize("seed", range(4))
