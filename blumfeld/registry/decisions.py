@@ -21,7 +21,7 @@ from blumfeld.registry.errors import Code, RegistryError
 from blumfeld.registry.model import LATEST, MAX_INT, Content, Version
 from blumfeld.registry.records import Key, Record
 from blumfeld.registry.references import require_live
-from blumfeld.registry.subjects import DEFAULT_CONTEXT, check_name, context_of, qualify, split
+from blumfeld.registry.subjects import DEFAULT_CONTEXT, GLOBAL_CONTEXT, check_name, context_of, qualify, split
 
 if TYPE_CHECKING:
     from blumfeld.registry.analysis import Results
@@ -225,7 +225,8 @@ def set_mode(state: State, scope: str, mode: str, *, force: bool) -> Decision[No
     """Return the records that set the mode of a subject, a context or the whole registry."""
     check_name(scope, allow_scope=True)
     is_starting_import = mode == "IMPORT" and state.mode(scope) != "IMPORT"
-    if is_starting_import and not force and any(map(state.versions, state.subjects_in(scope))):
+    affected = state.subjects if scope == GLOBAL_CONTEXT else state.subjects_in(scope)
+    if is_starting_import and not force and any(map(state.versions, affected)):
         raise _not_permitted(
             "Cannot enable IMPORT mode, because the subject, context or registry already has schemas. Set force=true "
             "to override."

@@ -207,7 +207,8 @@ def _matches(
     state: State, results: Results, job: Canonicalize, content: Content, stored: Sequence[Version]
 ) -> list[Version]:
     """Return the versions in `stored` that have the schema `content`, which is the result of `job`."""
-    similar = [found for found in stored if found.content.references == content.references]
+    comparable = frozenset if job.normalize else tuple  # normalization ignores the order of the references
+    similar = [found for found in stored if comparable(found.content.references) == comparable(content.references)]
     matches = [found for found in similar if found.content.text in (content.text, job.source.text)]
     if any(not found.deleted for found in matches):
         return matches
@@ -287,8 +288,10 @@ def own_config(state: State, scope: str) -> dict[str, Any]:
 def own_mode(state: State, scope: str) -> str:
     """Return the mode that is set directly on a subject or context.
 
-    Raises RegistryError if none is set. For the global scope, return the global mode, which defaults to READWRITE.
+    Raises RegistryError if none is set. For the global scope, return the inherited mode instead.
     """
-    if scope != GLOBAL and scope not in state.modes:
+    if scope == GLOBAL:
+        return state.modes.get(GLOBAL) or state.mode(GLOBAL)
+    if scope not in state.modes:
         raise RegistryError(Code.MODE_NOT_FOUND, f"Subject '{scope}' has no mode of its own.")
-    return state.modes.get(scope, "READWRITE")
+    return state.modes[scope]

@@ -15,7 +15,7 @@ from typing import Any, Generic, TypeVar
 from blumfeld.registry import records
 from blumfeld.registry.model import Content, Version, field_of
 from blumfeld.registry.records import Key, Record
-from blumfeld.registry.subjects import GLOBAL, context_of, qualify, scopes_of, split
+from blumfeld.registry.subjects import GLOBAL, GLOBAL_CONTEXT, context_of, qualify, scopes_of, split
 
 K = TypeVar("K", bound=Hashable)
 
@@ -119,7 +119,7 @@ class State:
 
     def mode(self, subject: str) -> str:
         """Return a subject's effective mode."""
-        if self.modes.get(GLOBAL) == "READONLY_OVERRIDE":
+        if "READONLY_OVERRIDE" in (self.modes.get(GLOBAL), self.modes.get(GLOBAL_CONTEXT)):
             return "READONLY_OVERRIDE"
         return next((self.modes[scope] for scope in scopes_of(subject) if scope in self.modes), "READWRITE")
 

@@ -1,7 +1,8 @@
 """Subject names and contexts.
 
 A subject outside the default context is qualified, as in `:.staging:orders-value`. The name `:.staging:` stands for the
-context itself in configs and modes, and the empty name stands for the whole registry.
+context itself in configs and modes, and the empty name stands for the whole registry. The global context
+`:.__GLOBAL:` holds the settings that apply if no other scope has them.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from blumfeld.registry.errors import Code, RegistryError
 
 DEFAULT_CONTEXT: Final = "."
 GLOBAL: Final = ""
+GLOBAL_CONTEXT: Final = ":.__GLOBAL:"
 ANY_CONTEXT: Final = ":*:"
 MAX_SUBJECT_CHARS: Final = 1024
 _CONTROL_CHARACTER: Final = re.compile(r"[\x00-\x1f\x7f-\x9f]")
@@ -44,9 +46,9 @@ def qualify(subject: str, context: str = DEFAULT_CONTEXT) -> str:
 def scopes_of(subject: str) -> list[str]:
     """Return the scopes whose config and mode apply to a subject, most specific first.
 
-    A scope is the subject itself, its context, or the whole registry.
+    A scope is the subject itself, its context, the whole registry, or the global context.
     """
-    return list(dict.fromkeys([subject, qualify("", context_of(subject)), GLOBAL]))
+    return list(dict.fromkeys([subject, qualify("", context_of(subject)), GLOBAL, GLOBAL_CONTEXT]))
 
 
 def has_prefix(subject: str, prefix: str) -> bool:

@@ -406,3 +406,48 @@ async def test_a_request_without_metadata_inherits_it(api: Api) -> None:
     assert await api.error("POST /subjects/a/versions", schema='"string"') == 40901
     assert (await api.ok("POST /subjects/a/versions", schema='"long"'))["metadata"] == {"properties": {"major": "1"}}
     assert "metadata" not in await api.ok("POST /subjects/a/versions", schema='"string"', metadata={})
+
+
+async def test_the_global_context_is_the_last_fallback_for_modes(api: Api) -> None:
+    await api.ok("PUT /mode/:.__GLOBAL:", mode="READONLY")
+    for subject in ("a", ":.prod:a"):
+        assert await api.error(f"POST /subjects/{subject}/versions", schema='"int"') == 42205
+    assert await api.ok("GET /mode") == await api.ok("GET /mode/:.prod:a?defaultToGlobal=true") == {"mode": "READONLY"}
+    for scope, subject in (("/:.prod:", ":.prod:a"), ("", "a")):
+        await api.ok(f"PUT /mode{scope}", mode="READWRITE")
+        assert await api.register(subject, '"int"') == (1, 1)
+    await api.ok("PUT /mode/:.__GLOBAL:", mode="READONLY_OVERRIDE")
+    assert await api.error("POST /subjects/:.prod:b/versions", schema='"int"') == 42205
+    await api.ok("DELETE /mode/:.__GLOBAL:")
+    assert await api.register(":.prod:b", '"int"') == (1, 1)
+    assert await api.error("PUT /mode/:.__GLOBAL:", mode="IMPORT") == 42205
+
+
+async def test_the_global_context_is_the_last_fallback_for_configs(api: Api) -> None:
+    await api.ok("PUT /config/:.__GLOBAL:", compatibility="NONE")
+    for subject in ("a", ":.prod:a"):
+        await api.register(subject, '"string"')
+        assert await api.register(subject, '"int"') == (2, 2)
+    await api.ok("PUT /config", compatibility="BACKWARD")
+    assert await api.error("POST /subjects/:.prod:a/versions", schema='"boolean"') == 40901
+    assert await api.ok("GET /contexts") == [".", ".prod"]
+
+
+@pytest.mark.parametrize(
+    ("schema_type", "referenced", "schema"),
+    [
+        ("AVRO", '{"type":"record","name":"NAME","fields":[]}', '["A","B"]'),
+        ("JSON", '{"title":"NAME"}', '{"anyOf":[{"$ref":"A"},{"$ref":"B"}]}'),
+        ("PROTOBUF", "message NAME {}", 'import "B"; import "A"; message C { optional A a = 1; optional B b = 2; }'),
+    ],
+)
+async def test_normalization_ignores_the_order_of_references(api: Api, schema_type, referenced, schema) -> None:
+    for name in "AB":
+        await api.register(name, referenced.replace("NAME", name), schemaType=schema_type)
+    references = [{"name": name, "subject": name, "version": 1} for name in "AB"]
+    await api.register("c", schema, schemaType=schema_type, references=references)
+    body = {"schema": schema, "schemaType": schema_type, "references": references[::-1]}
+    assert await api.error("POST /subjects/c", **body) == 40403
+    for request in ("POST /subjects/c?normalize=true", "POST /subjects/c/versions?normalize=true"):
+        entry = await api.ok(request, **body)
+        assert (entry["id"], entry["version"], entry["references"]) == (3, 1, references)
