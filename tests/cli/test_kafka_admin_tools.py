@@ -142,10 +142,10 @@ def test_the_cluster_resource_may_be_named(admin: Admin) -> None:
     admin(f"kafka-acls --remove --force {entry}")
 
 
-def test_console_producer_rejects_a_piped_config_without_an_address() -> None:
+def test_console_producer_rejects_a_config_without_an_address() -> None:
     result = call(f"kafka-console-producer --topic t --producer.config {os.devnull}")
-    assert result.exit_code == 2
-    assert "pipe" in result.errors
+    assert result.exit_code == 1
+    assert "does not set bootstrap.servers" in result.errors
 
 
 def test_an_address_in_java_syntax_is_kept_beside_librdkafka_credentials(admin: Admin, tmp_path: Path) -> None:

@@ -86,6 +86,16 @@ def test_health_check_tools_succeed_only_for_a_running_broker(tools: Tools) -> N
 
 
 @pytest.mark.slow
+def test_cub_sr_ready_succeeds_only_for_a_schema_registry(tools: Tools, kafka_registry) -> None:
+    assert tools(f"cub sr-ready 127.0.0.1 {kafka_registry.url.rpartition(':')[2]} 20") == ""
+    for port in (free_port("127.0.0.1"), "${B##*:}"):
+        failed = tools.call(f"cub sr-ready 127.0.0.1 {port} 0")
+        assert (failed.returncode, "is not ready" in failed.stderr) == (1, True)
+    refused = tools.call("cub sr-ready 127.0.0.1 1 0 --secure")
+    assert (refused.returncode, "--secure" in refused.stderr) == (2, True)
+
+
+@pytest.mark.slow
 def test_console_producer_and_consumer_round_trip(tools: Tools) -> None:
     name = unique_name("console")
     keyed = "--property parse.key=true --property key.separator=:"
@@ -98,9 +108,9 @@ def test_console_producer_and_consumer_round_trip(tools: Tools) -> None:
 
 
 def test_unsupported_option_is_rejected(tools: Tools) -> None:
-    refused = tools.call("kafka-console-consumer --bootstrap-server $B --topic t --group g")
+    refused = tools.call("kafka-console-consumer --bootstrap-server $B --topic t --include g")
     assert refused.returncode == 2
-    assert "unrecognized arguments: --group g" in refused.stderr
+    assert "unrecognized arguments: --include g" in refused.stderr
 
 
 @pytest.mark.slow

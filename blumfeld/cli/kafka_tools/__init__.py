@@ -23,6 +23,7 @@ TOOLS = {
     "kafka-cluster": "cluster",
     "kafka-console-producer": "console_producer",
     "kafka-console-consumer": "console_consumer",
+    "kafka-get-offsets": "get_offsets",
     "kafka-server-start": "server_start",
     "zookeeper-server-start": "zookeeper",
     "cub": "cub",

@@ -6,7 +6,7 @@ import os
 import re
 from argparse import SUPPRESS, Action, ArgumentParser, Namespace
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn, TextIO
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
@@ -60,6 +60,18 @@ class ToolParser(ArgumentParser):
         self.add_argument(*names, dest="command_config", metavar="FILE", help="Client properties file.")
         self.add_argument("--zookeeper", type=self._reject_zookeeper, help=SUPPRESS)
 
+    def add_client_properties(self, synonym: str, known: Sequence[str]) -> None:
+        """Add `--command-property`, which overrides the file. It accepts security settings and the names in `known`."""
+        names = (*known, "client.id")
+
+        def setting(text: str) -> tuple[str, str]:
+            name, _, value = text.partition("=")
+            if name not in names and not name.startswith(("security.", "ssl.", "sasl.")):
+                self.error(f"the client property {name} is not supported; use security settings or {', '.join(names)}")
+            return name, value
+
+        self.add_argument("--command-property", synonym, action="append", type=setting, metavar="NAME=VALUE")
+
     def _reject_zookeeper(self, _: str) -> NoReturn:
         self.error("--zookeeper is not supported (Apache Kafka 4 has no such option either); use --bootstrap-server")
 
@@ -71,7 +83,9 @@ class ToolParser(ArgumentParser):
 
     def parse(self, arguments: Sequence[str]) -> Namespace:
         """Parse the arguments, or exit with a usage error."""
-        options = self.parse_args(arguments)
+        # Kafka's parser also accepts a long option with one dash.
+        short = {name[1:] for name in self._option_string_actions if name.startswith("--")}
+        options = self.parse_args([f"-{word}" if word.partition("=")[0] in short else word for word in arguments])
         if self._needs_cluster and options.bootstrap == "":
             self.error("--bootstrap-server is empty")
         if self._needs_cluster and options.bootstrap is None and options.command_config is None:
@@ -113,19 +127,34 @@ def connect(options: Namespace, timeout_s: float = TIMEOUT_S, servers: str | Non
     path = _config_of_run(options.bootstrap or "") if options.command_config is None else options.command_config
     if "client_properties" not in options:  # the file may be a pipe, which can be read only once
         options.client_properties = {} if path is None else read_client_config(path)
+    overrides = dict(getattr(options, "command_property", None) or ())
+    options.client_properties |= overrides
     servers = servers or options.bootstrap or bootstrap_servers_in(options.client_properties, path)
     if not servers:
         raise ValueError(f"--bootstrap-server is required, because {path} does not set bootstrap.servers")
-    access = build_client_security(options.client_properties, path)
-    return ClusterClient(
-        Env.real(), with_hosts(servers), client_id="blumfeld-tools", timeout_s=timeout_s, access=access
-    )
+    access = build_client_security(options.client_properties, path or ("--command-property" if overrides else None))
+    client_id = options.client_properties.get("client.id", "blumfeld-tools")
+    return ClusterClient(Env.real(), with_hosts(servers), client_id=client_id, timeout_s=timeout_s, access=access)
+
+
+def client_setting(options: Namespace, name: str, choices: Sequence[str], option: str | None = None) -> str:
+    """Return the value of `option`, else of the client property `name`, else the first choice. Raises ValueError."""
+    value: str = (option or options.client_properties.get(name, choices[0])).strip().lower()
+    if value not in choices:
+        raise ValueError(f"{name}={value} is not supported with these options; use {' or '.join(choices)}")
+    return value
 
 
 def run_with_client(
-    options: Namespace, work: Callable[[ClusterClient], Awaitable[int | None]], timeout_s: float = TIMEOUT_S
+    options: Namespace,
+    work: Callable[[ClusterClient], Awaitable[int | None]],
+    timeout_s: float = TIMEOUT_S,
+    errors: TextIO | None = None,
 ) -> int:
-    """Run `work` with a client for the cluster that the options name, and return the exit code."""
+    """Run `work` with a client for the cluster that the options name, and return the exit code.
+
+    An error is printed to `errors`, or to standard output as Kafka's admin tools do.
+    """
     import asyncio
 
     from blumfeld.client.errors import ClientError, NodeConnectionError
@@ -141,8 +170,10 @@ def run_with_client(
     try:
         return asyncio.run(session())
     except (ClientError, NodeConnectionError, ProtocolError, ValueError) as error:
-        print(f"Error while executing the command: {error}")
+        print(f"Error while executing the command: {error}", file=errors)
         return 1
+    except KeyboardInterrupt:
+        return 130
 
 
 def parse_tool_properties(parser: ArgumentParser, settings: Sequence[str], known: Sequence[str]) -> dict[str, str]:
@@ -151,6 +182,19 @@ def parse_tool_properties(parser: ArgumentParser, settings: Sequence[str], known
     for name in properties.keys() - set(known):
         parser.error(f"the property {name} is not supported; the supported properties are {', '.join(known)}")
     return properties
+
+
+def is_true(value: str) -> bool:
+    """Parse a Boolean property as Kafka's tools do."""
+    return value.strip().lower() == "true"
+
+
+def topic_pattern(text: str | None) -> re.Pattern[str]:
+    """Compile a comma-separated list of topic patterns, which by default matches all topics. Raises ValueError."""
+    try:
+        return re.compile((text or ".*").replace(",", "|"))
+    except re.error as error:
+        raise ValueError(f"--topic {text} is not a valid regular expression: {error}") from error
 
 
 def run_blumfeld(arguments: Sequence[str]) -> int:

@@ -1,59 +1,152 @@
-"""`kafka-console-consumer`: print the records of a topic, without joining a group."""
+"""`kafka-console-consumer`: print the records of a topic. It joins a group only if one is named."""
 
 from __future__ import annotations
 
+import asyncio
 import os
+import signal
 import sys
-from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from argparse import Namespace
+from collections.abc import AsyncGenerator, Mapping, Sequence
+from contextlib import aclosing, suppress
+from typing import TYPE_CHECKING, Final
 
-from blumfeld.cli.kafka_tools.common import ToolParser, parse_tool_properties, run_with_client
+from blumfeld.cli.kafka_tools.common import ToolParser, client_setting, is_true, parse_tool_properties, run_with_client
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
+    from blumfeld.client.consumer.consumer import Consumed
+
+_FORMATTER_DEFAULTS: Final = {
+    **{f"print.{column}": "false" for column in ("partition", "offset", "headers", "key")},
+    "print.value": "true",
+    "key.separator": "\t",
+    "line.separator": "\n",
+    "headers.separator": ",",
+    "null.literal": "null",
+}
+_SETTINGS: Final = ("group.id", "auto.offset.reset", "isolation.level", "enable.auto.commit")
+_COMMIT_INTERVAL_S: Final = 5.0
 
 
 def main(arguments: Sequence[str]) -> int:
     """Run the emulated `kafka-console-consumer` tool and return its exit code."""
     parser = ToolParser("kafka-console-consumer")
     parser.add_bootstrap()
+    parser.add_client_properties("--consumer-property", _SETTINGS)
     parser.add_argument("--topic", required=True)
+    parser.add_argument("--group")
     parser.add_argument("--partition", type=int)
+    parser.add_argument("--offset", type=str.lower, help="A number, earliest or latest. Requires --partition.")
     parser.add_argument("--from-beginning", action="store_true")
+    parser.add_argument("--isolation-level")
     parser.add_argument("--max-messages", type=int, default=-1)
-    parser.add_argument("--timeout-ms", type=int, help="Exit if no record arrives within this many milliseconds.")
+    parser.add_argument("--timeout-ms", type=int, default=-1, help="Exit if no record arrives within this time.")
+    parser.add_argument("--formatter", choices=["org.apache.kafka.tools.consumer.DefaultMessageFormatter"])
     parser.add_argument("--property", "--formatter-property", action="append", default=[], metavar="NAME=VALUE")
     options = parser.parse(arguments)
-    properties = parse_tool_properties(parser, options.property, ("print.key", "key.separator"))
-    separator = properties.get("key.separator", "\t").encode() if properties.get("print.key") == "true" else None
-
-    async def consume(cluster: ClusterClient) -> None:
-        import asyncio
-
-        from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumer
-
-        consumer = Consumer(cluster)
-        partitions = None if options.partition is None else [options.partition]
-        positions = await consumer.offsets(options.topic, partitions, EARLIEST if options.from_beginning else LATEST)
-        records = aiter(consumer.records(options.topic, positions))
-        timeout_s = None if options.timeout_ms is None else options.timeout_ms / 1000
-        count = 0
-        try:
-            while count != options.max_messages:
-                record = await asyncio.wait_for(anext(records), timeout_s)
-                key = b"" if separator is None else (b"null" if record.key is None else record.key) + separator
-                sys.stdout.buffer.write(key + (b"null" if record.value is None else record.value) + b"\n")
-                sys.stdout.flush()
-                count += 1
-        except TimeoutError:
-            print(f"No record received within {options.timeout_ms} ms", file=sys.stderr)
-        finally:
-            print(f"Processed a total of {count} messages", file=sys.stderr)
-
+    formatter = _FORMATTER_DEFAULTS | parse_tool_properties(parser, options.property, tuple(_FORMATTER_DEFAULTS))
+    previous = signal.getsignal(signal.SIGTERM)
     try:
-        return run_with_client(options, consume)
-    except KeyboardInterrupt:
-        return 0
+        return run_with_client(options, lambda cluster: _print(cluster, options, formatter), errors=sys.stderr)
+    except asyncio.CancelledError:
+        return 128 + signal.SIGTERM
     except BrokenPipeError:  # The reader, such as `head`, closed the pipe. Keep the flush at exit from failing too.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 0
+    finally:
+        signal.signal(signal.SIGTERM, previous)
+
+
+async def _print(cluster: ClusterClient, options: Namespace, formatter: Mapping[str, str]) -> None:
+    loop, task = asyncio.get_running_loop(), asyncio.current_task()
+    assert task is not None
+
+    def stop(*_: object) -> None:
+        """Commit and leave the group first, because scripts often end this tool with `timeout`."""
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        loop.call_soon_threadsafe(task.cancel)
+
+    signal.signal(signal.SIGTERM, stop)
+    count = 0
+    try:
+        async with aclosing(_records(cluster, options)) as records:
+            while count < options.max_messages or options.max_messages == -1:
+                async with asyncio.timeout(None if options.timeout_ms < 0 else options.timeout_ms / 1000):
+                    record = await anext(records)
+                count += 1
+                sys.stdout.buffer.write(_format(record, formatter))
+                sys.stdout.flush()
+    except TimeoutError:
+        print(f"No record received within {options.timeout_ms} ms", file=sys.stderr)
+    finally:
+        print(f"Processed a total of {count} messages", file=sys.stderr)
+
+
+async def _records(cluster: ClusterClient, options: Namespace) -> AsyncGenerator[Consumed, None]:
+    """Yield the records that the options select. Raises ValueError if the options conflict."""
+    from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumer
+    from blumfeld.client.consumer.group_consumer import GroupConsumer
+    from blumfeld.client.errors import Rebalanced
+
+    ends = {"earliest": EARLIEST} if options.from_beginning else {"latest": LATEST, "earliest": EARLIEST}
+    reset = ends[client_setting(options, "auto.offset.reset", tuple(ends))]
+    levels = ("read_uncommitted", "read_committed")
+    read_committed = client_setting(options, "isolation.level", levels, options.isolation_level) == "read_committed"
+    commits = is_true(client_setting(options, "enable.auto.commit", ("true", "false")))
+    groups = {options.group, options.client_properties.get("group.id")} - {None}
+    if len(groups) + (options.partition is not None) > 1:
+        raise ValueError("use only one of --group, a different group.id, and --partition")
+    if options.offset is not None and (options.partition is None or options.from_beginning):
+        raise ValueError("--offset requires --partition, and cannot be used with --from-beginning")
+    offset = options.offset or ("earliest" if options.from_beginning else "latest")
+    if offset not in ends and not offset.isdecimal():
+        raise ValueError(f"--offset must be earliest, latest or a number that is not negative, but is {offset!r}")
+    topic = options.topic
+    await cluster.topic(topic, create=True, leading=())
+    if not groups:
+        reader = Consumer(cluster, read_committed=read_committed)
+        partitions = None if options.partition is None else [options.partition]
+        positions = await reader.offsets(topic, partitions, ends.get(offset, reset) if partitions else reset)
+        if offset.isdecimal():
+            first, end = [await Consumer(cluster).offsets(topic, partitions, time) for time in (EARLIEST, LATEST)]
+            if first[options.partition] <= int(offset) <= end[options.partition]:
+                positions[options.partition] = int(offset)
+        async for record in reader.records(topic, positions):
+            yield record
+        return
+
+    async def commit(_: object = None) -> None:
+        if commits:
+            with suppress(Rebalanced):  # the next owner of the partitions repeats these records
+                await member.commit()
+
+    clock = cluster.env.clock
+    member = GroupConsumer(
+        cluster, groups.pop(), [topic], reset=reset, read_committed=read_committed, on_revoked=commit
+    )
+    async with member:
+        while True:
+            commit_at = clock.monotonic() + _COMMIT_INTERVAL_S
+            while clock.monotonic() < commit_at:
+                for record in await member.poll(max_records=1):  # a commit must cover only printed records
+                    yield record
+            await commit()
+
+
+def _format(record: Consumed, formatter: Mapping[str, str]) -> bytes:
+    def or_null(data: bytes | None) -> bytes:
+        return os.fsencode(formatter["null.literal"]) if data is None else data
+
+    headers = [name.encode(errors="replace") + b":" + or_null(value) for name, value in record.headers]
+    columns = {
+        "partition": b"Partition:%d" % record.partition,
+        "offset": b"Offset:%d" % record.offset,
+        "headers": os.fsencode(formatter["headers.separator"]).join(headers) or b"NO_HEADERS",
+        "key": or_null(record.key),
+        "value": or_null(record.value),
+    }
+    shown = [text for name, text in columns.items() if is_true(formatter[f"print.{name}"])]
+    return (
+        os.fsencode(formatter["key.separator"]).join(shown) + os.fsencode(formatter["line.separator"]) if shown else b""
+    )

@@ -1,37 +1,124 @@
-"""`kafka-console-producer`: produce lines of standard input, using `blumfeld produce`."""
+"""`kafka-console-producer`: produce one record for each line of standard input."""
 
 from __future__ import annotations
 
 import os
+import re
 import sys
-from collections.abc import Sequence
+from argparse import Namespace
+from collections.abc import AsyncIterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Final, NoReturn
 
-from blumfeld.cli.kafka_tools.common import ToolParser, parse_tool_properties, run_blumfeld
+from blumfeld.cli.input_lines import BYTES, InputLines, InvalidLine
+from blumfeld.cli.kafka_tools.common import ToolParser, client_setting, is_true, parse_tool_properties, run_with_client
+
+if TYPE_CHECKING:
+    from blumfeld.client.cluster import ClusterClient
+    from blumfeld.client.producing import Message
+
+_READER_DEFAULTS: Final = {
+    "parse.key": "false",
+    "key.separator": "\t",
+    "parse.headers": "false",
+    "headers.delimiter": "\t",
+    "headers.separator": ",",
+    "headers.key.separator": ":",
+    "ignore.error": "false",
+}
+_CODECS: Final = ("none", "gzip", "snappy", "lz4", "zstd")
+_SETTINGS: Final = ("acks", "compression.type", "enable.idempotence", "batch.size", "linger.ms")
+"""The last two only tune Java's batching. This tool sends the lines that are available without waiting."""
+_READ_BYTES: Final = 64 << 10
 
 
 def main(arguments: Sequence[str]) -> int:
     """Run the emulated `kafka-console-producer` tool and return its exit code."""
     parser = ToolParser("kafka-console-producer")
     parser.add_bootstrap("--broker-list")
+    parser.add_client_properties("--producer-property", _SETTINGS)
     parser.add_argument("--topic", required=True)
+    parser.add_argument("--request-required-acks", dest="acks")
+    parser.add_argument("--compression-codec", nargs="?", const="gzip", choices=_CODECS)
+    parser.add_argument("--sync", action="store_true", help="Send one record at a time.")
     parser.add_argument("--property", "--reader-property", action="append", default=[], metavar="NAME=VALUE")
     options = parser.parse(arguments)
-    properties = parse_tool_properties(parser, options.property, ("parse.key", "key.separator"))
-    keyed = ["--key-separator", properties.get("key.separator", "\t")] if properties.get("parse.key") == "true" else []
-    config = ["--command-config", options.command_config] if options.command_config else []
-    bootstrap = ["--bootstrap", options.bootstrap] if options.bootstrap else []
-    if not bootstrap and os.path.exists(options.command_config) and not os.path.isfile(options.command_config):
-        # the file is read twice below
-        parser.error("--bootstrap-server is required when the client properties come from a pipe")
-    if not bootstrap and not _names_cluster(options.command_config):
-        parser.error(f"--bootstrap-server is required, because {options.command_config} does not set bootstrap.servers")
-    return run_blumfeld(["produce", options.topic, "--quiet", *bootstrap, *config, *keyed])
+    reader = _READER_DEFAULTS | parse_tool_properties(parser, options.property, (*_READER_DEFAULTS, "null.marker"))
+    return run_with_client(options, lambda cluster: _produce(cluster, options, reader), errors=sys.stderr)
 
 
-def _names_cluster(path: str) -> bool:
-    from blumfeld.cli.client_config import bootstrap_servers_in, read_client_config
+async def _produce(cluster: ClusterClient, options: Namespace, reader: Mapping[str, str]) -> None:
+    from blumfeld.cli.line_sender import LineSender, NumberedMessage
+    from blumfeld.client.producer.idempotence import NO_PRODUCER_ID
+    from blumfeld.client.producer.sender import Sender
+    from blumfeld.client.producing import Producer
+    from blumfeld.protocol.compression import Codec
 
+    acks = int(client_setting(options, "acks", ("all", "-1", "0", "1"), options.acks).replace("all", "-1"))
+    codec = Codec[client_setting(options, "compression.type", _CODECS, options.compression_codec).upper()]
+    choices = ("true", "false") if acks == -1 else ("false",)  # idempotence needs acks=all
+    delivery = Sender(
+        cluster, None if is_true(client_setting(options, "enable.idempotence", choices)) else NO_PRODUCER_ID
+    )
+    sender = LineSender(Producer(cluster, delivery), options.topic, acks, codec, cluster.env.clock.time_ms, _fail)
+    number = 0
     try:
-        return bootstrap_servers_in(read_client_config(path), path) is not None
-    except ValueError as error:
-        sys.exit(f"Error: {error}")
+        async for lines in _read_lines():
+            batch: list[NumberedMessage] = []
+            for line in lines:
+                number += 1
+                try:
+                    batch.append(NumberedMessage(number, _parse_line(line, reader)))
+                except (ValueError, re.error) as error:
+                    await sender.send(batch)
+                    _fail(number, str(error))
+                if options.sync:
+                    await sender.send([batch.pop()])
+            await sender.send(batch)
+    finally:
+        await delivery.close()
+
+
+def _fail(number: int, reason: str) -> NoReturn:
+    raise ValueError(f"cannot send line number {number}: {reason}")
+
+
+async def _read_lines() -> AsyncIterator[list[str | InvalidLine]]:
+    """Yield the available lines. As in Java, CR also ends a line, and U+FFFD replaces invalid UTF-8."""
+    from blumfeld.env.threads import run_in_daemon_thread
+
+    splitter, data = InputLines(BYTES), None
+    while data != b"":
+        data = await run_in_daemon_thread(lambda: os.read(sys.stdin.fileno(), _READ_BYTES), "stdin")
+        lines: list[str | InvalidLine] = []
+        for line in splitter.feed(data) if data else splitter.end():
+            lines += line.decode(errors="replace").removesuffix("\r").split("\r") if isinstance(line, bytes) else [line]
+        yield lines
+
+
+def _parse_line(line: str | InvalidLine, reader: Mapping[str, str]) -> Message:
+    """Split a line into headers, key and value. Raises ValueError if a separator is missing."""
+    from blumfeld.client.producing import Message
+
+    def split(text: str, separator: str) -> tuple[str | None, str]:
+        first, found, rest = text.partition(reader[separator])
+        if not found and not is_true(reader["ignore.error"]):
+            raise ValueError(f"{text[:200]!r} does not contain the {separator} {reader[separator]!r}")
+        return (first, rest) if found else (None, text)
+
+    def encode(text: str | None) -> bytes | None:
+        return None if text is None or text == reader.get("null.marker") else text.encode()
+
+    if isinstance(line, InvalidLine):
+        raise ValueError(line.reason)
+    header_text, line = split(line, "headers.delimiter") if is_true(reader["parse.headers"]) else (None, line)
+    key, line = split(line, "key.separator") if is_true(reader["parse.key"]) else (None, line)
+    headers = []
+    if header_text not in (None, reader.get("null.marker")):
+        pairs = re.split(reader["headers.separator"], header_text or "")
+        while header_text and pairs and not pairs[-1]:  # Java's split drops trailing empty strings
+            pairs.pop()
+        for name, value in (split(pair, "headers.key.separator") for pair in pairs):
+            if name is not None and encode(name) is None:
+                raise ValueError(f"a header key must not be the null.marker {name!r}")
+            headers.append((value, None) if name is None else (name, encode(value)))
+    return Message(encode(line), encode(key), headers)

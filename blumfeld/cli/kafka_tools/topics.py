@@ -6,7 +6,7 @@ from argparse import Namespace
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from blumfeld.cli.kafka_tools.common import SingleValue, ToolParser, run_with_client
+from blumfeld.cli.kafka_tools.common import SingleValue, ToolParser, run_with_client, topic_pattern
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
@@ -55,12 +55,8 @@ def main(arguments: Sequence[str]) -> int:
 
 async def _matching_topics(cluster: ClusterClient, options: Namespace) -> list[MetadataResponse.Topic]:
     """Return the topics that match `--topic`, sorted by name."""
-    import re
 
-    try:
-        pattern = re.compile((options.topic or ".*").replace(",", "|"))
-    except re.error as error:
-        raise ValueError(f"--topic {options.topic} is not a valid regular expression: {error}") from error
+    pattern = topic_pattern(options.topic)
     all_topics = (await cluster.retry(cluster.metadata)).topics
     found = [
         t for t in all_topics if pattern.fullmatch(t.name or "") and not (t.is_internal and options.exclude_internal)

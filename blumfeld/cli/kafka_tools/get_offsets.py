@@ -1,0 +1,72 @@
+"""`kafka-get-offsets`: print the offset of each partition at a given time."""
+
+from __future__ import annotations
+
+import re
+import sys
+from argparse import Namespace
+from collections.abc import Container, Sequence
+from typing import TYPE_CHECKING, Final
+
+from blumfeld.cli.kafka_tools.common import ToolParser, run_with_client, topic_pattern
+
+if TYPE_CHECKING:
+    from blumfeld.client.cluster import ClusterClient
+
+_TIMES: Final = {"latest": -1, "earliest": -2, "max-timestamp": -3, "earliest-local": -4, "latest-tiered": -5}
+_RULE: Final = re.compile(r"([^:]*)(?::(?:(\d+)|(\d*)-(\d*))?)?")
+_PARTITION_LIMIT: Final = 2**31
+
+
+def main(arguments: Sequence[str]) -> int:
+    """Run the emulated `kafka-get-offsets` tool and return its exit code."""
+    parser = ToolParser("kafka-get-offsets")
+    parser.add_bootstrap("--broker-list")
+    parser.add_argument("--topic", metavar="REGEX")
+    parser.add_argument("--partitions", metavar="0,1")
+    parser.add_argument("--topic-partitions", metavar="REGEX:0,REGEX:2-4")
+    parser.add_argument("--time", default="latest", help=f"Unix milliseconds, or one of {', '.join(_TIMES)}.")
+    parser.add_argument("--exclude-internal-topics", action="store_true")
+    options = parser.parse(arguments)
+    return run_with_client(options, lambda cluster: _print_offsets(cluster, options), errors=sys.stderr)
+
+
+def _rules(options: Namespace) -> list[tuple[re.Pattern[str], Container[int]]]:
+    """Return the selected partitions for each topic pattern. Raises ValueError."""
+    if options.topic_partitions is None:
+        if not re.fullmatch(r"(\d+(,\d+)*)?", options.partitions or ""):
+            raise ValueError(f"--partitions must be a list such as 0,1, but is {options.partitions!r}")
+        listed = {int(index) for index in options.partitions.split(",")} if options.partitions else None
+        return [(topic_pattern(options.topic), listed or range(_PARTITION_LIMIT))]
+    if options.topic or options.partitions:
+        raise ValueError("--topic-partitions cannot be used with --topic or --partitions")
+    rules: list[tuple[re.Pattern[str], Container[int]]] = []
+    for rule in options.topic_partitions.rstrip(",").split(","):
+        if (matched := _RULE.fullmatch(rule)) is None:
+            raise ValueError(f"--topic-partitions needs TOPIC, TOPIC:N or TOPIC:FIRST-END, but has {rule!r}")
+        topic, only, first, end = matched.groups()
+        selected = [int(only)] if only else range(int(first or 0), int(end or _PARTITION_LIMIT))
+        rules.append((topic_pattern(topic), selected))
+    return rules
+
+
+async def _print_offsets(cluster: ClusterClient, options: Namespace) -> None:
+    from blumfeld.client.consumer.consumer import Consumer
+
+    if options.time not in _TIMES and not re.fullmatch(r"-[1-5]|\d{1,18}", options.time):
+        raise ValueError(f"--time must be Unix milliseconds or one of {', '.join(_TIMES)}, but is {options.time!r}")
+    time, rules = int(_TIMES.get(options.time, options.time)), _rules(options)
+    offsets: dict[tuple[str, int], int] = {}
+    for topic in (await cluster.retry(cluster.metadata)).topics:
+        name = topic.name or ""
+        selections = [selected for pattern, selected in rules if pattern.fullmatch(name)]
+        indexes = [p.partition_index for p in topic.partitions if any(p.partition_index in s for s in selections)]
+        if indexes and not (topic.is_internal and options.exclude_internal_topics):
+            offsets |= {
+                (name, i): offset for i, offset in (await Consumer(cluster).offsets(name, indexes, time)).items()
+            }
+    if not offsets:
+        raise ValueError("no partition matches the options. List the topics with kafka-topics --list.")
+    for name, index in sorted(offsets, key=lambda key: f"{key[0]}-{key[1]}"):  # Kafka puts partition 10 before 2
+        if offsets[name, index] >= 0:
+            print(f"{name}:{index}:{offsets[name, index]}")
