@@ -16,6 +16,10 @@ RUN if command -v gcc && ls /usr/local/include/python3*/Python.h && [ "$BLUMFELD
     && pip install --no-cache-dir --prefix=/install '.[oauth,patterns,schemas,tls]'
 
 FROM python:3.13-slim
+# Health checks written for other schema registry images call curl.
+RUN apt-get update && apt-get install --yes --no-install-recommends curl \
+    || echo "Cannot install curl: health checks must use blumfeld health or cub sr-ready."; \
+    rm -rf /var/lib/apt/lists/*
 COPY --from=build /install /usr/local
 # Precompile the standard library: the base image has no bytecode, and a non-root user cannot cache it.
 # blumfeld.cli.container installs the entry point and the replacements for Kafka's command-line tools.

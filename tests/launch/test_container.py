@@ -66,6 +66,12 @@ def test_image_is_slim_runs_as_non_root_and_starts_the_broker() -> None:
         assert all((ROOT / path).exists() for path in source)
 
 
+def test_the_final_stage_installs_curl_for_registry_health_checks() -> None:
+    instructions = dockerfile()
+    final_stage = instructions[max(index for index, (name, _) in enumerate(instructions) if name == "FROM") :]
+    assert any("apt-get install" in arguments and "curl" in arguments.split() for _, arguments in final_stage)
+
+
 def test_compose_variables_are_known_and_published_ports_have_listeners(services: Mapping[str, Any]) -> None:
     for name, environment in environments(services).items():
         properties = environment_properties({k: v for k, v in environment.items() if k not in NOT_KAFKA})
