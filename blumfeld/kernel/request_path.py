@@ -2,6 +2,8 @@
 
 Invariants:
 - All of the modules come from the library, or none does. `blumfeld/__init__.py` decides before any of them is imported.
+- The library can run each module only once. If one of them is removed from `sys.modules`, as pytester does after a run,
+  all later imports in the process use the sources. The compiled modules would refer to the removed modules' classes.
 - The library records the names and the hash of its sources, and none of its modules runs if the hash differs.
 - The hook is a path hook and not a meta path finder. Finders such as pytest's take precedence over other finders, but
   they ask the path hooks first, and leave a module alone if it does not come from a source file.
@@ -29,10 +31,37 @@ from blumfeld.kernel.naming import REQUEST_PATH_LIBRARY, sources_hash
 _PACKAGE = os.path.dirname(os.path.dirname(__file__))
 
 
+class _Library:
+    """The path hook, which also tracks the modules that the library has run."""
+
+    def __init__(self, extension: ModuleType) -> None:
+        self.extension = extension
+        self._loaded: set[str] = set()
+        self._is_spent = False
+
+    def __call__(self, directory: str) -> _Finder:
+        if not (_is_ours(directory) and os.path.isdir(directory)):
+            raise ImportError("not a directory of Blumfeld")
+        return _Finder(directory, self)
+
+    def provides(self, name: str) -> bool:
+        """Return whether the module is imported from the library."""
+        if name not in self.extension.MODULES:
+            return False
+        self._is_spent = self._is_spent or not sys.modules.keys() >= self._loaded
+        return not self._is_spent
+
+    def load(self, name: str) -> ModuleType:
+        """Run a module. The library imports the compiled modules that it needs without asking the finder."""
+        module: ModuleType = self.extension.load(name)
+        self._loaded.update(filter(sys.modules.__contains__, self.extension.MODULES))
+        return module
+
+
 class _Finder(FileFinder):
     """Finds the modules of one of the package's directories, and loads those that the library contains."""
 
-    def __init__(self, directory: str, library: ModuleType) -> None:
+    def __init__(self, directory: str, library: _Library) -> None:
         super().__init__(
             directory,
             (ExtensionFileLoader, EXTENSION_SUFFIXES),
@@ -42,16 +71,19 @@ class _Finder(FileFinder):
         self._library = library
 
     def find_spec(self, fullname: str, target: ModuleType | None = None) -> ModuleSpec | None:
-        if fullname in self._library.MODULES:
-            return ModuleSpec(fullname, self, origin=self._library.__file__)  # type: ignore[arg-type]
+        if self._library.provides(fullname):
+            return ModuleSpec(fullname, self, origin=self._library.extension.__file__)  # type: ignore[arg-type]
         return super().find_spec(fullname, target)
 
     def create_module(self, spec: ModuleSpec) -> ModuleType:
-        module: ModuleType = self._library.load(spec.name)
-        return module
+        return self._library.load(spec.name)
 
     def exec_module(self, module: ModuleType) -> None:
         """Do nothing, because the library runs a module when it creates it."""
+
+
+def _is_ours(directory: str) -> bool:
+    return f"{directory}{os.sep}".startswith(_PACKAGE + os.sep)
 
 
 def install() -> bool:
@@ -59,6 +91,8 @@ def install() -> bool:
 
     Raises ImportError instead of returning False if `BLUMFELD_REQUEST_PATH` is `compiled`.
     """
+    if any(type(hook).__module__ == __name__ for hook in sys.path_hooks):
+        return False  # the whole package was removed from `sys.modules`, and is being imported again
     try:
         library = import_module(REQUEST_PATH_LIBRARY)
         if sources_hash(_PACKAGE, library.SOURCES) != library.SOURCES_HASH:
@@ -70,16 +104,7 @@ def install() -> bool:
             f"BLUMFELD_REQUEST_PATH is 'compiled', but the compiled request path cannot be used: {error}. "
             "Install Blumfeld again with this variable set, or unset it."
         ) from error
-
-    def is_ours(directory: str) -> bool:
-        return f"{directory}{os.sep}".startswith(_PACKAGE + os.sep)
-
-    def path_hook(directory: str) -> _Finder:
-        if not (is_ours(directory) and os.path.isdir(directory)):
-            raise ImportError("not a directory of Blumfeld")
-        return _Finder(directory, library)
-
-    sys.path_hooks.insert(0, path_hook)
-    for directory in filter(is_ours, list(sys.path_importer_cache)):
+    sys.path_hooks.insert(0, _Library(library))
+    for directory in filter(_is_ours, list(sys.path_importer_cache)):
         del sys.path_importer_cache[directory]
     return True

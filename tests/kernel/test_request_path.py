@@ -25,6 +25,14 @@ import importlib
 modules = [importlib.import_module(name) for name in {MODULES}]
 print(*{{"interpreted" if module.__file__.endswith(".py") else "compiled" for module in modules}})
 """
+PYTESTER_TWICE = """
+import pytest
+
+@pytest.mark.parametrize("run", [1, 2])
+def test_run(pytester, run):
+    pytester.makepyfile("def test_it(kafka): kafka.produce('a', 'x'); kafka.assert_produced('a', 'x')")
+    pytester.runpytest("-p", "blumfeld.testing.plugin").assert_outcomes(passed=1)
+"""
 needs_library = pytest.mark.skipif(REQUEST_PATH_FORM != "compiled", reason="not compiled; run make test-compiled")
 
 
@@ -101,6 +109,21 @@ def test_pytest_does_not_load_the_sources_to_rewrite_assertions(tmp_path: Path) 
     (tmp_path / "test_forms.py").write_text(f"def test_forms():\n    exec({PRINT_FORMS!r}, {{}})\n")
     script = "import blumfeld, pytest; pytest.main(['-qs'])"  # pytest's hook is installed after Blumfeld's
     assert run(script, tmp_path).splitlines()[0] == "compiled"
+
+
+@pytest.mark.slow
+def test_the_fixtures_work_in_a_second_run_of_pytester(tmp_path: Path) -> None:
+    """pytester removes the modules that a run has imported, and the library cannot run a module again."""
+    (tmp_path / "test_twice.py").write_text(PYTESTER_TWICE)
+    script = "import pytest; pytest.main(['-q', '-p', 'pytester', '-p', 'blumfeld.testing.plugin'])"
+    assert "2 passed" in run(script, tmp_path, PYTEST_DISABLE_PLUGIN_AUTOLOAD="1").splitlines()[-1]
+
+
+def test_the_whole_package_can_be_imported_again(tmp_path: Path) -> None:
+    script = f"""import sys{PRINT_FORMS}
+for name in [name for name in sys.modules if name.startswith("blumfeld")]:
+    del sys.modules[name]{PRINT_FORMS}"""
+    assert run(script, tmp_path).split() == [REQUEST_PATH_FORM, "interpreted"]
 
 
 @needs_library
