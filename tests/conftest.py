@@ -21,6 +21,12 @@ keep_bytecode()  # The tests start hundreds of processes.
 signal.signal(signal.SIGINT, signal.default_int_handler)  # Shells start background jobs with SIGINT ignored.
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    """Keep the plugins that `addopts` disables out of the pytest processes that tests start. `-p NAME` restores one."""
+    disabled = [f"-p {word}" for word in config.getini("addopts") if word.startswith("no:")]
+    os.environ["PYTEST_ADDOPTS"] = " ".join([*disabled, os.environ.get("PYTEST_ADDOPTS", "")])
+
+
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--require-java", action="store_true", help="Fail tests that need Java instead of skipping them")
 

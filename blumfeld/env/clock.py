@@ -11,17 +11,9 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
-if TYPE_CHECKING:
-    real_time = time
-else:
-    real_time = time.__spec__.loader.create_module(time.__spec__)
-    """A private copy of the `time` module, which freezegun and `unittest.mock` do not patch.
-
-    Timeouts, certificates and tokens use it, because that code also runs in the process of a user's tests.
-    """
-    time.__spec__.loader.exec_module(real_time)
+from blumfeld.env.unpatched import real_time
 
 
 class Clock(Protocol):

@@ -7,8 +7,8 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
-from blumfeld.env.clock import real_time
 from blumfeld.env.platform import system
+from blumfeld.env.unpatched import real_time
 
 
 class RealTimeEventLoop(asyncio.SelectorEventLoop):

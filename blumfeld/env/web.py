@@ -13,6 +13,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld.env.threads import run_in_daemon_thread
+from blumfeld.env.unpatched import http_client
 
 if TYPE_CHECKING:
     from http.client import HTTPConnection
@@ -47,7 +48,6 @@ async def http_request(
     active_sockets: list[socket.socket] = []  # the connection drops its socket before the body is fully read
 
     def work() -> HttpResponse:
-        from http.client import HTTPException
         from urllib.parse import urlencode
 
         request_headers = {"Accept": "application/json", "Connection": "close", **(headers or {})}
@@ -68,7 +68,7 @@ async def http_request(
                 if len(content) > max_response_bytes:
                     raise OSError(f"the response is larger than {max_response_bytes} bytes")
             return HttpResponse(response.status, bytes(content))
-        except HTTPException as error:
+        except http_client().HTTPException as error:
             raise OSError(f"the server did not send a valid HTTP response ({type(error).__name__})") from error
         finally:
             connection.close()
@@ -82,7 +82,6 @@ async def http_request(
 
 
 def _connection(url: str, timeout_s: float, tls: SSLContext | None) -> tuple[HTTPConnection, str]:
-    from http.client import HTTPConnection, HTTPSConnection
     from urllib.parse import urlsplit
 
     parts = urlsplit(url)
@@ -90,8 +89,8 @@ def _connection(url: str, timeout_s: float, tls: SSLContext | None) -> tuple[HTT
         raise ValueError("the URL must start with http:// or https:// and include a host")
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
     if parts.scheme == "http":
-        return HTTPConnection(parts.hostname, parts.port, timeout=timeout_s), path
-    return HTTPSConnection(parts.hostname, parts.port, timeout=timeout_s, context=tls), path
+        return http_client().HTTPConnection(parts.hostname, parts.port, timeout=timeout_s), path
+    return http_client().HTTPSConnection(parts.hostname, parts.port, timeout=timeout_s, context=tls), path
 
 
 def _interrupt(waiting: socket.socket | None) -> None:

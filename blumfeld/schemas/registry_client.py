@@ -19,13 +19,12 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from copy import copy
 from http import HTTPStatus
-from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from ipaddress import ip_address
-from time import monotonic
 from typing import Any, Final, NamedTuple
 from urllib.parse import SplitResult, quote, unquote, urlencode, urljoin, urlsplit
 from urllib.request import getproxies, proxy_bypass
 
+from blumfeld.env.unpatched import http_client, real_time
 from blumfeld.schemas.limits import MAX_REFERENCE_DEPTH, MAX_REFERENCES, MAX_TOTAL_CHARS
 
 TIMEOUT_S: Final = 10.0
@@ -237,12 +236,14 @@ class RegistryClient:
             headers["Content-Type"] = _MEDIA_TYPE
         if server.authorization:
             headers["Authorization"] = server.authorization
-        url, deadline = server.url + target, monotonic() + self._timeout_s
+        url, deadline = server.url + target, real_time.monotonic() + self._timeout_s
         for _ in range(MAX_REDIRECTS + 1):
             try:
                 status, location, data = self._exchange(method, urlsplit(url), headers, content, deadline)
-            except (OSError, HTTPException, UnicodeError) as error:
-                reason = f"timed out after {self._timeout_s:g} s" if monotonic() >= deadline else _describe(error)
+            except (OSError, http_client().HTTPException, UnicodeError) as error:
+                reason = (
+                    f"timed out after {self._timeout_s:g} s" if real_time.monotonic() >= deadline else _describe(error)
+                )
                 raise RegistryError(f"Cannot reach the schema registry at {server.url}: {reason}") from None
             if status not in _REDIRECTS:
                 return _parse_response(server, status, data)
@@ -267,19 +268,19 @@ class RegistryClient:
         proxy = _proxy_for(url)
         address = (host, port) if proxy is None else _origin(proxy)[1:]
         proxy_headers = {"Proxy-Authorization": _basic(_user_info(proxy))} if proxy and proxy.username else {}
-        timeout_s = max(deadline - monotonic(), 0.001)
+        timeout_s = max(deadline - real_time.monotonic(), 0.001)
         if url.scheme == "https":
-            connection: HTTPConnection = HTTPSConnection(*address, timeout=timeout_s, context=self._tls)
+            connection = http_client().HTTPSConnection(*address, timeout=timeout_s, context=self._tls)
             if proxy is not None:
                 connection.set_tunnel(host, port, proxy_headers)
         else:
-            connection = HTTPConnection(*address, timeout=timeout_s)
+            connection = http_client().HTTPConnection(*address, timeout=timeout_s)
             if proxy is not None:
                 target, headers = f"http://{url.netloc}{target}", headers | proxy_headers
         try:
             connection.connect()
             # The socket's timeout applies to each read, so it does not stop a response that arrives byte by byte.
-            watchdog = threading.Timer(deadline - monotonic(), _interrupt, [connection.sock])
+            watchdog = threading.Timer(deadline - real_time.monotonic(), _interrupt, [connection.sock])
             watchdog.daemon = True
             watchdog.start()
             try:
@@ -291,7 +292,7 @@ class RegistryClient:
                 watchdog.join()
         finally:
             connection.close()
-        if monotonic() >= deadline:
+        if real_time.monotonic() >= deadline:
             raise TimeoutError
         return response.status, response.getheader("Location", ""), data
 

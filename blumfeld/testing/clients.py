@@ -10,6 +10,7 @@ import runpy
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
+from blumfeld.env.unpatched import real_files
 from blumfeld.testing.helpers import arguments
 
 if TYPE_CHECKING:
@@ -47,12 +48,14 @@ class Clients:
         return {"bootstrap.servers": self.bootstrap_servers, **self._read("librdkafka", is_java=False)}
 
     @property
+    @real_files()
     def kafka_python(self) -> dict[str, Any]:
         """The keyword arguments for kafka-python clients."""
         found = runpy.run_path(self._files["python"])["SETTINGS"] if self._files else {}
         return {"bootstrap_servers": self.bootstrap_servers, **found}
 
     @property
+    @real_files()
     def aiokafka(self) -> dict[str, Any]:
         """The keyword arguments for aiokafka clients."""
         found = self.kafka_python
@@ -68,6 +71,7 @@ class Clients:
             found["sasl_oauth_token_provider"] = _async_tokens(tokens.token)
         return found
 
+    @real_files()
     def token(self, name: str, *, expires: Seconds = 3600, scopes: Sequence[str] = ()) -> str:
         """Create a signed bearer token for a cluster that was started with `sasl="OAUTHBEARER"`.
 
@@ -94,6 +98,7 @@ class Clients:
         """The `security` argument for `Kafka`, or None if the cluster is not secured."""
         return self._read("java") or None
 
+    @real_files()
     def _read(self, kind: str, *, is_java: bool = True) -> dict[str, str]:
         if not self._files:
             return {}

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 from blumfeld.config.kafka_config import parse_settings
 from blumfeld.config.tables.own import as_version_setting
+from blumfeld.env.unpatched import real_files
 from blumfeld.launch.processes.broker import BrokerProcess, StartFailed
 from blumfeld.launch.processes.proxy_bypass import loopback_bypass
 from blumfeld.launch.settings.planning import StartOptions, inherited_settings, plan_cluster, saved_plan
@@ -119,6 +120,7 @@ class BrokerHandle:
         self._control: str | None = None
         self._metrics: str | None = None
 
+    @real_files()
     def start(self) -> None:
         """Start the process without waiting for it. Call `wait_ready` to wait until it serves clients."""
         self.process.start(self._environment() if self._environment else None)
@@ -280,6 +282,7 @@ class Cluster:
             was written by a newer release.
     """
 
+    @real_files()
     def __init__(
         self,
         brokers: int | None = None,
@@ -348,6 +351,7 @@ class Cluster:
         self._logs_requests = requests
         self._has_started = False
 
+    @real_files()
     def start(self) -> Cluster:
         """Start the stopped brokers, resume the paused ones, and wait until all are ready.
 
@@ -440,6 +444,7 @@ class Cluster:
         with self._connect() as kafka:
             kafka.seed(seed)
 
+    @real_files()
     def _connect(self) -> Kafka:
         return Kafka(
             self.bootstrap_servers, timeout_s=self._timeout_s, security=self._security(), registry=self._own_registry()
@@ -453,6 +458,7 @@ class Cluster:
         """
         return self._registry if self._uses_registry else None
 
+    @real_files()
     def start_registry(self) -> SchemaRegistry:
         """Start the cluster's schema registry on a free port, unless it is running. It runs until `stop`.
 
@@ -521,6 +527,7 @@ class Cluster:
         process = BrokerProcess.for_node(self._plan_file, node_id, self._scratch, scratch=self._scratch)
         return BrokerHandle(node_id, process, lambda: environment_of(self._plan))
 
+    @real_files()
     def stop(self) -> None:
         """Stop all brokers and remove the temporary files.
 
@@ -609,6 +616,7 @@ class Cluster:
         return ",".join(f"{b.host}:{b.port}" for b in self._started().values())
 
     @property
+    @real_files()
     def clients(self) -> Clients:
         """The connection settings for client libraries, including TLS and SASL settings."""
         return Clients(self.bootstrap_servers, self._security_setup)

@@ -23,6 +23,7 @@ from blumfeld.client.producing import Message as WireMessage
 from blumfeld.client.producing import Producer
 from blumfeld.env.environment import Env
 from blumfeld.env.event_loop import RealTimeEventLoop
+from blumfeld.env.unpatched import real_files, wall_time
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.registry import SCHEMAS_TOPIC
 from blumfeld.rpc.node_client import NodeConnectionError
@@ -91,6 +92,7 @@ class Kafka:
         self._controlled: Cluster | None = None
         self._connect()
 
+    @real_files()
     def _connect(self) -> None:
         self._process = os.getpid()
         access = (
@@ -403,7 +405,7 @@ class Kafka:
         """Return the default timestamp of records, which follows the brokers' clock if a test has changed it."""
         from blumfeld.testing.faults.clock import adjusted_time_ms
 
-        return (adjusted_time_ms(self._controlled) if self._controlled else None) or self._env.clock.time_ms()
+        return (adjusted_time_ms(self._controlled) if self._controlled else None) or int(wall_time() * 1000)
 
     async def _track_creation(self, topic: str) -> None:
         """Add a topic to `created_topics` if this client is about to auto-create the topic by producing to it.

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from blumfeld.testing.pytest_support import audit, chaos, chaos_options, marks, run_notice, short_names
+from blumfeld.testing.pytest_support import audit, chaos, chaos_options, marks, mocks, options, run_notice, short_names
 from blumfeld.testing.pytest_support.isolation import Isolation
 from blumfeld.testing.pytest_support.unfired_faults import UnfiredFaults
 
@@ -25,6 +25,13 @@ if TYPE_CHECKING:
     from blumfeld.testing.cluster import Cluster
     from blumfeld.testing.kafka import Kafka
     from blumfeld.testing.registry import SchemaRegistry
+
+
+def _seeds(text: str) -> list[int]:
+    """Parse a list of seeds and seed ranges, such as `3,7` or `0-99`."""
+    ranges = [part.partition("-") for part in text.split(",")]
+    return [seed for first, _, last in ranges for seed in range(int(first), int(last or first) + 1)]
+
 
 BUILTIN = "builtin"
 OPTIONS: dict[str, dict[str, Any]] = {
@@ -46,39 +53,38 @@ OPTIONS: dict[str, dict[str, Any]] = {
     },
     **chaos_options.OPTIONS,
     **audit.OPTIONS,
+    "-seeds": {
+        "metavar": "7|0-99",
+        "type": _seeds,
+        "help": "Run each @simulated test with these random seeds instead of the seeds in its decorator.",
+    },
 }
 """The command-line options, by the suffix that follows `--kafka` or `--blumfeld`."""
+INI_OPTIONS: dict[str, dict[str, Any]] = {
+    "_isolation": {
+        "help": (
+            "How tests that share a cluster are isolated. `topics` (the default) deletes the topics that each test "
+            "created. `reset` restores the whole cluster before each test."
+        )
+    },
+    **chaos_options.INI_OPTIONS,
+}
+STATE_SECTION = "Kafka state at failure"
 INTERNAL_PACKAGES = frozenset({"blumfeld", "asyncio", "concurrent"})
 """The packages whose frames are trimmed from the traceback of a test kit error."""
 
 
 USED = pytest.StashKey[tuple["Kafka", "Cluster | None"]]()
 """The stash key for the client and the cluster that the current test uses."""
-SHARED = pytest.StashKey[list["Cluster"]]()
-"""The stash key for the clusters that are shared between tests."""
 ISOLATION = pytest.StashKey[Isolation]()
 
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
     _import_as_compiled(pluginmanager)
-    _add_options(parser, short_names.LONG)
+    options.add(parser, short_names.LONG, OPTIONS, INI_OPTIONS)
     if any(str(name).endswith("conftest.py") for name, _ in pluginmanager.list_name_plugin()):
-        _add_options(parser, short_names.SHORT)  # the hook below does not run if a conftest loads this plugin
-    chaos_options.add_ini_settings(parser)
-    for prefix in marks.MARKS:
-        parser.addini(
-            f"{prefix}_isolation",
-            (
-                "How tests that share a cluster are isolated. `topics` (the default) deletes the topics that each "
-                "test created. `reset` restores the whole cluster before each test."
-            ),
-        )
-    parser.getgroup("blumfeld").addoption(
-        "--seeds",
-        metavar="7|0-99",
-        type=_seeds,
-        help="Run each @simulated test with these random seeds instead of the seeds in its decorator.",
-    )
+        # `pytest_load_initial_conftests` does not run if a conftest loads this plugin
+        options.add(parser, short_names.SHORT, OPTIONS, INI_OPTIONS)
 
 
 def _import_as_compiled(pluginmanager: pytest.PytestPluginManager) -> None:
@@ -92,25 +98,15 @@ def _import_as_compiled(pluginmanager: pytest.PytestPluginManager) -> None:
         marked.discard("blumfeld")
 
 
-def _add_options(parser: pytest.Parser, prefix: str) -> None:
-    """Add the plugin's command-line options to pytest, with names that start with `--<prefix>`.
-
-    An option is skipped if another plugin already has an option with that name.
-    """
-    groups = [*parser._groups, parser._anonymous]
-    taken = {name for group in groups for option in group.options for name in option.names()}
-    for suffix, attributes in OPTIONS.items():
-        if (name := f"--{prefix}{suffix}") not in taken:
-            parser.getgroup("blumfeld").addoption(name, dest=f"blumfeld{suffix}".replace("-", "_"), **attributes)
-
-
 def pytest_configure(config: pytest.Config) -> None:
-    if config.option.blumfeld_keep and getattr(config.option, "numprocesses", None):
-        raise pytest.UsageError("--kafka-keep cannot pause tests that run in pytest-xdist workers: add -n 0")
-    if not hasattr(config.option, "kafka"):
-        config.option.kafka = config.option.blumfeld
-    for hooks in (audit, chaos, run_notice):
-        hooks.configure(config, is_external=config.option.blumfeld != BUILTIN)
+    try:
+        if config.option.blumfeld_keep and getattr(config.option, "numprocesses", None):
+            raise pytest.UsageError("--kafka-keep cannot pause tests that run in pytest-xdist workers: add -n 0")
+        for hooks in (audit, chaos, run_notice):
+            hooks.configure(config, is_external=config.option.blumfeld != BUILTIN)
+    except pytest.UsageError as error:
+        raise pytest.UsageError(options.respell(config, str(error))) from None
+    config.pluginmanager.register(options.ShortOptions(config), "blumfeld-short-options")
     short_names.register(config, sys.modules[__name__])
     if getattr(config.option, "verbose", 0) >= 2:
         from blumfeld.testing.helpers.matching import differences
@@ -131,40 +127,44 @@ def pytest_configure(config: pytest.Config) -> None:
         )
 
 
-def _seeds(text: str) -> list[int]:
-    """Parse a list of seeds and seed ranges, such as `3,7` or `0-99`."""
-    ranges = [part.partition("-") for part in text.split(",")]
-    return [seed for first, _, last in ranges for seed in range(int(first), int(last or first) + 1)]
-
-
 @pytest.hookimpl(hookwrapper=True, tryfirst=True)  # `wrapper=True` needs pluggy 1.1, and Debian 12 has 1.0
 def pytest_load_initial_conftests(
     early_config: pytest.Config, parser: pytest.Parser, args: list[str]
-) -> Iterator[None]:
-    """Add the `--kafka` options after all other pytest plugins have added their options.
+) -> Generator[None, Any, None]:
+    """Add the short options after the other plugins and the initial conftests have added theirs.
 
-    If `--seeds` is given, also restart pytest with a fixed PYTHONHASHSEED. A simulation's seed does not determine the
+    If seeds are given, also restart pytest with a fixed PYTHONHASHSEED. A simulation's seed does not determine the
     iteration order of sets of strings, so the seed alone would not reproduce a run.
     """
-    _add_options(parser, short_names.SHORT)
-    if chaos_options.separate_paths(args) or "--kafka" in args:  # parse again, to tell values from test paths
-        early_config.known_args_namespace = parser.parse_known_args(args, copy(early_config.option))
+    environment = dict(os.environ)
+    chaos_options.separate_paths(args, "--blumfeld-chaos")
+    known = parser.parse_known_args(options.without_short_options(args, OPTIONS), copy(early_config.option))
+    early_config.known_args_namespace.file_or_dir = known.file_or_dir
+    outcome = yield
+    options.add(parser, short_names.SHORT, OPTIONS, INI_OPTIONS)
+    if options.is_own(parser, "--kafka-chaos"):
+        chaos_options.separate_paths(args, "--kafka-chaos")
     needs_fixed_hashes = (
-        early_config.known_args_namespace.seeds and os.environ.get("PYTHONHASHSEED", "random") == "random"
+        outcome.excinfo is None
+        and any("-seeds" in str(word) for word in args)
+        and parser.parse_known_args(args, copy(early_config.option)).blumfeld_seeds
+        and environment.get("PYTHONHASHSEED", "random") == "random"
     )
     is_whole_command = os.name == "posix" and list(early_config.invocation_params.args) == sys.argv[1:]
     if needs_fixed_hashes and is_whole_command:
-        os.environ["PYTHONHASHSEED"] = "0"
+        if capturing := early_config.pluginmanager.get_plugin("capturemanager"):
+            capturing.stop_global_capturing()  # restores the standard input
         sys.stdout.flush()
-        os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606  re-executes the same command
-    yield
+        os.chdir(early_config.invocation_params.dir)
+        command = [sys.executable, *sys.orig_argv[1:]]
+        os.execve(sys.executable, command, environment | {"PYTHONHASHSEED": "0"})  # noqa: S606  the same command
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     """Parametrize each `@simulated` test with its seeds."""
     seeds = getattr(metafunc.function, "simulated_seeds", None)
     if seeds is not None:
-        metafunc.parametrize("seed", metafunc.config.getoption("--seeds") or seeds)
+        metafunc.parametrize("seed", metafunc.config.option.blumfeld_seeds or seeds)
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
@@ -187,10 +187,13 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
         return
     report = outcome.get_result()
     used = item.stash.get(USED, None)
+    if call.excinfo is not None and any(map(short_names.is_own_fixture, getattr(item, "fixturenames", ()))):
+        mocks.explain_blocked_sockets(report, call.excinfo.value)
     if used is not None and report.failed and call.when == "call":
-        from blumfeld.testing.pytest_support.failure_report import describe
+        with mocks.reporting(report, STATE_SECTION):
+            from blumfeld.testing.pytest_support.failure_report import describe
 
-        report.sections.append(("Kafka state at failure", describe(*used)))
+            report.sections.append((STATE_SECTION, describe(*used)))
 
 
 def _trim_traceback(error: BaseException) -> None:
@@ -224,14 +227,11 @@ def pytest_exception_interact(node: pytest.Item | pytest.Collector) -> None:
 
 
 @pytest.hookimpl(tryfirst=True)
-def pytest_runtest_teardown(item: pytest.Item) -> None:
-    """Remove the test's faults before its fixtures are torn down, and clear the shared clusters' request logs."""
+def pytest_runtest_teardown() -> None:
+    """Remove the test's faults before its fixtures are torn down."""
     undoing = sys.modules.get("blumfeld.testing.faults.undo")
     if undoing is not None:
         undoing.undo_all()
-    if any(map(short_names.is_own_fixture, getattr(item, "fixturenames", ()))):
-        for cluster in item.config.stash.get(SHARED, ()):
-            cluster.clear_requests()
 
 
 @pytest.fixture(scope="session")
@@ -242,17 +242,18 @@ def blumfeld_broker(request: pytest.FixtureRequest) -> Iterator[Cluster]:
     if request.config.option.blumfeld != BUILTIN:
         pytest.skip("this test controls its broker, so it cannot use the external cluster given by --kafka")
     with Cluster(requests=True) as cluster:
-        request.config.stash.setdefault(SHARED, []).append(cluster)
         yield cluster
 
 
 @pytest.fixture(scope="session")
 def blumfeld_bootstrap_servers(request: pytest.FixtureRequest) -> str:
     """The bootstrap servers of the session's broker or of the `--kafka` cluster, as a `host:port` string."""
+    from blumfeld.testing.cluster import Cluster
+
     option = str(request.config.option.blumfeld)
     if option != BUILTIN:
         return option
-    return str(short_names.fixture_value(request, "blumfeld_broker").bootstrap_servers)
+    return short_names.fixture_value(request, "blumfeld_broker", Cluster).bootstrap_servers
 
 
 @pytest.fixture(scope="session")
@@ -280,7 +281,6 @@ def _kafka_made_so(request: pytest.FixtureRequest) -> Iterator[Callable[[dict[st
             created = Cluster(**{"requests": True, **arguments})
             created._keeps_schema_ids = True  # before `start`, which may start the registry
             clusters[description] = created.start()
-            request.config.stash.setdefault(SHARED, []).append(clusters[description])
             request.config.stash[ISOLATION].register(description, clusters[description], request)
         return clusters[description]
 
@@ -306,7 +306,7 @@ def blumfeld_clients(request: pytest.FixtureRequest, _kafka_of_mark: Cluster | N
 
     if _kafka_of_mark is not None:
         return _kafka_of_mark.clients
-    return Clients(short_names.fixture_value(request, "blumfeld_bootstrap_servers"))
+    return Clients(short_names.fixture_value(request, "blumfeld_bootstrap_servers", str))
 
 
 @pytest.fixture(scope="session")
@@ -314,7 +314,7 @@ def _kafka_session(request: pytest.FixtureRequest) -> Iterator[Kafka]:
     from blumfeld.client.errors import ClientError
     from blumfeld.testing.kafka import Kafka
 
-    with Kafka(short_names.fixture_value(request, "blumfeld_bootstrap_servers")) as kafka:
+    with Kafka(short_names.fixture_value(request, "blumfeld_bootstrap_servers", str)) as kafka:
         if request.config.option.blumfeld != BUILTIN:
             try:
                 kafka.topics()
@@ -332,11 +332,12 @@ def blumfeld(request: pytest.FixtureRequest, _kafka_of_mark: Cluster | None) -> 
     """
     from blumfeld.client.errors import RequestFailed
     from blumfeld.registry import SCHEMAS_TOPIC
+    from blumfeld.testing.cluster import Cluster
     from blumfeld.testing.pytest_support import registry_cleanup
 
     broker = _kafka_of_mark
     if broker is None and request.config.option.blumfeld == BUILTIN:
-        broker = short_names.fixture_value(request, "blumfeld_broker")
+        broker = short_names.fixture_value(request, "blumfeld_broker", Cluster)
     if broker:
         broker.start()
     found: Kafka = request.getfixturevalue("_kafka_session") if _kafka_of_mark is None else _kafka_of_mark.kafka
@@ -370,14 +371,16 @@ def blumfeld_registry(request: pytest.FixtureRequest) -> Iterator[SchemaRegistry
     names an external registry, the cleanup only deletes the subjects that this client's `register` method created.
     """
     from blumfeld.launch.processes import registry_environment as variables
+    from blumfeld.testing.kafka import Kafka
     from blumfeld.testing.registry import SchemaRegistry
 
-    kafka: Kafka = short_names.fixture_value(request, "blumfeld")
+    kafka = short_names.fixture_value(request, "blumfeld", Kafka)
     option = request.config.option
     url = option.blumfeld_registry or (os.environ.get(variables.URL) if option.blumfeld != BUILTIN else None)
     if not url:
         if option.blumfeld != BUILTIN:
-            pytest.skip("the external cluster given by --kafka has no schema registry: add --kafka-registry URL")
+            reason = "the external cluster given by --kafka has no schema registry: add --kafka-registry URL"
+            pytest.skip(options.respell(request.config, reason))
         kafka.registry = registry = kafka.cluster.start_registry()
         kafka.cluster._refresh_registry()
         yield registry
@@ -399,6 +402,7 @@ def blumfeld_cluster(request: pytest.FixtureRequest) -> Iterator[Callable[..., C
 
     if request.config.option.blumfeld != BUILTIN:
         pytest.skip("this test controls its brokers, so it cannot use the external cluster given by --kafka")
+    mocks.import_kit()
     with contextlib.ExitStack() as stack:
 
         def start(brokers: int | None = None, *, requests: bool = True, **arguments: Any) -> Cluster:
@@ -412,7 +416,9 @@ def blumfeld_cluster(request: pytest.FixtureRequest) -> Iterator[Callable[..., C
 @pytest.fixture
 def blumfeld_topic(request: pytest.FixtureRequest) -> str:
     """The name of a new single-partition topic, which is deleted after the test."""
-    return str(short_names.fixture_value(request, "blumfeld").topic())
+    from blumfeld.testing.kafka import Kafka
+
+    return short_names.fixture_value(request, "blumfeld", Kafka).topic()
 
 
 @pytest.fixture

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
-from http.client import HTTPConnection
 from typing import Any, Final
 from urllib.parse import urlsplit
 
 from blumfeld.client.control_port import ControlError, ControlRefused, decode_response, endpoint_url, no_response
+from blumfeld.env.unpatched import http_client
 
 __all__ = ["Control", "ControlError", "ControlRefused"]
 
@@ -69,7 +69,7 @@ class Control:
 
     def _request(self, verb: str, arguments: dict[str, Any], *, wait_for_response: bool) -> Any:
         url = urlsplit(endpoint_url(self._name, self.url, verb))
-        connection = HTTPConnection(url.hostname or "", url.port, timeout=self.timeout_s)
+        connection = http_client().HTTPConnection(url.hostname or "", url.port, timeout=self.timeout_s)
         try:
             body = json.dumps(arguments).encode()
             connection.request("POST", url.path, body, {"Content-Type": "application/json"})

@@ -13,14 +13,13 @@ import site
 import subprocess
 import sys
 import threading
-import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 import blumfeld
-from blumfeld.env.clock import real_time
 from blumfeld.env.platform import system
+from blumfeld.env.unpatched import real_files, real_time, sleep
 from blumfeld.node.ready_file import BANNER_MARKER, Ready
 
 if TYPE_CHECKING:
@@ -121,6 +120,7 @@ class BrokerProcess:
     def _own_arguments(self) -> list[str]:
         return [*self._arguments, "--ready-file", self.ready_file, "--stop-with-stdin"]
 
+    @real_files()
     def start(self, environment: Mapping[str, str] | None = None) -> None:
         """Start the child with its output appended to the log file. `environment` defaults to that of this process."""
         assert not self.is_running
@@ -191,13 +191,14 @@ class BrokerProcess:
         # the other arguments may contain passwords
         return f"node {next(arguments)}" if "--node" in arguments else f"blumfeld {self._arguments[0]}"
 
+    @real_files()
     def wait_ready(self, timeout_s: float) -> Ready:
         """Wait until the child is ready and return the ready file's content. Raises StartFailed."""
         deadline = real_time.monotonic() + timeout_s
         while (ready := self.poll_ready()) is None:
             if real_time.monotonic() > deadline:
                 raise StartFailed(f"The broker was not ready after {timeout_s:.0f} s:\n{self.tail()}")
-            time.sleep(POLL_S)
+            sleep(POLL_S)
         return ready
 
     def signal(self, number: int) -> None:
@@ -249,6 +250,7 @@ class BrokerProcess:
             self._child.stdin.close()
         return code
 
+    @real_files()
     def tail(self, lines: int = LOG_TAIL_LINES) -> str:
         """Return the last lines of the child's output."""
         try:
@@ -266,6 +268,6 @@ def _wait_in_real_time(child: subprocess.Popen[bytes] | ForkedProcess, timeout_s
     if isinstance(child, subprocess.Popen):
         deadline = real_time.monotonic() + timeout_s
         while child.poll() is None and real_time.monotonic() < deadline:
-            time.sleep(POLL_S)
+            sleep(POLL_S)
         timeout_s = 0.0
     return child.wait(timeout_s)

@@ -37,6 +37,8 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
+from blumfeld.env.unpatched import real_files
+
 INT32: Final = struct.Struct("<i")
 GRACE_S: Final = 1.0
 POLL_S: Final = 0.01
@@ -119,7 +121,7 @@ class ForkedProcess:
 
     def _wait_for_exit(self, timeout_s: float) -> int | None:
         if self._code is None and self._receive_pid(timeout_s) and self._is_readable(timeout_s):
-            with socket.socket(fileno=os.dup(self._status_fd)) as status_socket:
+            with real_files(), socket.socket(fileno=os.dup(self._status_fd)) as status_socket:
                 found = status_socket.recv(INT32.size, socket.MSG_PEEK)  # peek, because several threads may be waiting
             if not found and self._pid:  # the fork server was killed, so its child is no longer supervised
                 with suppress(ProcessLookupError):
@@ -135,7 +137,8 @@ class ForkedProcess:
         if self._lock.acquire(timeout=timeout_s):
             try:
                 if self._pid is None and self._is_readable(timeout_s):
-                    found = os.read(self._status_fd, INT32.size)
+                    with real_files():
+                        found = os.read(self._status_fd, INT32.size)
                     self._pid = INT32.unpack(found)[0] if found else 0
             finally:
                 self._lock.release()

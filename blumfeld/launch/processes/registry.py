@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import os
 import secrets
-import time
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.config.variables import variable_of
+from blumfeld.env.unpatched import real_time, sleep
 from blumfeld.launch.processes.console import open_socket, url_of
 from blumfeld.launch.processes.http_server import ServerProcess
 from blumfeld.launch.processes.registry_environment import CA_FILE, CERT_FILE, URL_PROPERTY, USER_INFO, with_registry
@@ -87,7 +87,7 @@ class RegistryProcess(ServerProcess):
         """Start the registry for a running cluster, without waiting for it."""
         if not bootstrap_servers:
             raise StartError("Cannot start the registry on a controller-only node. Use --registry on a broker.")
-        self._deadline = time.monotonic() + START_TIMEOUT_S
+        self._deadline = real_time.monotonic() + START_TIMEOUT_S
         self._launch(
             [bootstrap_servers, "--url-file", self._url_file, "--allow-host", self._host],
             {name: value for name, value in self._environment.items() if not name.startswith(_WITHHELD_VARIABLES)},
@@ -114,7 +114,7 @@ class RegistryProcess(ServerProcess):
             self._is_restartable = True
             return True
         has_exited = self._supervisor is None or not self._supervisor.is_alive()
-        if has_exited or time.monotonic() > self._deadline:
+        if has_exited or real_time.monotonic() > self._deadline:
             problem = "exited" if has_exited else f"was not ready after {START_TIMEOUT_S:g} s"
             raise StartError(f"Cannot start the registry: its process {problem}. {self._error_output()}")
         return False
@@ -122,7 +122,7 @@ class RegistryProcess(ServerProcess):
     def wait_ready(self) -> None:
         """Block until the registry is ready. Raises StartError."""
         while not self.is_ready():
-            time.sleep(POLL_S)
+            sleep(POLL_S)
 
     def client(self) -> RegistryClient:
         """Create a client for this registry. Raises ValueError if a TLS file is invalid."""

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 
-from blumfeld.env.clock import real_time
+from blumfeld.env.unpatched import wall_time
 
 NAME = "Blumfeld's own CA"
 VALID = timedelta(days=3650)
@@ -88,7 +88,7 @@ def _key_as_pem(key: ec.EllipticCurvePrivateKey) -> str:
 def _builder(
     subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePrivateKey, valid: timedelta
 ) -> x509.CertificateBuilder:
-    now = datetime.fromtimestamp(real_time.time(), UTC)
+    now = datetime.fromtimestamp(wall_time(), UTC)
     ends = now + valid
     return (
         x509.CertificateBuilder()

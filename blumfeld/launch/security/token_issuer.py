@@ -20,9 +20,9 @@ from threading import Thread
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import parse_qs
 
-from blumfeld.env.clock import real_time
 from blumfeld.env.platform import system
 from blumfeld.env.port_overlap import check_no_overlap
+from blumfeld.env.unpatched import wall_time
 from blumfeld.node.errors import StartError
 from blumfeld.security.sasl.jaas import format_login_module
 
@@ -73,7 +73,7 @@ def sign(key: str, name: str, *, lifetime_s: float = LIFETIME_S, scopes: Sequenc
     """Return a JWT for the subject `name`, signed with the PEM private key `key`."""
     import jwt
 
-    now = real_time.time()
+    now = wall_time()
     claims: dict[str, Any] = {"iss": ISSUER, "aud": AUDIENCE, "sub": name, "iat": int(now), "exp": now + lifetime_s}
     if scopes:
         claims["scope"] = list(scopes)

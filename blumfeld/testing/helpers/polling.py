@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Callable
 from typing import Final, TypeVar
 
-from blumfeld.env.clock import real_time
+from blumfeld.env.unpatched import real_time, sleep
 
 T = TypeVar("T")
 
@@ -25,7 +24,7 @@ def poll(condition: Callable[[], T], timeout_s: float) -> T:
         is_last = real_time.monotonic() >= deadline
         if (result := condition()) or is_last:
             return result
-        time.sleep(POLL_S)
+        sleep(POLL_S)
 
 
 def blocked_loop_hint() -> str:

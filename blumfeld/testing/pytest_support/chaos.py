@@ -13,7 +13,6 @@ from __future__ import annotations
 import os
 import shlex
 import sys
-import time
 from collections.abc import Generator, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
@@ -23,9 +22,10 @@ from zlib import crc32
 import pytest
 
 from blumfeld.control.evidence.chaos_plan import ChaosPlan
+from blumfeld.env.unpatched import real_time
 from blumfeld.launch.evidence import chaos
 from blumfeld.testing.faults import broker_events
-from blumfeld.testing.pytest_support import chaos_options
+from blumfeld.testing.pytest_support import chaos_options, mocks, options
 
 if TYPE_CHECKING:
     from blumfeld.testing.cluster import BrokerHandle
@@ -126,12 +126,13 @@ class _ChaosPlugin:
 
     def _command(self, plan: ChaosPlan, test: str) -> str:
         """Return the shell command that runs one test with the given settings."""
+        option = options.respell(self._config, "--kafka")
         if self._run_url is None:
-            return f"pytest {chaos.format_options(plan, '--kafka-chaos')} {shlex.quote(test)}"
+            return f"pytest {chaos.format_options(plan, f'{option}-chaos')} {shlex.quote(test)}"
         run = os.environ.get(chaos.RUN_VARIABLE, "blumfeld run")
         pytest_command = f"pytest {shlex.quote(test)}"
         if self._config.option.blumfeld != "builtin":
-            pytest_command = f"sh -c {shlex.quote(f'{pytest_command} --kafka=$KAFKA_BOOTSTRAP_SERVERS')}"
+            pytest_command = f"sh -c {shlex.quote(f'{pytest_command} {option}=$KAFKA_BOOTSTRAP_SERVERS')}"
         return f"{run} {chaos.format_options(plan, '--chaos')} -- {pytest_command}"
 
     def pytest_report_header(self) -> str:
@@ -190,16 +191,20 @@ class _ChaosPlugin:
         if injected is None or outcome.excinfo is not None:
             return
         report = outcome.get_result()
+        with mocks.reporting(report, "Kafka chaos"):
+            self._add_to_report(item, report, injected)
+
+    def _add_to_report(self, item: pytest.Item, report: Any, injected: Mapping[str, Any]) -> None:
         test = _command_line_id(item)
         if report.when == "call":
             faults = [{**fault, "test": item.nodeid, "test_failed": report.failed} for fault in injected["faults"]]
-            self._log(faults)
             report.kafka_chaos = {  # pytest-xdist sends extra attributes to the main process
                 "count": injected["count"],
                 "unfired": injected["unfired"],
                 "test": test,
                 "faults": faults if report.failed else [],
             }
+            self._log(faults)
         if report.failed:
             failure = getattr(getattr(report.longrepr, "reprcrash", None), "message", "")
             report.sections.append(("Kafka chaos", self._failure_section(injected, test, failure)))
@@ -227,23 +232,26 @@ class _ChaosPlugin:
     @pytest.hookimpl(hookwrapper=True, tryfirst=True)
     def pytest_runtestloop(self) -> Generator[None, Any, None]:
         """Shrink after the last test, but before other plugins write reports that a rerun would overwrite."""
-        started_s = time.monotonic()
+        started_s = real_time.monotonic()
         outcome = yield
         is_interrupted = outcome.excinfo is not None and outcome.excinfo[0] is KeyboardInterrupt
         if self._failures and not (self._is_worker or self._only_test or is_interrupted):
-            self._shrink(time.monotonic() - started_s)
+            self._shrink(real_time.monotonic() - started_s)
 
     def _shrink(self, duration_s: float) -> None:
         from blumfeld.launch.evidence import chaos_shrink
 
         invocation = self._config.invocation_params
         arguments = [*map(str, invocation.args)]
-        chaos_options.separate_paths(arguments)
-        arguments = chaos_shrink.without_option(arguments, ("--kafka-chaos-replay", "--blumfeld-chaos-replay"))
+        for option in ("--kafka-chaos", "--blumfeld-chaos"):
+            if options.is_own(self._config._parser, option):
+                chaos_options.separate_paths(arguments, option)
+            if options.is_own(self._config._parser, f"{option}-replay"):
+                arguments = chaos_shrink.without_option(arguments, (f"{option}-replay",))
 
         def command(plan: ChaosPlan) -> list[str]:
-            options = shlex.split(chaos.format_options(plan, "--blumfeld-chaos"))
-            return [sys.executable, "-m", "pytest", *arguments, *options]
+            settings = shlex.split(chaos.format_options(plan, "--blumfeld-chaos"))
+            return [sys.executable, "-m", "pytest", *arguments, *settings]
 
         for number, failure in enumerate(self._failures):
             test = failure["test"]
@@ -269,7 +277,7 @@ class _ChaosPlugin:
             terminalreporter.write_line(note, yellow=True)
         terminalreporter.write_line(
             f"Kafka chaos injected {self._fault_count} fault(s) into {self._test_count} test(s) with "
-            f"--kafka-chaos={self._plan.seed}",
+            f"{options.respell(self._config, '--kafka-chaos')}={self._plan.seed}",
             yellow=not self._fault_count,
         )
         if not (self._fault_count or self._is_shared or self._plan.replay is not None):

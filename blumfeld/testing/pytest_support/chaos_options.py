@@ -13,7 +13,8 @@ import pytest
 
 from blumfeld.control.evidence.chaos_plan import ChaosPlan, split
 from blumfeld.launch.evidence.chaos import HELP, LIST_VARIABLES, RANDOM, SEED_VARIABLE, is_seed, parse_seed
-from blumfeld.testing.pytest_support.marks import MARKS
+from blumfeld.testing.pytest_support import options
+from blumfeld.testing.pytest_support.marks import MARKS, own_marks
 
 OPTIONS: Final[dict[str, dict[str, Any]]] = {
     "-chaos": {
@@ -28,16 +29,9 @@ OPTIONS: Final[dict[str, dict[str, Any]]] = {
 }
 """The command-line options, by the suffix that follows `--kafka` or `--blumfeld`."""
 WORKER_SEED: Final = "blumfeld_chaos_seed"
-_OPTION_NAMES: Final = ("--kafka-chaos", "--blumfeld-chaos")
 _SHARED_SETTINGS: Final = ("faults", "exempt")
 """The settings that the ini file and the marks can also have."""
-
-
-def add_ini_settings(parser: pytest.Parser) -> None:
-    """Declare `kafka_chaos_faults` and `kafka_chaos_exempt`."""
-    for prefix in MARKS:
-        for name in _SHARED_SETTINGS:
-            parser.addini(f"{prefix}_chaos_{name}", HELP[name], type="linelist")
+INI_OPTIONS: Final = {f"_chaos_{name}": {"help": HELP[name], "type": "linelist"} for name in _SHARED_SETTINGS}
 
 
 def add_marks(config: pytest.Config) -> None:
@@ -50,16 +44,14 @@ def add_marks(config: pytest.Config) -> None:
         )
 
 
-def separate_paths(args: list[str]) -> bool:
-    """Rewrite a bare `--kafka-chaos` in `args` to `--kafka-chaos=random`.
+def separate_paths(args: list[str], option: str) -> None:
+    """Rewrite a bare `option`, such as `--kafka-chaos`, in `args` to `--kafka-chaos=random`.
 
-    Otherwise pytest would parse a test path after the option as the seed. Return whether the option is present, in
-    which case the arguments must be parsed again.
+    Otherwise pytest would parse a test path after the option as the seed.
     """
     for index, (argument, following) in enumerate(zip(args, [*args[1:], ""], strict=False)):
-        if argument in _OPTION_NAMES and (not is_seed(following) or os.path.exists(following)):
+        if argument == option and (not is_seed(following) or os.path.exists(following)):
             args[index] = f"{argument}={RANDOM}"
-    return any(argument.startswith(_OPTION_NAMES) for argument in args)
 
 
 def is_on_command_line(config: pytest.Config) -> bool:
@@ -82,7 +74,7 @@ def session_plan(config: pytest.Config) -> ChaosPlan | None:
         raise pytest.UsageError(f"{source}: {error}{hint}") from error
 
     def sources(name: str) -> list[tuple[str, ...]]:
-        in_file = [config.getini(f"{prefix}_chaos_{name}") for prefix in MARKS if name in _SHARED_SETTINGS]
+        in_file = options.ini_values(config, f"_chaos_{name}")[::-1] if name in _SHARED_SETTINGS else []
         found = getattr(config.option, f"blumfeld_chaos_{name}"), os.environ.get(LIST_VARIABLES[name]), *in_file
         return [items for items in map(split, found) if items]
 
@@ -106,10 +98,13 @@ def plan_for_test(plan: ChaosPlan, item: pytest.Item) -> ChaosPlan | None:
         return None
     faults: tuple[str, ...] = ()
     exempt = plan.exempt
-    for mark in item.iter_markers():
-        if mark.name in (f"{prefix}_chaos" for prefix in MARKS):
-            if mark.args or mark.kwargs.keys() - _SHARED_SETTINGS:
-                raise ValueError("only the keyword arguments `faults` and `exempt` are accepted")
-            faults = faults or split(mark.kwargs.get("faults"))
-            exempt += split(mark.kwargs.get("exempt"))
+    for mark in own_marks(item, "{}_chaos", _is_valid):
+        if not _is_valid(mark):
+            raise ValueError("only the keyword arguments `faults` and `exempt` are accepted")
+        faults = faults or split(mark.kwargs.get("faults"))
+        exempt += split(mark.kwargs.get("exempt"))
     return ChaosPlan.parse(plan.seed, faults or plan.faults, exempt, plan.lists().get("replay"))
+
+
+def _is_valid(mark: pytest.Mark) -> bool:
+    return not (mark.args or mark.kwargs.keys() - _SHARED_SETTINGS)

@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING, Final
 
 from blumfeld.client.consumer.consumer import EARLIEST
 from blumfeld.client.errors import ClientError
-from blumfeld.env.clock import real_time
+from blumfeld.env.unpatched import real_time
 from blumfeld.launch.cluster_control.client import ControlError
+from blumfeld.launch.evidence.events import printable
 from blumfeld.rpc.errors import UnsupportedByPeer
 from blumfeld.testing.helpers.matching.decoding import RecordFormatter
 
@@ -34,7 +35,7 @@ def describe(kafka: Kafka, cluster: Cluster | None) -> str:
     lines = [kafka.bootstrap_servers]
     for broker in cluster.brokers.values() if cluster else ():
         if not broker.is_running:
-            lines += [f"broker {broker.id} is not running; its last log lines:", broker.process.tail(5)]
+            lines += [f"broker {broker.id} is not running; its last log lines:", *broker.process.tail(5).split("\n")]
     deadline = real_time.monotonic() + TIME_LIMIT_S
     with kafka.with_timeout(timeout_s=TIME_LIMIT_S / 4) as client:
         try:
@@ -52,7 +53,7 @@ def describe(kafka: Kafka, cluster: Cluster | None) -> str:
             lines.append(f"… {error}")
     if cluster is not None and cluster._logs_requests:
         lines += _requests(cluster)
-    return "\n".join(lines)
+    return "\n".join(map(printable, lines))  # clients choose their IDs and header names
 
 
 def _formatter(kafka: Kafka) -> RecordFormatter:

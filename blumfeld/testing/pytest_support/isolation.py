@@ -19,7 +19,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
-from blumfeld.testing.pytest_support import marks, short_names
+from blumfeld.env.unpatched import real_files
+from blumfeld.launch.evidence.events import printable
+from blumfeld.testing.pytest_support import marks, mocks, short_names
 
 if TYPE_CHECKING:
     from blumfeld.testing.cluster import Cluster
@@ -149,15 +151,17 @@ class Isolation:
         self._clusters[key] = _SharedCluster(cluster, needs_snapshot=needs_snapshot)
         request.addfinalizer(lambda: self._clusters.pop(key, None))
 
+    @real_files()
     def prepare(self, item: pytest.Item) -> None:
         """Prepare the shared clusters for a test.
 
-        Either the clusters are reset, or the state that earlier tests left in them is recorded. Further calls for the
-        same test do nothing.
+        Either the clusters are reset, or the state that earlier tests left in them is recorded. Their request logs are
+        then cleared. Further calls for the same test do nothing.
         """
         if _LEFTOVERS in item.stash:
             return
         item.stash[_LEFTOVERS] = []
+        mocks.import_kit()
         level = marks.isolation(item)
         if level not in (marks.TOPICS, marks.RESET):
             pytest.fail(f"isolation: expected {marks.TOPICS!r} or {marks.RESET!r}, got {level!r}", pytrace=False)
@@ -172,6 +176,9 @@ class Isolation:
                 from blumfeld.testing.pytest_support.leaked_state import find_leftovers
 
                 item.stash[_LEFTOVERS] = find_leftovers(shared.cluster, shared.initial_offsets)
+        for shared in self._clusters.values():
+            if shared.is_used and shared.cluster._logs_requests:
+                shared.cluster.clear_requests()
 
     def take_recreated_topics(self, cluster: Cluster | None) -> set[str]:
         """Return the topics that belong to the current test even if they exist before it starts."""
@@ -217,4 +224,5 @@ class Isolation:
             if _LEFTOVERS in item.stash:
                 del item.stash[_LEFTOVERS]  # another plugin may run the test again
         elif outcome.excinfo is None and outcome.get_result().failed and (lines := item.stash.get(_LEFTOVERS, [])):
-            outcome.get_result().sections.append(("Kafka leftovers from earlier tests", "\n".join([*lines, _ADVICE])))
+            text = "\n".join([*map(printable, lines), _ADVICE])
+            outcome.get_result().sections.append(("Kafka leftovers from earlier tests", text))

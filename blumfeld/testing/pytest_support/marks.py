@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+import inspect
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final
 
 import pytest
+
+from blumfeld.testing.pytest_support import options
 
 MARKS: Final = ("kafka", "blumfeld")
 ISOLATION: Final = "isolation"
@@ -58,8 +61,32 @@ def isolation(item: pytest.Item) -> object:
 
 def default_isolation(config: pytest.Config) -> str:
     """Return the `kafka_isolation` setting from pytest's ini file."""
-    return str(config.getini("blumfeld_isolation") or config.getini("kafka_isolation") or TOPICS)
+    return str(next(filter(None, options.ini_values(config, "_isolation")), TOPICS))
+
+
+def own_marks(item: pytest.Item, pattern: str, is_valid: Callable[[pytest.Mark], bool]) -> Iterator[pytest.Mark]:
+    """Yield a test's marks whose name is `pattern` with either prefix, closest first.
+
+    If the project also registers the short name, a mark whose arguments are invalid for this plugin is the project's.
+    """
+    short, long = map(pattern.format, MARKS)
+    for mark in item.iter_markers():
+        if mark.name == short:
+            names = [line.partition(":")[0].partition("(")[0].strip() for line in item.config.getini("markers")]
+            if names.count(short) < 2 or is_valid(mark):
+                yield mark
+        elif mark.name == long:
+            yield mark
+
+
+def _has_cluster_arguments(mark: pytest.Mark) -> bool:
+    names = mark.kwargs.keys() - {ISOLATION}
+    if names:
+        from blumfeld.testing.cluster import Cluster
+
+        names -= inspect.signature(Cluster).parameters.keys()
+    return not (mark.args or names) and mark.kwargs.get(ISOLATION, TOPICS) in (TOPICS, RESET)
 
 
 def _marks(item: pytest.Item) -> Iterator[pytest.Mark]:
-    return (mark for mark in item.iter_markers() if mark.name in MARKS)
+    return own_marks(item, "{}", _has_cluster_arguments)

@@ -12,6 +12,8 @@ from typing import Any, Final
 
 import pytest
 
+from blumfeld.testing.pytest_support import options
+
 _READY_FILE_VARIABLE: Final = "BLUMFELD_READY_FILE"
 
 
@@ -47,10 +49,11 @@ class _RunNotice:
 
     def pytest_terminal_summary(self, terminalreporter: Any) -> None:
         if self._has_own_broker:
+            option = options.respell(terminalreporter.config, "--kafka")
             terminalreporter.write_line(
                 f"Note: the `kafka` fixtures and $KAFKA_BOOTSTRAP_SERVERS ({self._servers}) name different brokers, "
                 "because the fixtures ignore that variable and start their own brokers.\n"
                 "Pass `kafka.bootstrap_servers` to the code under test, or use one cluster for both: "
-                "blumfeld run -- sh -c 'pytest --kafka=$KAFKA_BOOTSTRAP_SERVERS'",
+                f"blumfeld run -- sh -c 'pytest {option}=$KAFKA_BOOTSTRAP_SERVERS'",
                 yellow=True,
             )

@@ -7,12 +7,14 @@ fixtures that depend on it then use the override, whether a test requests them a
 from __future__ import annotations
 
 from types import ModuleType
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
 import pytest
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+
+T = TypeVar("T")
 
 LONG: Final = "blumfeld"
 SHORT: Final = "kafka"
@@ -39,15 +41,21 @@ def is_own_fixture(name: str) -> bool:
     return name.startswith((LONG, SHORT))
 
 
-def fixture_value(request: pytest.FixtureRequest, long: str) -> Any:
+def fixture_value(request: pytest.FixtureRequest, long: str, kind: type[T]) -> T:
     """Return a fixture's value.
 
     If the fixture has a registered `kafka` or `kafka_*` alias, the lookup uses the alias, so that conftest overrides
-    apply.
+    apply. A fixture that has another type than `kind`, or too narrow a scope, is the project's own and not an override.
     """
     short = long.replace(LONG, SHORT, 1)
-    has_alias = hasattr(request.config.pluginmanager.get_plugin(PLUGIN), short)
-    return request.getfixturevalue(short if has_alias else long)
+    if hasattr(request.config.pluginmanager.get_plugin(PLUGIN), short):
+        try:
+            if isinstance(value := request.getfixturevalue(short), kind):
+                return value
+        except pytest.fail.Exception as error:
+            if not str(error).startswith("ScopeMismatch"):
+                raise
+    return cast("T", request.getfixturevalue(long))
 
 
 def _alias(long: str, short: str, scope: Any, docstring: str | None) -> object:

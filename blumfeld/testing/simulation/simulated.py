@@ -92,12 +92,12 @@ def _how_to_repeat(test: Callable[..., object], seed: int) -> str:
     if running is None:
         command = f"{test.__qualname__}(seed={seed})"
     else:
-        command = f"pytest --seeds {seed} '{running.rpartition(' ')[0].partition('[')[0]}'"
+        command = f"pytest --blumfeld-seeds {seed} '{running.rpartition(' ')[0].partition('[')[0]}'"
     if sys.flags.hash_randomization and not has_fixed_hashes():
         command += (
             "\nIf the rerun passes, the failure depends on the iteration order of a set of strings, which varies "
-            "between processes\nunless PYTHONHASHSEED=0 or --seeds is used. Search for a reproducible seed with "
-            "`pytest --seeds 0-99`."
+            "between processes\nunless PYTHONHASHSEED=0 or --blumfeld-seeds is used. Search for a reproducible seed "
+            "with `pytest --blumfeld-seeds 0-99`."
         )
     return f"Seed {seed}. To reproduce: {command}"
 

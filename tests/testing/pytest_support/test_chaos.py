@@ -73,7 +73,8 @@ def test_a_path_is_not_taken_as_the_seed(
     (tmp_path / "2024").mkdir()
     monkeypatch.chdir(tmp_path)
     args = given.split()
-    assert separate_paths(args)
+    for option in ("--kafka-chaos", "--blumfeld-chaos"):
+        separate_paths(args, option)
     assert args == expected.split()
 
 

@@ -40,3 +40,18 @@ def test_report_shows_the_tests_own_topics_before_others(kafka: Kafka, kafka_top
         for name in earlier:
             other.delete_topic(name)
     assert f"\n{kafka_topic}: end offsets" in report
+
+
+def test_report_escapes_the_names_that_clients_choose(kafka: Kafka, kafka_topic: str) -> None:
+    kafka.produce(kafka_topic, "tea", headers={"\x1b[32mheader": "x"})
+    consumer = KafkaConsumer(
+        kafka_topic,
+        bootstrap_servers=kafka.bootstrap_servers,
+        group_id="\x1b[33mgroup",
+        client_id="\x1b[31mred\nforged",
+    )
+    kafka.wait_until(lambda: consumer.poll(50) or consumer.assignment())
+    report = describe(kafka, kafka.cluster)
+    consumer.close()
+    assert "\x1b" not in report
+    assert all(name in report for name in (r"\x1b[32mheader", r"\x1b[33mgroup", r"\x1b[31mred\nforged"))

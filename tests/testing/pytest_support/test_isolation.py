@@ -186,3 +186,23 @@ def test_an_abandoned_consumer_does_not_claim_the_topic_of_a_wider_fixture(tmp_p
             assert [record.value for record in kafka.consume("orders")] == [b"soup"]
     """
     assert "3 passed" in run(tmp_path, test_suite=suite)
+
+
+@pytest.mark.slow
+def test_the_request_log_omits_the_teardown_of_the_previous_test(tmp_path: Path) -> None:
+    text = """
+        import pytest
+        from confluent_kafka.admin import AdminClient
+
+        @pytest.fixture
+        def service(kafka_clients):
+            yield
+            AdminClient(kafka_clients.confluent).list_topics(timeout=30)
+
+        def test_first(kafka, service):
+            pass
+
+        def test_second(kafka):
+            assert kafka.cluster.requests() == []
+    """
+    assert "2 passed" in run(tmp_path, test_suite=text)

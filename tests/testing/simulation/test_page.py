@@ -68,7 +68,7 @@ def test_the_bug_is_found_and_explained(tmp_path: Path) -> None:
     assert "1 failed" in output
     assert re.search(r"world      pauses anna for 1\d\.\d s", output)
     assert "ben        is assigned orders-0, orders-1" in output
-    assert re.search(r"To reproduce: pytest --seeds \d+ 'test_mail.py::test_one_mail_for_each_order'", output)
+    assert re.search(r"To reproduce: pytest --blumfeld-seeds \d+ 'test_mail.py::test_one_mail_for_each_order'", output)
 
 
 @pytest.mark.slow

@@ -40,7 +40,7 @@ def test_failure_shows_the_event_log_and_the_replay_command() -> None:
     (note,) = failure.value.__notes__
     assert "kafka-1    is ready" in note
     assert "world      the last thing" in note
-    assert f"pytest --seeds 7 '{Path(__file__).relative_to(Path.cwd())}::{_this_test()}'" in note
+    assert f"pytest --blumfeld-seeds 7 '{Path(__file__).relative_to(Path.cwd())}::{_this_test()}'" in note
 
 
 def _this_test() -> str:
@@ -175,4 +175,4 @@ def test_seeds_option_overrides_the_default_seeds(tmp_path: Path) -> None:
     assert [line.split()[1] for line in found()] == ["0", "1"]
     chosen = found("--seeds", "3,7-8")
     assert [line.split()[1] for line in chosen] == ["3", "7", "8"]
-    assert found("--seeds", "7") == chosen[1:2]
+    assert found("--blumfeld-seeds", "7") == chosen[1:2]
