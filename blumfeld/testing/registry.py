@@ -18,6 +18,7 @@ from blumfeld.schemas.wire_format import PARTS
 from blumfeld.testing.helpers import arguments
 from blumfeld.testing.helpers.arguments import Message, Seconds
 from blumfeld.testing.helpers.matching.decoding import DecodedRecord as DecodedRecord
+from blumfeld.testing.helpers.symbols import with_symbols
 from blumfeld.testing.helpers.values import message_name, to_data
 
 if TYPE_CHECKING:
@@ -231,7 +232,9 @@ def _parsed(encoder: Encoder, value: object) -> object:
     if isinstance(value, str) and not encoder.accepts(value):
         return encoder.parse(value)
     if encoder.schema.schema_type != "JSON":
-        return to_data(value)
+        codec: Any = encoder.codec
+        root = codec.root if codec.schema_type == "AVRO" else codec.message_type(encoder._message)
+        return with_symbols(to_data(value), value, [root])
     document = to_data(value, as_json=True)
     with_numbers = to_data(value, as_json=True, exact_floats=True)  # a Decimal is a string unless it must be a number
     is_numeric = with_numbers != document and not encoder.accepts(document) and encoder.accepts(with_numbers)

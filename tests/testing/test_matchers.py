@@ -224,6 +224,18 @@ def test_whole_keys_values_and_headers_in_matchers(client):
     assert verdict(client, "protobuf", {"card": ANY, "iban": ANY}) is None
 
 
+def test_an_enum_member_is_produced_as_the_symbol_that_it_matches(client):
+    symbol = {"type": "enum", "name": "S", "symbols": ["NEW", "PAID"]}
+    parts = {"type": "map", "values": "S"}
+    avro = record("R", status=["null", symbol], history={"type": "array", "items": "S"}, parts=parts, tip="int")
+    event = {"status": Status.NEW, "history": [Status.PAID], "parts": {"a": Status.NEW}, "tip": Status.PAID}
+    for schema in (avro, EVENTS["protobuf"][0]):
+        client.registry.register(f"{(topic := client.topic())}-value", schema)
+        client.produce(topic, event, pydantic.create_model("Event", **dict.fromkeys(event, (object, ...)))(**event))
+        client.assert_produced(topic, {"status": "NEW", "history": ["PAID"], "parts": {"a": "NEW"}, "tip": 2}, times=2)
+        client.assert_produced(topic, event, times=2)
+
+
 def test_a_matcher_still_captures_its_value(client):
     status, sku = IsOneOf("new", "paid"), IsStr(regex="t.*")
     client.assert_produced("json", {"status": status, "lines": Contains({"sku": sku})}, partial=True)
