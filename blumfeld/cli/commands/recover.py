@@ -125,7 +125,7 @@ def _apply(repair: Repair) -> None:
 
 @click.group("recover")
 def command() -> None:
-    """Repair stopped nodes: rebuild a quorum, restore stray logs, or make a copied cluster independent.
+    """Repair stopped nodes: rebuild a quorum, restore stray logs, detach a copied cluster, or upgrade old metadata.
 
     Select the nodes with --data, --config, --set or KAFKA_* variables, as you would for `blumfeld up`. Every subcommand
     is a dry run unless --execute is given. A subcommand backs up the metadata before it changes anything. If it is
@@ -257,3 +257,20 @@ def copy(port: int | None, cluster_id: str | None, execute: bool, **where: Any) 
             target.nodes, target.plan, target.cluster_directory, os.environ, port=port or 0, cluster_id=cluster_id
         )
         _finish(repair, execute)
+
+
+@command.command("upgrade")
+@_common_options
+def upgrade(execute: bool, **where: Any) -> None:
+    """Upgrade the metadata of a single Apache Kafka 3.3 to 3.6 node in KRaft mode, so that Blumfeld can start on it.
+
+    This raises metadata.version to 3.7-IV2, which those releases cannot read. The partition logs are not changed.
+
+    \b
+    Example:
+      blumfeld recover upgrade --config server.properties --execute
+    """
+    from blumfeld.launch.recovery.upgrade import plan_upgrade
+
+    with _locked(execute, **where) as target:
+        _finish(plan_upgrade(target.nodes), execute)

@@ -35,6 +35,8 @@ STREAMS_VERSION: Final = "streams.version"
 
 MINIMUM_METADATA_VERSION: Final = 17
 """The lowest supported metadata.version, 3.7-IV2. It added the directory ids that Blumfeld always writes."""
+OLDEST_UPGRADABLE_METADATA_VERSION: Final = 7
+"""The lowest metadata.version that `blumfeld recover upgrade` accepts, 3.3-IV3. Apache Kafka 4 has the same minimum."""
 LATEST_METADATA_VERSION: Final = 33
 """The highest supported metadata.version, 4.4-IV2, which is the default for new clusters."""
 
@@ -69,6 +71,20 @@ class UnsupportedFeature(Exception):
     """A feature is finalized at a level that this version does not support. The message states the fix."""
 
 
+def _online_steps(release: str, direction: str, name: str, level: int) -> str:
+    # `--release-version` would also set kraft.version, which fails on a static quorum.
+    return (
+        f"start the cluster with {release}, run `kafka-features.sh --bootstrap-server HOST:PORT {direction} --feature "
+        f"{name}={level}`, and wait for the next metadata snapshot (metadata.log.max.snapshot.interval.ms)"
+    )
+
+
+def cluster_upgrade_advice() -> str:
+    """Return the instructions that raise the metadata.version of several nodes to the lowest supported level."""
+    steps = _online_steps("Apache Kafka 3.7 or later", "upgrade", METADATA_VERSION, MINIMUM_METADATA_VERSION)
+    return f"To upgrade several nodes, {steps}"
+
+
 def check_supported(record: FeatureLevelRecord, supported: Mapping[str, VersionRange]) -> None:
     """Raise UnsupportedFeature if the record sets an unsupported feature level. Level 0 is always supported."""
     name, level = record.name, record.feature_level
@@ -79,21 +95,19 @@ def check_supported(record: FeatureLevelRecord, supported: Mapping[str, VersionR
         cause, target = "does not support that feature", 0
     else:
         cause, target = f"supports only levels {levels.low} to {levels.high}", min(max(level, levels.low), levels.high)
-    # `--release-version` would also set kraft.version, which fails on a static quorum.
-    command = (
-        f"kafka-features.sh --bootstrap-server HOST:PORT {'upgrade' if target > level else 'downgrade'} "
-        f"--feature {name}={target}"
-    )
-    fix = (
-        f"the cluster with the release that set this level, run `{command}`, and wait for the next metadata snapshot "
-        "(metadata.log.max.snapshot.interval.ms)"
-    )
-    if target > level:
-        fix = f"Start {fix}"
-    else:
-        fix = f"Upgrade Blumfeld. Alternatively, start {fix}"
+    if target < level:
+        steps = _online_steps("the release that set this level", "downgrade", name, target)
+        fix = f"Upgrade Blumfeld. Alternatively, {steps}"
         if name == METADATA_VERSION:
             fix += ". That downgrade is refused if the format of the metadata has changed in between"
+    elif level < OLDEST_UPGRADABLE_METADATA_VERSION:
+        fix = f"To upgrade it, {_online_steps('Apache Kafka 3.9', 'upgrade', name, target)}"
+    else:
+        fix = (
+            "To upgrade a single node, run `blumfeld recover upgrade --execute` with the same --config, --data and "
+            "--set options and KAFKA_* variables. It backs up the metadata first. With the container image, run "
+            f"`docker compose run --rm SERVICE recover upgrade --execute`. {cluster_upgrade_advice()}"
+        )
     raise UnsupportedFeature(
         f"The cluster has feature {name} at level {level}, but this Blumfeld version {cause}. {fix}"
     )

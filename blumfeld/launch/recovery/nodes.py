@@ -70,7 +70,9 @@ class StoppedNode:
         path = f"{log_dir}/{checkpoint.META_PROPERTIES}"
         try:
             found = checkpoint.decode_properties(self.env.disk.read_file(path))
-            node_id, _, _ = int(found["node.id"]), found["cluster.id"], uuid_from_text(found["directory.id"])
+            node_id, _ = int(found["node.id"]), found["cluster.id"]
+            if "directory.id" in found:  # Apache Kafka writes it from 3.7 on
+                uuid_from_text(found["directory.id"])
         except (KeyError, ValueError) as error:
             raise StartError(f"{path} is damaged ({error!r}). Correct it or restore it from a backup") from error
         if node_id != self.id:
@@ -90,8 +92,14 @@ class StoppedNode:
 
     @cached_property
     def directory_ids(self) -> dict[str, bytes]:
-        """The id of each log directory, by path."""
-        return {path: uuid_from_text(self.identity(path)["directory.id"]) for path in self.log_dirs}
+        """The id of each log directory, by path. Raises StartError if a directory has none."""
+        found = {path: self.identity(path).get("directory.id", "") for path in self.log_dirs}
+        if missing := [path for path, text in found.items() if not text]:
+            raise StartError(
+                f"{missing[0]}/{checkpoint.META_PROPERTIES} has no directory.id. Restore the file from a backup. If "
+                "Apache Kafka 3.6 or older wrote it, run `blumfeld up` once, which adds the ID"
+            )
+        return {path: uuid_from_text(text) for path, text in found.items()}
 
     @cached_property
     def logs(self) -> dict[tuple[str, int], PartitionLog]:

@@ -8,6 +8,7 @@ Invariant: the snapshot replaces the log in one rename, so an interrupted repair
 
 from __future__ import annotations
 
+from itertools import chain
 from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.cluster.controller.activation import feature_records
@@ -32,8 +33,9 @@ from blumfeld.protocol.records import read_records
 from blumfeld.storage.directories.checkpoint import META_PROPERTIES, PARTITION_METADATA
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
+    from collections.abc import Iterable, Iterator, Mapping, Sequence
 
+    from blumfeld.cluster.metadata.cluster import VersionRange
     from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.cluster.raft.core.voters import VoterSet
     from blumfeld.launch.recovery.nodes import StoppedNode
@@ -77,17 +79,20 @@ def read_metadata(node: StoppedNode) -> StoredMetadata:
     return max(copies, key=lambda copy: copy.rank)
 
 
-def replay(stored: StoredMetadata) -> MetadataImage:
+def replay(
+    stored: StoredMetadata, first: Iterable[Record] = (), supported: Mapping[str, VersionRange] = SUPPORTED_FEATURES
+) -> MetadataImage:
     """Build a metadata image from the records that were salvaged from a metadata log.
 
-    A record is skipped if it cannot be applied, for example because an earlier record was unreadable. Raises StartError
-    if the records were written in a newer format.
+    The records in `first` are applied before those of the log. A record is skipped if it cannot be applied, for example
+    because an earlier record was unreadable. Raises StartError if the records were written in a newer format, or set a
+    feature level that is not in `supported`.
     """
     delta = MetadataDelta()
     try:
-        for record in _committed(_records(stored.found)):
+        for record in chain(first, committed_records(stored)):
             if isinstance(record, metadata_log.FeatureLevelRecord):
-                check_supported(record, SUPPORTED_FEATURES)
+                check_supported(record, supported)
             try:
                 delta.replay(record)
             except UnknownMetadataRecordError:
@@ -95,7 +100,9 @@ def replay(stored: StoredMetadata) -> MetadataImage:
             except (AssertionError, KeyError):
                 if not stored.found.losses:
                     stored.found.losses.append(f"{stored.directory}: some metadata records contradict each other")
-    except (ProtocolError, UnknownMetadataRecordError, UnsupportedFeature) as error:
+    except UnsupportedFeature as error:
+        raise StartError(f"cannot read the metadata in {stored.directory}: {error}") from error
+    except (ProtocolError, UnknownMetadataRecordError) as error:
         raise StartError(
             f"cannot read the metadata in {stored.directory}: {error}. Use the Blumfeld release that wrote this "
             "metadata"
@@ -113,10 +120,10 @@ def _records(found: Salvaged) -> Iterator[Record]:
             yield from (metadata_log.decode_metadata_record(record.value or b"") for record in read_records(batch))
 
 
-def _committed(records: Iterable[Record]) -> Iterator[Record]:
-    """Yield the records, omitting those of aborted or unfinished metadata transactions."""
+def committed_records(stored: StoredMetadata) -> Iterator[Record]:
+    """Yield the records, omitting those of aborted or unfinished metadata transactions. Raises ProtocolError."""
     held: list[Record] | None = None
-    for record in records:
+    for record in _records(stored.found):
         if isinstance(record, metadata_log.BeginTransactionRecord):
             held = []
         elif isinstance(record, metadata_log.EndTransactionRecord | metadata_log.AbortTransactionRecord):
@@ -146,10 +153,11 @@ def back_up(node: StoppedNode, reason: str, also: Sequence[str] = ()) -> str:
 
 
 def write_metadata(node: StoppedNode, position: OffsetAndEpoch, image: MetadataImage, voters: VoterSet) -> None:
-    """Replace a node's metadata log with a snapshot of `image`."""
+    """Replace a node's metadata log with a snapshot of `image`. Without `voters`, the quorum is static."""
     disk, directory, now_ms = node.env.disk, node.metadata_directory, node.env.clock.time_ms()
     version = image.features.metadata_version
-    contents = checkpoint.SnapshotContents(voters, 1, now_ms, (encode_record(r, version) for r in image.to_records()))
+    records = (encode_record(record, version) for record in image.to_records())
+    contents = checkpoint.SnapshotContents(voters, 1 if len(voters) else 0, now_ms, records)
     name = checkpoint.file_name(position) + checkpoint.FETCHED
     checkpoint.write(disk, directory, position, contents, now_ms=now_ms, name=name)
     for other in disk.list(directory):
