@@ -3,14 +3,17 @@
 # See docs/guides/containers.md.
 FROM python:3.13-slim AS build
 WORKDIR /src
-# The compiler stays in this stage. Networks that mirror only PyPI cannot install it, and all code then runs
-# interpreted. Pass --build-arg BLUMFELD_KERNEL=compiled to fail the build instead.
+# BLUMFELD_KERNEL selects what is compiled: the request path (auto or compiled), only the loops over records (plain), or
+# nothing (interpreted). The compiler stays in this stage. Networks that mirror only PyPI cannot install it. All code
+# then runs interpreted, except that the value compiled fails the build.
 ARG BLUMFELD_KERNEL=auto
-RUN apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev \
+RUN [ "$BLUMFELD_KERNEL" = interpreted ] \
+    || { apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev; } \
     || echo "Cannot install a C compiler: Blumfeld will process records in pure Python."
 COPY pyproject.toml hatch_build.py README.md LICENSE ./
 COPY blumfeld ./blumfeld
-RUN if command -v gcc && ls /usr/local/include/python3*/Python.h && [ "$BLUMFELD_KERNEL" != interpreted ]; then \
+RUN if command -v gcc && ls /usr/local/include/python3*/Python.h \
+        && [ "$BLUMFELD_KERNEL" != plain ] && [ "$BLUMFELD_KERNEL" != interpreted ]; then \
         export BLUMFELD_REQUEST_PATH=compiled; \
     fi \
     && pip install --no-cache-dir --prefix=/install '.[oauth,patterns,schemas,tls]'

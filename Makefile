@@ -82,10 +82,11 @@ test-frameworks: venv  ## run crash-test on services in six frameworks; needs Ja
 test-kafka: venv  ## run Apache Kafka's own integration tests; needs Linux, Java and Maven (ARGS=--sample, ARGS=--help)
 	$(BIN)/python -m tests.kafka_suite $(ARGS)
 
-check: venv  ## run ruff, mypy, the import contracts and tests/style
+check: venv  ## run ruff, mypy, mypyc, the import contracts and tests/style
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
+	$(BIN)/python -m blumfeld.kernel.build --request-path --check
 	$(BIN)/lint-imports --no-cache
 	$(BIN)/python -m pytest -q tests/style
 

@@ -19,7 +19,11 @@ x-environment: &environment
 services:
   broker-1:
     <<: *broker
-    build: .
+    build:
+      context: .
+      args:
+        # `BLUMFELD_KERNEL=compiled docker compose up` builds faster brokers, which takes a few minutes longer.
+        BLUMFELD_KERNEL: ${BLUMFELD_KERNEL:-plain}
     pull_policy: build
     hostname: broker-1
     ports: ["19092:9094"]

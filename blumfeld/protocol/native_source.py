@@ -155,7 +155,11 @@ class _MessageSource:
         self._shared = {field.type for field in fields if isinstance(field.type, type) and not field.is_array}
         for field in fields:
             if not self._supports(field):
-                raise NotImplementedError(f"{message.__name__}: the native codecs cannot represent {field.name}")
+                raise NotImplementedError(
+                    f"{message.__name__}: the native codecs cannot represent the type or the options of the field "
+                    f"{field.name}. Add them to _supports, _read and _write in blumfeld/protocol/native_source.py, or "
+                    "remove the message's module from MODULES in that file, so that it runs interpreted."
+                )
 
     def _supports(self, field: Field) -> bool:
         if _is_nullable(field) and self._test(field.nullable) != "True":
