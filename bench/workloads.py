@@ -146,9 +146,9 @@ def measure(program: Path, options: argparse.Namespace, machine: Machine) -> tup
             for number in range(options.rounds):
                 for name in reversed(clusters) if number % 2 else clusters:
                     print(f"{name}: {nodes} broker(s), round {number + 1}", file=sys.stderr, flush=True)
-                    peer = clusters[name]
+                    peer, warm_up_s = clusters[name], options.warm_up[min(number, len(options.warm_up) - 1)]
                     for workload in options.only:
-                        run = partial(run_workload, program, peer, workload, options.seconds, options.warm_up)
+                        run = partial(run_workload, program, peer, workload, options.seconds, warm_up_s)
                         result = machine.undisturbed(run, peer.pids)
                         label = f"{name}, round {number + 1}, {_title(workload, nodes)}"
                         if "error" in result:
@@ -164,7 +164,14 @@ def main(arguments: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="bench workloads", description=__doc__)
     parser.add_argument("--rounds", type=int, default=3, help="Number of runs per implementation")
     parser.add_argument("--seconds", type=float, default=4.0, help="Measurement time per workload")
-    parser.add_argument("--warm-up", type=float, default=60.0, metavar="SECONDS", help="Maximum warm-up per workload")
+    parser.add_argument(
+        "--warm-up",
+        type=float,
+        nargs="+",
+        default=[60.0],
+        metavar="SECONDS",
+        help="Maximum warm-up per workload in each round; the last value applies to all later rounds",
+    )
     parser.add_argument("--nodes", type=int, nargs="+", default=[1, 3], help="Cluster sizes to measure")
     parser.add_argument("--only", nargs="+", choices=WORKLOADS, default=list(WORKLOADS), help="Workloads to run")
     parser.add_argument("--chart", type=Path, metavar="FILE", help="Draw the first cluster size's ratios as SVG")

@@ -243,5 +243,5 @@ def test_limits_apply_even_if_the_frame_is_large_enough(start, count, reason):
 
 def test_declaration_with_an_unsupported_feature_fails_the_build(monkeypatch):
     monkeypatch.setattr(native_source, "MODULES", ("metadata",))
-    with pytest.raises(NotImplementedError, match=r"MetadataRequest: .* field topics\. Add .* or remove .* MODULES"):
+    with pytest.raises(NotImplementedError, match=r"MetadataRequest: .* field name\. Add .* or remove .* MODULES"):
         native_source.generate()
