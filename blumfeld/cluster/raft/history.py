@@ -106,7 +106,7 @@ class HistoryChecker:
         quorum therefore cannot make the others discard their logs. Return None if the check is inconclusive.
         """
         tasks = {peer: asyncio.ensure_future(self._check_peer(peer)) for peer in dict.fromkeys((*voters, *servers))}
-        tolerated = len(self._log.voters) - self._log.voters.majority
+        tolerated = max(len(self._log.voters) - self._log.voters.majority, 0)  # a static quorum may be unknown
 
         def result() -> Verdict | None:
             found = {peer: task.result() for peer, task in tasks.items() if task.done()}
