@@ -19,6 +19,7 @@ from typing import TypeAlias
 
 from blumfeld.config.options import BROKER_OPTIONS, LISTENER_PREFIX, find_option, is_known
 from blumfeld.config.properties import parse_properties
+from blumfeld.config.replication_targets import TARGET_MIN_ISR
 from blumfeld.config.rules import rule_violations
 from blumfeld.config.tables.own import PREFIX as OWN_PREFIX
 from blumfeld.config.values import (
@@ -237,6 +238,7 @@ class Config(Mapping[str, Value]):
         runs a newer version.
         """
         static = [layer for layer in self._layers if layer.source is Source.STATIC_BROKER]
+        cluster = {name: text for name, text in cluster.items() if name != TARGET_MIN_ISR}  # controller state
         warnings: list[_Str] = []
         layers = [
             _drop_invalid(Layer("dynamic config of the cluster", cluster, Source.DYNAMIC_DEFAULT_BROKER), warnings),

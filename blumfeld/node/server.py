@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING
 from blumfeld.broker.context import NodeContext
 from blumfeld.broker.controller_apis import ControllerNode, controller_dispatcher
 from blumfeld.broker.network.connection_limits import ConnectionLimits
+from blumfeld.cluster.controller.default_replication import TARGET_MIN_ISR, is_defaulted
 from blumfeld.cluster.controller.quorum_controller import QuorumController
 from blumfeld.cluster.controller.settings import SUPPORTED_FEATURES, ControllerSettings
 from blumfeld.cluster.membership.controller_channel import ControllerChannel, ControllerUnavailable
@@ -161,12 +162,15 @@ class Node:
         """The cluster-wide `min.insync.replicas`, if this broker's static config sets a different value.
 
         In that case, the cluster-wide value overrides the static one. In all other cases, this property is None.
+        It is also None while a single broker defers its profile's default.
         """
-        cluster_value = self._loader.image.configs.cluster_defaults.get(MIN_IN_SYNC)
+        defaults = self._loader.image.configs.cluster_defaults
+        cluster_value = defaults.get(MIN_IN_SYNC)
         is_other = (
             cluster_value is not None
             and self._config.is_given(MIN_IN_SYNC)
             and self._config.text(MIN_IN_SYNC) != cluster_value
+            and not (TARGET_MIN_ISR in defaults and is_defaulted(self._config, MIN_IN_SYNC))
         )
         return cluster_value if is_other and self.is_broker else None
 

@@ -20,7 +20,7 @@ from blumfeld.cluster.controller.decision import ApiError
 from blumfeld.cluster.controller.topic_names import invalid_topic_name
 from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType
 from blumfeld.config.describe import ConfigEntry, describe_broker, describe_others, describe_topic
-from blumfeld.config.kafka_config import Config, Source
+from blumfeld.config.kafka_config import Config, Layer, Source
 from blumfeld.config.values import Type
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.frame import EncodedResponse
@@ -125,6 +125,9 @@ def _topic(node: NodeContext, config: Config, name: str) -> Iterable[ConfigEntry
 
 
 def _broker(node: NodeContext, config: Config, name: str) -> Iterable[ConfigEntry] | ApiError:
+    # As in Apache Kafka, both names report the node's ID, whichever of them is configured.
+    if ids := {key: str(node.node_id) for key in ("broker.id", "node.id") if config[key] != node.node_id}:
+        config = config.with_layer(Layer("node ID", ids))
     entries = chain(describe_broker(config), describe_others(config))
     if name:
         return _validate_broker_id(node, name, " or empty string,") or entries

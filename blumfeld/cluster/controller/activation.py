@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from blumfeld.cluster.controller.default_replication import CLUSTER_DEFAULT, MIN_ISR, TARGET_MIN_ISR
 from blumfeld.cluster.controller.settings import SUPPORTED_FEATURES
 from blumfeld.cluster.metadata.configs import ConfigResourceType
 from blumfeld.cluster.metadata.features import (
@@ -28,7 +29,12 @@ if TYPE_CHECKING:
 
 
 def activation_records(
-    image: MetadataImage, *, in_transaction: bool, first: Iterable[Record] = (), min_in_sync: int = 1
+    image: MetadataImage,
+    *,
+    in_transaction: bool,
+    first: Iterable[Record] = (),
+    min_in_sync: int = 1,
+    defers_min_isr: bool = False,
 ) -> list[Record]:
     """Return the metadata records to append when a controller becomes active. The list is usually empty.
 
@@ -37,6 +43,7 @@ def activation_records(
             levels are added.
         min_in_sync: This controller's static min.insync.replicas. It becomes the cluster-wide value if eligible leader
             replicas are enabled (KIP-966).
+        defers_min_isr: Whether the cluster-wide value is 1 until a second broker joins.
 
     Raises:
         UnsupportedFeature: The bootstrap records contain a feature level that this controller does not support.
@@ -54,16 +61,21 @@ def activation_records(
             levels = default_levels()
             records += feature_records(levels)
         records += first
-        if levels.get(ELIGIBLE_LEADER_REPLICAS_VERSION):
-            records.append(
-                ConfigRecord(
-                    resource_type=ConfigResourceType.BROKER,
-                    resource_name="",
-                    name="min.insync.replicas",
-                    value=str(min_in_sync),
-                )
-            )
+        has_elr = bool(levels.get(ELIGIBLE_LEADER_REPLICAS_VERSION))
+        records += initial_min_isr_records(min_in_sync, has_elr=has_elr, is_deferred=defers_min_isr)
     return records
+
+
+def initial_min_isr_records(min_in_sync: int, *, has_elr: bool, is_deferred: bool) -> list[ConfigRecord]:
+    """Return the records that set a new cluster's min.insync.replicas. `min_isr.py` describes the rules."""
+    if is_deferred:
+        return [cluster_config_record(MIN_ISR, "1"), cluster_config_record(TARGET_MIN_ISR, CLUSTER_DEFAULT)]
+    return [cluster_config_record(MIN_ISR, str(min_in_sync))] if has_elr else []
+
+
+def cluster_config_record(name: str, value: str | None) -> ConfigRecord:
+    """Return the record that sets a cluster-wide dynamic config, or deletes it if `value` is None."""
+    return ConfigRecord(resource_type=ConfigResourceType.BROKER, resource_name="", name=name, value=value)
 
 
 def feature_records(levels: Mapping[str, int]) -> list[FeatureLevelRecord]:

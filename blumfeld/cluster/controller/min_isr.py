@@ -3,6 +3,10 @@
 The controller and the partition leaders must use the same value. While ELR is enabled, it is therefore a cluster-wide
 dynamic config: per-broker overrides are rejected and static values are ignored.
 
+A single broker stores 1 instead of its profile's higher default, with or without ELR, because health checks compare the
+value with the number of brokers. Until a second broker joins, the hidden cluster-wide config `TARGET_MIN_ISR` records
+who chose the value: it is `CLUSTER_DEFAULT` at first, and the operator's value after an explicit change.
+
 Invariant: changing min.insync.replicas clears the ELR of every affected partition that has a leader. A leaderless
 partition keeps its ELR, because it cannot commit records.
 """
@@ -12,7 +16,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from blumfeld.cluster.controller.activation import cluster_config_record
 from blumfeld.cluster.controller.decision import NO_ERROR, ApiError, ControllerState
+from blumfeld.cluster.controller.default_replication import CLUSTER_DEFAULT, TARGET_MIN_ISR
 from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.metadata_log import ConfigRecord, PartitionChangeRecord
@@ -49,15 +55,21 @@ def records_to_enable_elr(state: ControllerState) -> Iterator[Record]:
 def records_for_second_broker(state: ControllerState) -> list[Record]:
     """Return the records that raise the cluster-wide min.insync.replicas when a second broker joins.
 
-    The value is raised to the one in this controller's static configuration. The list is empty if eligible leader
-    replicas (ELR) are disabled, or if the current value is unset or already that high. A lower value was set
-    automatically at the cluster's first start, and had no effect while every partition had one replica.
+    The value is raised to the one in this controller's static configuration, unless an operator has chosen it. Without
+    eligible leader replicas (ELR), the stored value is deleted instead, so that each broker's static value applies.
     """
-    current = state.image.configs.cluster_defaults.get(MIN_IN_SYNC)
-    static_value = state.settings.configs.static_min_in_sync
-    if not state.image.features.has_eligible_replicas or current is None or int(current) >= static_value:
-        return []
-    return [static_min_isr_record(state)]
+    defaults = state.image.configs.cluster_defaults
+    target = defaults.get(TARGET_MIN_ISR)
+    records: list[Record] = [] if target is None else [cluster_config_record(TARGET_MIN_ISR, None)]
+    if target not in (None, CLUSTER_DEFAULT) or MIN_IN_SYNC not in defaults:
+        return records
+    if state.image.features.has_eligible_replicas:
+        # ELR requires a stored value, so one without a target also dates from the cluster's first start.
+        if int(defaults[MIN_IN_SYNC]) < state.settings.configs.static_min_in_sync:
+            records.append(static_min_isr_record(state))
+    elif target is not None:
+        records.append(cluster_config_record(MIN_IN_SYNC, None))
+    return records
 
 
 def validate_min_isr_change(

@@ -330,6 +330,7 @@ class QuorumController:
                 in_transaction=self._loader.in_transaction,
                 first=self._settings.first_records,
                 min_in_sync=self._settings.configs.static_min_in_sync,
+                defers_min_isr=self._settings.defers_min_isr,
             )
         except UnsupportedFeature as error:
             self._on_fault(str(error))

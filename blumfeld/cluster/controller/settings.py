@@ -71,6 +71,17 @@ class ControllerSettings(NamedTuple):
     disk_ignores_case: bool = False
     """Whether this node's log directories cannot hold two topics whose names differ only in case."""
 
+    @property
+    def defers_min_isr(self) -> bool:
+        """Whether a new cluster uses min.insync.replicas=1 instead of a higher default until a second broker joins.
+
+        A cluster that is known to have several brokers starts with the higher value.
+        """
+        has_several_brokers = self.default_replication_factor > 1 or (
+            self.replication.is_broker and len(self.voter_ids) > 1
+        )
+        return self.replication.min_isr_is_defaulted and self.configs.static_min_in_sync > 1 and not has_several_brokers
+
     @classmethod
     def from_config(cls, config: Config, *, node_id: int, cluster_id: str) -> ControllerSettings:
         balance = config.bool("auto.leader.rebalance.enable")

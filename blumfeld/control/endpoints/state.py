@@ -12,8 +12,8 @@ import asyncio
 from typing import TYPE_CHECKING, Any, cast
 
 from blumfeld.broker.metadata.published_image import wait_for_metadata
+from blumfeld.cluster.controller.activation import initial_min_isr_records
 from blumfeld.cluster.controller.decision import Decision
-from blumfeld.cluster.controller.min_isr import static_min_isr_record
 from blumfeld.cluster.metadata.configs import ConfigResourceType
 from blumfeld.control.endpoints.evictions import Evictions
 from blumfeld.control.node import BadRequest
@@ -99,7 +99,11 @@ def clear(node: Node) -> int | None:
     """
 
     def decide(turn: ControllerState) -> Decision[Any]:
-        reapplied = [static_min_isr_record(turn)] if turn.image.features.has_eligible_replicas else []
+        reapplied = initial_min_isr_records(
+            turn.settings.configs.static_min_in_sync,
+            has_elr=turn.image.features.has_eligible_replicas,
+            is_deferred=turn.settings.defers_min_isr and len(turn.image.cluster.brokers) <= 1,
+        )
         return Decision([*topic_removal_records(turn.image), *config_removal_records(turn.image), *reapplied], None)
 
     return None if node.controller is None else node.controller.write(decide)

@@ -175,7 +175,8 @@ def _change(
         if error.is_failure:
             return error
     if MIN_ISR in changes and TARGET_MIN_ISR in current:
-        changes = {**changes, TARGET_MIN_ISR: None}
+        # The cluster-wide target keeps an explicit value from being raised when a second broker joins.
+        changes = {**changes, TARGET_MIN_ISR: changes[MIN_ISR] if resource.type == ConfigResourceType.BROKER else None}
     merged = {**current, **changes}
     error = state.settings.configs.validate(
         state.image, resource, {name: value for name, value in merged.items() if value is not None}
