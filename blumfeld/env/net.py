@@ -10,6 +10,7 @@ delay the loop's shutdown.
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
 import socket
 from collections.abc import Callable, Sequence
@@ -128,8 +129,11 @@ class RealNetwork:
             check_no_overlap(address, port, owns_ipv6_wildcard=own is not None and own.is_serving())
         loop = asyncio.get_running_loop()
         server = await loop.create_server(protocol_factory, addresses, port, backlog=backlog, ssl=tls)
+        if not server.sockets:  # asyncio skips an address whose family the system lacks
+            server.close()
+            raise OSError(errno.EAFNOSUPPORT, os.strerror(errno.EAFNOSUPPORT))
         if addresses == ["::"]:
-            self._ipv6_wildcards[port] = server
+            self._ipv6_wildcards[server.sockets[0].getsockname()[1]] = server
         if receive_buffer != SYSTEM_DEFAULT:
             for bound in server.sockets:  # accepted sockets inherit the option
                 bound.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive_buffer)

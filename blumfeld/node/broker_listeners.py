@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING
 
 from blumfeld.config.kafka_config import Source
@@ -32,6 +32,7 @@ class BrokerListeners:
     Args:
         static: The broker's configuration without dynamic configs.
         configured: The listeners of that configuration.
+        controller_ports: The ports of this node's controller listeners.
         open_listener: Binds a listener that queues requests until serving starts. Raises StartError and ConfigError.
         on_changed: Called after a dynamic change has opened or closed listeners.
     """
@@ -40,11 +41,13 @@ class BrokerListeners:
         self,
         static: Config,
         configured: tuple[Endpoint, ...],
+        controller_ports: Sequence[int],
         open_listener: Callable[[Endpoint, Config], Awaitable[Listener]],
         on_changed: Callable[[], None],
     ) -> None:
         self._static = static
         self._configured = configured
+        self._controller_ports = controller_ports
         self._open_listener = open_listener
         self._on_changed = on_changed
         self._open: dict[Endpoint, Listener] = {}
@@ -68,6 +71,7 @@ class BrokerListeners:
 
     async def follow(self) -> None:
         """Open and close listeners to match the dynamic `listeners` config, now and whenever that config changes."""
+        await self._assign_loopbacks(self._desired)
         self._follows = True
         self._schedule()
         if self._task is not None:
@@ -124,12 +128,21 @@ class BrokerListeners:
         for endpoint in closed.values():
             await self._open[endpoint].stop()
             self.serving.remove(self._open.pop(endpoint))
+        await self._assign_loopbacks(desired)  # frees the addresses that new listeners need
         for endpoint in desired:
             if endpoint not in self._open and not await self._try_add(endpoint) and endpoint.name in closed:
                 await self._try_add(closed[endpoint.name])  # the previous address is better than none
         order = [endpoint.name for endpoint in desired]
         self._open = dict(sorted(self._open.items(), key=lambda item: order.index(item[0].name)))
         self.serving[:] = self._open.values()
+        await self._assign_loopbacks(desired)
+
+    async def _assign_loopbacks(self, desired: tuple[Endpoint, ...]) -> None:
+        """Let each wildcard listener accept the other IP family's loopback address, unless its port is shared."""
+        ports = [*self._controller_ports, *(listener.port for listener in self.serving)]
+        ports += [endpoint.port for endpoint in desired if endpoint not in self._open]
+        for listener in self.serving:
+            await listener.accept_other_loopback(ports.count(listener.port) == 1)
 
     async def _try_add(self, endpoint: Endpoint) -> bool:
         try:

@@ -98,7 +98,13 @@ class BrokerServer:
         self._host = host
         self._logs = logs
         self._authorizer = authorizer
-        self._open = BrokerListeners(config, listeners.broker, self._open_listener, self._listeners_changed)
+        self._open = BrokerListeners(
+            config,
+            listeners.broker,
+            [end.port for end in listeners.controller],
+            self._open_listener,
+            self._listeners_changed,
+        )
         self._serving = self._open.serving
         self.on_listeners_changed: Callable[[], None] | None = None
         """Called after a dynamic change has opened or closed listeners."""

@@ -461,6 +461,9 @@ class Node:
                     controller.connection_lost,
                 )
             )
+        ports = [end.port for end in (*self._listeners.broker, *self._listeners.controller)]
+        for listener in self._controller_listeners:
+            await listener.accept_other_loopback(ports.count(listener.port) == 1)
 
     def _tick(self) -> None:
         self._next_tick = asyncio.get_running_loop().call_later(TICK_INTERVAL_S, self._tick)

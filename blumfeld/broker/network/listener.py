@@ -3,6 +3,9 @@
 All connections of a listener share one receive buffer, which is safe because each read is consumed before the next
 begins. Limits that span listeners are in `connection_limits.py`.
 
+Apache Kafka accepts both IP families on a wildcard address. Here `0.0.0.0` and `[::]` add only the other family's
+loopback address, so that `localhost` always works and no further external address is exposed.
+
 The listener uses `socket.request.max.bytes`, `connections.max.idle.ms`, `socket.listen.backlog.size` and
 `socket.receive.buffer.bytes`.
 """
@@ -11,6 +14,8 @@ The listener uses `socket.request.max.bytes`, `connections.max.idle.ms`, `socket
 from __future__ import annotations
 
 import asyncio
+import errno
+import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
@@ -32,6 +37,9 @@ if TYPE_CHECKING:
     from blumfeld.env.environment import Env
     from blumfeld.env.net import Listener as Socket
 
+_log = logging.getLogger("blumfeld")
+
+_ANY_IPV4 = "0.0.0.0"  # noqa: S104  the configuration asks for it
 RECEIVE_BUFFER_BYTES = 256 << 10
 """The size of the shared receive buffer. It fits several 64 KiB batches, which reduces reads and split frames."""
 WRITE_BUFFER_HIGH_BYTES = 1 << 20
@@ -55,6 +63,13 @@ With TLS, a full receive buffer makes the client's kernel combine small TLS reco
 loopback packets can have 64 KiB, so a smaller TCP window may reopen only at the client's next window probe, after 0.2
 s.
 """
+
+
+def _other_loopback(host: str) -> str | None:
+    """Return the other IP family's loopback address if `host` is the wildcard of one family, and otherwise None."""
+    if ":" in host and not host.strip("0:"):
+        return "127.0.0.1"
+    return "::1" if host == _ANY_IPV4 else None
 
 
 class Listener:
@@ -109,6 +124,8 @@ class Listener:
         self._connections: dict[Connection, None] = {}  # in order of arrival
         self._next_id = 0
         self._socket: Socket | None = None
+        self._other_loopback: Socket | None = None
+        self._wants_other_loopback = False
         self._sweep: asyncio.TimerHandle | None = None
 
     @property
@@ -135,8 +152,41 @@ class Listener:
 
     async def start(self, host: str, port: int) -> None:
         """Bind the listener and start accepting connections. Raise OSError if binding fails."""
+        # An empty host with port 0 binds only IPv4. Name that address, so that a restart binds the same one.
+        self._socket = await self._bind(host if host or port else _ANY_IPV4, port)
+        await self.accept_other_loopback(self._wants_other_loopback)
+
+    async def accept_other_loopback(self, is_wanted: bool) -> None:
+        """Start or stop accepting connections on the loopback address of the IP family that the listener does not bind.
+
+        The choice affects only a wildcard listener, and lasts across restarts. A failure to bind is only logged.
+        """
+        self._wants_other_loopback = is_wanted
+        address = _other_loopback(self.host)
+        if not is_wanted:
+            await self._close_other_loopback()
+        elif address is not None and self._other_loopback is None:
+            try:
+                self._other_loopback = await self._bind(address, self.port)
+            except OSError as error:
+                _log.log(
+                    logging.WARNING if error.errno == errno.EADDRINUSE else logging.DEBUG,  # IPv6 is often disabled
+                    "The listener %s cannot also accept connections on %s port %d: %s. Clients that resolve localhost "
+                    "to that address must use another host name",
+                    self.name,
+                    address,
+                    self.port,
+                    error,
+                )
+
+    async def _close_other_loopback(self) -> None:
+        socket, self._other_loopback = self._other_loopback, None
+        if socket is not None:
+            await socket.close()
+
+    async def _bind(self, host: str, port: int) -> Socket:
         make = self._connection if self.encryption is None else self.encryption.protocol_factory(self, self._connection)
-        self._socket = await self._env.network.listen(
+        return await self._env.network.listen(
             host, port, make, backlog=self._backlog, receive_buffer=self._receive_buffer
         )
 
@@ -159,6 +209,7 @@ class Listener:
             self._sweep.cancel()
         if self._socket is not None:
             await self._socket.close()
+        await self._close_other_loopback()
         if self.encryption is not None:
             self.encryption.stop()
         await self._drain(grace_s)
