@@ -40,6 +40,11 @@ class Codec(IntEnum):
 _SNAPPY_BLOCK: Final = 32 * 1024
 _LITTLE_SIZE: Final = Struct("<I")
 
+DEFAULT_DECOMPRESSED_BYTES: Final = 64 << 20
+"""The decompressed size up to which a broker accepts a batch, unless its configuration sets another limit."""
+MAX_DECOMPRESSED_BYTES: Final = 256 << 20
+"""The highest limit that max.message.bytes can select. Stored batches are read up to it, even if that is lowered."""
+
 _MAX_RATIO: Final = {Codec.GZIP: 1040, Codec.LZ4: 256, Codec.ZSTD: 65536}
 """The maximum compression ratio of each codec. For zstd, this is the ratio that a normal encoder reaches on zeros."""
 _SLACK: Final = 64 * 1024
@@ -47,7 +52,7 @@ _INITIAL_RATIO_GUESS: Final = 4
 _GROWTH: Final = 4
 _PIECE_BYTES: Final = 1 << 20
 _MAX_INCREMENTAL_BYTES: Final = 2 << 20
-"""The largest decompression buffer that is grown gradually. Beyond it, the full size limit is allocated.
+"""The largest decompression buffer that is grown gradually. The next one has `DEFAULT_DECOMPRESSED_BYTES`.
 
 Intermediate buffers of tens of megabytes would keep the process's memory use high. After glibc has mapped a block under
 32 MiB, it retains free memory of up to twice that block's size.
@@ -208,7 +213,9 @@ def _decompress_framed(codec: Codec, data: Buffer, max_bytes: int) -> Buffer:
                 raise CorruptCompression(
                     f"{codec.name.lower()}: {error} (the decompressed size is limited to {max_bytes} bytes)"
                 ) from None
-            size = ceiling if size >= _MAX_INCREMENTAL_BYTES else min(ceiling, max(size, _SLACK) * _GROWTH)
+            del target
+            least = DEFAULT_DECOMPRESSED_BYTES if size >= _MAX_INCREMENTAL_BYTES else _SLACK * _GROWTH
+            size = min(ceiling, max(least, size * _GROWTH))
             continue
         return memoryview(target)[:written]
 

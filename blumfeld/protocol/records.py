@@ -35,12 +35,9 @@ from blumfeld.protocol.batch import (
     RecordBatch,
 )
 from blumfeld.protocol.checksum import crc32c
-from blumfeld.protocol.compression import Codec, compress, decompress_to_bytes
+from blumfeld.protocol.compression import MAX_DECOMPRESSED_BYTES, Codec, compress, decompress_to_bytes
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.primitives import decode_varint, decode_varlong, encode_varint
-
-DEFAULT_MAX_BYTES: Final = 128 * 1024 * 1024
-"""The default limit on the decompressed size of one batch."""
 
 _CONTROL_KEY: Final = Struct(">hh")
 _END_MARKER: Final = Struct(">hi")
@@ -87,7 +84,7 @@ class ControlType(IntEnum):
 
 
 def read_records(
-    batch: RecordBatch, max_bytes: int = DEFAULT_MAX_BYTES, max_records: int | None = None
+    batch: RecordBatch, max_bytes: int = MAX_DECOMPRESSED_BYTES, max_records: int | None = None
 ) -> Iterator[Record]:
     """Yield the records of a batch in order, decompressing the batch first if needed.
 

@@ -17,9 +17,9 @@ if TYPE_CHECKING:
 
 MAX_CACHED_CONFIGS = 256
 """The maximum number of cached log configurations."""
+DECOMPRESSION_LIMIT = "blumfeld.max.decompressed.bytes"
 BROKER_WIDE = (
     "producer.id.expiration.ms",
-    "blumfeld.max.decompressed.bytes",
     "blumfeld.validate.records",
     "transaction.partition.verification.enable",
 )
@@ -48,6 +48,8 @@ class LogConfigCache:
                 self._cache.clear()
             config = self._config
             values = {**topic_config(config, overrides), **{name: config[name] for name in BROKER_WIDE}}
+            if config.is_given(DECOMPRESSION_LIMIT):
+                values[DECOMPRESSION_LIMIT] = config[DECOMPRESSION_LIMIT]
             found = LogConfig.from_topic(values)
             before = self._before.get(key, found)
             found = self._cache[key] = before if before == found else found

@@ -38,7 +38,7 @@ from blumfeld.client.errors import ClientError, check
 from blumfeld.concurrency import budgets
 from blumfeld.concurrency.time_slicing import TimeSlice
 from blumfeld.protocol.batch import CorruptBatch, RecordBatch, iterate_batches
-from blumfeld.protocol.compression import decompress
+from blumfeld.protocol.compression import MAX_DECOMPRESSED_BYTES, decompress
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.records import Record, read_records
 
@@ -54,8 +54,6 @@ TOTAL_FETCH_BYTES: Final = 8 << 20
 """The total fetch size that is divided among the partitions. A single batch may exceed its share."""
 LARGE_BATCH_BYTES: Final = 2 << 20
 """The limit up to which a partition's fetch size grows if batches do not fit."""
-MAX_DECOMPRESSED_BYTES: Final = 32 << 20
-"""The decompressed size above which a batch is skipped."""
 MAX_FETCH_DELAY_S: Final = 0.005
 """The maximum delay between two large fetches from the same broker."""
 MAX_EMPTY_RESPONSES: Final = 3

@@ -43,7 +43,8 @@ OPTIONS = (
         "blumfeld.max.decompressed.bytes",
         Type.INT,
         64 << 20,
-        "The maximum size of a compressed batch after the broker decompresses it.",
+        "The maximum size of a compressed batch after the broker decompresses it. If it is not set, the limit is the "
+        "topic's max.message.bytes, but at least 64 MiB and at most 256 MiB.",
         Between(1 << 20),
     ),
     Option(

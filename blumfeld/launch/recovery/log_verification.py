@@ -32,7 +32,6 @@ from blumfeld.storage.segment.scan import BadBatch, scan
 _LOG_SUFFIX, _SNAPSHOT_SUFFIX = ".log", ".checkpoint"
 _LEFTOVER_SUFFIXES = (".deleted", ".cleaned", ".part")
 """Suffixes of files left by an interrupted deletion, compaction or snapshot. The next start removes these files."""
-_MAX_DECOMPRESSED_BYTES = 256 << 20
 _DEFAULTS = LogConfig()
 
 
@@ -279,7 +278,7 @@ def _batch_problems(batch: RecordBatch, segment: SegmentSummary) -> Iterator[str
             f"leader epoch {batch.leader_epoch} is lower than leader epoch {segment.epochs[-1][0]} of an earlier batch"
         )
     try:
-        records = list(read_records(batch, _MAX_DECOMPRESSED_BYTES))
+        records = list(read_records(batch))
     except CorruptBatch as error:
         yield str(error)
         return

@@ -35,13 +35,12 @@ from blumfeld.protocol.batch import (
     RecordBatch,
 )
 from blumfeld.protocol.checksum import crc32c
-from blumfeld.protocol.compression import compress, decompress_to_bytes
+from blumfeld.protocol.compression import MAX_DECOMPRESSED_BYTES, compress, decompress_to_bytes
 from blumfeld.protocol.primitives import Buffer, decode_varlong, encode_varint
 from blumfeld.storage.cleaner.cleaned_transactions import CleanedTransactions
 from blumfeld.storage.cleaner.offset_map import DIGEST_BYTES, OffsetMap
 from blumfeld.storage.cleaner.segment_reader import SegmentReader
 
-MAX_DECOMPRESSED_BYTES = 256 << 20
 _BELOW_ANY_OFFSET = -(1 << 32)
 _SIGN = 1 << 63
 _CRC = Struct(">I")

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, fields
 from typing import Any, Final
 
-from blumfeld.protocol.compression import Codec
+from blumfeld.protocol.compression import DEFAULT_DECOMPRESSED_BYTES, MAX_DECOMPRESSED_BYTES, Codec
 
 FOREVER: Final = 2**63 - 1
 NO_RECORD_SIZE_LIMIT: Final = 2**31 - 9
@@ -46,7 +46,7 @@ class LogConfig:
     segment_index_bytes: int = 10_485_760
     segment_jitter_ms: int = 0
     segment_ms: int = 604_800_000
-    max_decompressed_bytes: int = 64 << 20
+    max_decompressed_bytes: int | None = None
     producer_id_expiration_ms: int = 86_400_000
     validate_records: bool = True
     verify_transactions: bool = False
@@ -65,6 +65,20 @@ class LogConfig:
     def limits_record_size(self) -> bool:
         """Whether the records of compressed batches have a size limit, which requires decompressing them."""
         return self.max_decompressed_message_bytes < NO_RECORD_SIZE_LIMIT
+
+    @property
+    def produce_decompression_limit(self) -> int:
+        """The decompressed size up to which a produced batch is accepted. Unless set, it follows max.message.bytes."""
+        if self.max_decompressed_bytes is not None:
+            return self.max_decompressed_bytes
+        return min(max(self.max_message_bytes, DEFAULT_DECOMPRESSED_BYTES), MAX_DECOMPRESSED_BYTES)
+
+    @property
+    def read_decompression_limit(self) -> int:
+        """The decompressed size up to which a stored batch is read. It may have been accepted under a higher limit."""
+        if self.max_decompressed_bytes is not None and not self.validate_records:
+            return self.max_decompressed_bytes  # Nothing else limits a batch that was stored without a check.
+        return max(self.produce_decompression_limit, MAX_DECOMPRESSED_BYTES)
 
     @property
     def roll_ms(self) -> int:

@@ -66,7 +66,7 @@ def from_records(batch: RecordBatch, config: LogConfig) -> int:
     """Return the largest timestamp of the batch's records. Raises ProtocolError if they cannot be decoded."""
     from blumfeld.protocol.records import read_max_timestamp
 
-    return read_max_timestamp(batch, config.max_decompressed_bytes, MAX_DECODED_RECORDS)
+    return read_max_timestamp(batch, config.read_decompression_limit, MAX_DECODED_RECORDS)
 
 
 def of_batch(batch: RecordBatch, config: LogConfig) -> int:

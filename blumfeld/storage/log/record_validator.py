@@ -17,7 +17,13 @@ from typing import TYPE_CHECKING, Final
 
 from blumfeld.kernel import IS_COMPILED, kernel, let_threads_run
 from blumfeld.protocol.batch import APPEND_TIME_FLAG, CONTROL_FLAG, HEADER_SIZE, RecordBatch
-from blumfeld.protocol.compression import Codec, compress, decompress_if_standard, decompress_produced
+from blumfeld.protocol.compression import (
+    MAX_DECOMPRESSED_BYTES,
+    Codec,
+    compress,
+    decompress_if_standard,
+    decompress_produced,
+)
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.framing import CorruptCompression, UnsupportedFraming
 from blumfeld.protocol.primitives import decode_varint
@@ -170,6 +176,8 @@ def validate_records(
             return rejection
     max_timestamp = max(base + highest, NO_TIMESTAMP) if base + highest <= FOREVER else NO_TIMESTAMP
     codec = target_codec(config, batch)
+    if not batch.codec and len(data) > MAX_DECOMPRESSED_BYTES:
+        codec = Codec.NONE  # Compaction and the built-in client could not decompress it again.
     must_renumber = from_client and not is_sequential
     if codec == batch.codec and not must_renumber:
         if reframed is not None:
@@ -193,7 +201,7 @@ def _allowed_timestamps(config: LogConfig, now_ms: int) -> tuple[int, int]:
 def _payload(batch: RecordBatch, config: LogConfig) -> tuple[bytes, bytes | None]:
     if not batch.codec:
         return bytes(batch.payload), None
-    return decompress_produced(batch.codec, batch.payload, config.max_decompressed_bytes)
+    return decompress_produced(batch.codec, batch.payload, config.produce_decompression_limit)
 
 
 def _payload_within(batch: RecordBatch, config: LogConfig, budget: Budget) -> bytes:
@@ -204,7 +212,7 @@ def _payload_within(batch: RecordBatch, config: LogConfig, budget: Budget) -> by
     budget.spend(_STEPS_PER_BATCH + batch.record_count % kernel.STEPS_PER_PAUSE, size * cost)
     if not codec:
         return bytes(batch.payload)
-    max_bytes = min(budget.bytes_left // cost, config.max_decompressed_bytes)
+    max_bytes = min(budget.bytes_left // cost, config.produce_decompression_limit)
     try:
         data = decompress_if_standard(codec, batch.payload, max_bytes, budget.spend_lz4_block)
     except CorruptCompression:

@@ -137,7 +137,7 @@ def _search(
         check_batch(header)
         batch = RecordBatch(data)
         try:
-            found = find_timestamp(batch, timestamp, earliest, log.config.max_decompressed_bytes, MAX_DECODED_RECORDS)
+            found = find_timestamp(batch, timestamp, earliest, log.config.read_decompression_limit, MAX_DECODED_RECORDS)
             if found is not None:
                 return TimestampOffset(found[1], found[0], batch.leader_epoch)
         except ProtocolError as error:

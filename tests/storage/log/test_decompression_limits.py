@@ -7,10 +7,12 @@ from typing import Any
 
 import pytest
 
-from blumfeld.protocol.batch import HEADER_SIZE
+from blumfeld.config.kafka_config import load
+from blumfeld.protocol.batch import HEADER_SIZE, RecordBatch
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.storage.log import log_validator, record_validator
+from blumfeld.storage.log import log_config, log_validator, record_validator
+from blumfeld.storage.log_config_cache import LogConfigCache
 from tests.storage.builders import NOW, LogHarness, batch
 
 CODECS = [Codec.GZIP, Codec.SNAPPY, Codec.LZ4, Codec.ZSTD]
@@ -37,6 +39,46 @@ def test_decompressed_size_limit_is_exact(bench: LogHarness, settings: dict[str,
     assert result.error is ErrorCode.CORRUPT_MESSAGE
     assert str(MIB) in (result.message or "")
     assert bench.log.log_end_offset == 1
+
+
+@pytest.mark.parametrize(
+    ("settings", "overrides", "limit"),
+    [
+        ([], {}, 64 * MIB),
+        (["message.max.bytes=100000000"], {}, 100_000_000),
+        (["message.max.bytes=100000000"], {"max.message.bytes": "1000"}, 64 * MIB),
+        ([], {"max.message.bytes": "1000000000"}, 256 * MIB),
+        ([f"blumfeld.max.decompressed.bytes={64 * MIB}"], {"max.message.bytes": "100000000"}, 64 * MIB),
+    ],
+)
+def test_limit_follows_max_message_bytes_unless_it_is_set(settings, overrides, limit: int) -> None:
+    assert LogConfigCache(load(settings=settings)).of(overrides).produce_decompression_limit == limit
+
+
+def test_accepted_batch_is_found_by_timestamp_after_the_limit_is_lowered(
+    bench: LogHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(log_config, "DEFAULT_DECOMPRESSED_BYTES", MIB)
+    large = bomb(MIB + 1, Codec.ZSTD)
+    bench.configure(segment_bytes=8 * MIB, max_message_bytes=2 * MIB)
+    bench.append(bytearray(large))
+    bench.configure(max_message_bytes=MIB)
+    assert bench.try_append(large).error is ErrorCode.CORRUPT_MESSAGE
+    for explicit in (None, MIB):
+        found = bench.configure(max_decompressed_bytes=explicit).look_up(NOW)
+        assert found is not None
+        assert found.offset == 0
+
+
+@pytest.mark.parametrize(("size", "codec"), [(1000, Codec.ZSTD), (1001, Codec.NONE)])
+def test_batch_is_not_compressed_beyond_what_can_be_read(
+    bench: LogHarness, monkeypatch: pytest.MonkeyPatch, size: int, codec: Codec
+) -> None:
+    monkeypatch.setattr(record_validator, "MAX_DECOMPRESSED_BYTES", 1000)
+    bench.configure(compression_type="zstd")
+    result = record_validator.validate_records(RecordBatch(bomb(size, Codec.NONE)), bench.config, NOW, from_client=True)
+    assert result.error is ErrorCode.NONE
+    assert (Codec.NONE if result.rewritten is None else RecordBatch(result.rewritten).codec) == codec
 
 
 def test_batch_with_too_many_records_is_rejected(bench: LogHarness, monkeypatch: pytest.MonkeyPatch) -> None:
