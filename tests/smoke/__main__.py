@@ -22,6 +22,7 @@ EXTRAS = ("tls", "oauth")
 TEST_TOOLS = ("confluent-kafka", "freezegun", "pytest-timeout")
 DEBIAN_12_PYTEST = ("pytest==7.2.1", "pluggy==1.0.0")
 NOBODY = {"user": 65534, "group": 65534, "extra_groups": []}
+WITH_MACOS_FILE_LIMIT = ("sh", "-c", 'ulimit -Sn 256 && exec "$@"', "sh")
 WINDOWS_PYTHON = "3.12"
 STEP_TIMEOUT_S = 1200
 
@@ -80,7 +81,7 @@ def unprivileged_python() -> str:
 
 
 def minimal(directory: Path, wheel: Path) -> None:
-    """The lowest dependencies and a regular user: first without extras, then without Linux-only calls."""
+    """The lowest dependencies and a regular user: first without extras, then with macOS's calls and file limit."""
     is_root = os.getuid() == 0
     python = new_environment(directory, unprivileged_python() if is_root else sys.executable)
     user = {**NOBODY, "env": {"PATH": os.defpath, "LANG": "C.UTF-8"}} if is_root else {}
@@ -91,7 +92,7 @@ def minimal(directory: Path, wheel: Path) -> None:
     shutil.copy(HERE / "no_linux_calls.py", packages)
     (packages / "no_linux_calls.pth").write_text("import no_linux_calls\n")
     run(python, "-c", "import select; assert not hasattr(select, 'epoll')")
-    run_tests(directory, "every_platform", python, **user)
+    run_tests(directory, "every_platform", *WITH_MACOS_FILE_LIMIT, python, **user)
 
 
 def latest(directory: Path, wheel: Path) -> None:

@@ -65,6 +65,23 @@ def up(directory, *arguments):
         print(log.read_text(errors="replace"))
 
 
+@contextmanager
+def open_file_limit(minimum):
+    """Raise this process's soft limit on open files for a while. The brokers of other tests inherit the original."""
+    if sys.platform == "win32":
+        yield
+        return
+    import resource
+
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if soft != resource.RLIM_INFINITY and soft < minimum:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (minimum, hard))
+    try:
+        yield
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+
+
 def values(kafka, topic):
     return [record.value for record in kafka.consume(topic)]
 
@@ -197,7 +214,7 @@ def test_open_files_can_be_renamed_replaced_and_removed(tmp_path):
 
 def test_a_broker_serves_more_connections_than_one_select_call_accepts(kafka):
     host, port = kafka.bootstrap_servers.split(":")
-    with ExitStack() as stack:
+    with open_file_limit(1024), ExitStack() as stack:
         connections = []
         for _ in range(600):
             connections.append(stack.enter_context(socket.create_connection((host, int(port)), TIMEOUT_S)))
