@@ -72,7 +72,8 @@ By default, `blumfeld up` uses the `dev` profile, the test fixture uses `test`, 
 The `none` profile keeps Kafka's defaults. The replication factors below apply to clusters of three or more brokers. In
 a smaller cluster, the replication factors
 [follow the number of brokers](../internals/coordinator.md#replication-of-internal-topics). `blumfeld config` shows the
-minimum replication factors, which rise as more brokers register.
+minimum replication factors, which rise as more brokers register. A single broker uses `min.insync.replicas=1`
+[until a second broker joins](compatibility.md#feature-levels).
 
 """
 _CHANGE = {Dynamic.READ_ONLY: "–", Dynamic.PER_BROKER: "broker", Dynamic.CLUSTER_WIDE: "cluster"}

@@ -158,6 +158,13 @@ def test_ipv6_host_matches_in_short_and_java_notation(written: str) -> None:
     assert not may(guard.permissions_for(ALICE, "::2"), "read", "topic", "a")
 
 
+def test_ipv4_mapped_host_matches_the_ipv4_address() -> None:
+    """Apache Kafka compares the text, so there this ACL matches no client."""
+    guard = authorizer("allow alice read topic a @::ffff:127.0.0.1")
+    assert may(guard.permissions_for(ALICE, "127.0.0.1"), "read", "topic", "a")
+    assert not may(guard.permissions_for(ALICE, "::1"), "read", "topic", "a")
+
+
 def test_ipv4_host_matches_an_ipv4_mapped_address() -> None:
     guard = authorizer("allow alice read topic a @10.0.0.1")
     assert may(guard.permissions_for(ALICE, "::ffff:10.0.0.1"), "read", "topic", "a")
