@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from confluent_kafka import KafkaException
-from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
+from confluent_kafka.admin import AdminClient
 
 from blumfeld.node.ports import free_port
 from blumfeld.node.ready_file import Ready
@@ -16,24 +16,12 @@ from blumfeld.testing import Kafka
 from tests.certificates import Certificates
 from tests.cli.shell import blumfeld
 from tests.launch.brokers import RunningBroker, running
+from tests.launch.dynamic_configs import alter
 
 HOST = "127.0.0.1"
 TIMEOUT_S = 60
 PROTOCOLS = "PLAINTEXT:PLAINTEXT,OLD:PLAINTEXT,NEW:PLAINTEXT,TLS:SSL,LOGIN:SASL_PLAINTEXT"
 JAAS = "listener.name.login.plain.sasl.jaas.config"
-
-
-def alter(address: str, changes: dict[str, str | None]) -> None:
-    """Set dynamic configs of broker 1. A value of None deletes the config."""
-    entries = [
-        ConfigEntry(name, value, incremental_operation=AlterConfigOpType["DELETE" if value is None else "SET"])
-        for name, value in changes.items()
-    ]
-    with AdminClient({"bootstrap.servers": address}) as admin:
-        (future,) = admin.incremental_alter_configs(
-            [ConfigResource("broker", "1", incremental_configs=entries)]
-        ).values()
-        future.result(TIMEOUT_S)
 
 
 def advertised(address: str, timeout_s: float = TIMEOUT_S, **settings: str) -> list[tuple[str, int]]:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import errno
 import socket
 import subprocess
 import sys
@@ -10,9 +12,10 @@ from urllib.request import ProxyHandler, Request, build_opener
 
 import pytest
 
+from blumfeld.env.net import RealNetwork
 from blumfeld.testing import Kafka
 from tests.launch.brokers import running
-from tests.launch.test_dynamic_listeners import alter
+from tests.launch.dynamic_configs import alter
 from tests.own_network import has_network_namespaces, in_network_namespace
 
 TIMEOUT_S = 60
@@ -92,6 +95,19 @@ def test_in_a_network_namespace(scenario, tmp_path: Path) -> None:
     command = in_network_namespace(sys.executable, "-m", __name__, scenario.__name__, str(tmp_path))
     done = subprocess.run(command, capture_output=True, text=True, timeout=3 * TIMEOUT_S)
     assert done.returncode == 0, done.stderr
+
+
+def test_a_system_without_ipv6_fails_like_any_other_bind(monkeypatch: pytest.MonkeyPatch) -> None:
+    class WithoutIpv6(socket.socket):
+        def __init__(self, family=socket.AF_INET, *arguments, **options):
+            if family == socket.AF_INET6:
+                raise OSError(errno.EAFNOSUPPORT, "not supported")
+            super().__init__(family, *arguments, **options)
+
+    with asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner:
+        monkeypatch.setattr(socket, "socket", WithoutIpv6)
+        with pytest.raises(OSError, match=r"not supported|could not bind"):
+            runner.run(RealNetwork().listen("::1", 0, asyncio.Protocol))
 
 
 if __name__ == "__main__":
