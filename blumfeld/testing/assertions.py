@@ -19,6 +19,7 @@ from blumfeld.client import waiting
 from blumfeld.client.consumer.blocked import blocked_records
 from blumfeld.client.consumer.consumer import LATEST, Consumer
 from blumfeld.client.errors import RequestFailed
+from blumfeld.launch.evidence.events import printable
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.rpc.errors import UnsupportedByPeer
 from blumfeld.testing.helpers.matching.differences import Difference, distance, is_mismatch
@@ -108,7 +109,7 @@ class _Search:
         else:
             reasons += self._matcher.mistakes_in_absence(self._records)
         for reason in dict.fromkeys(reasons):
-            _warn(f"the assertion about {self._topic} passed, but {reason}")
+            _warn(f"the assertion about {self._topic} passed, but {printable(reason)}")
 
     def _read_hidden(self) -> list[Consumed]:
         """Return the committed records that an earlier open transaction hides from read_committed consumers."""

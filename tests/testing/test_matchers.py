@@ -175,6 +175,7 @@ IN_EVERY_FORMAT = [
         ("json", "total", IsOneOf(7.5), True),  # Python's Decimal("7.50") equals this float exactly
         ("json", "total", IsStr() & ~IsPositive(), True),
         ("json", "paid", IsOneOf(1), False),
+        ("avro", "rate", Contains(1), False),
         ("json", "at", IsOneOf(NOON), True),
         ("json", "at", IsOneOf(NOON.isoformat()), None),
         ("avro", "rate", IsOneOf(0.1, 0.2), True),
@@ -323,3 +324,39 @@ def test_a_class_warns_if_it_matches_another_branch(client):
             client.assert_produced("avro", {"body": body}, partial=True)
     for body in (Refund(amount=5), {"amount": 5}):
         client.assert_produced("avro", {"body": body}, partial=True)
+
+
+def test_any_does_not_match_the_default_of_an_unset_oneof_member(client):
+    schema = 'syntax = "proto2"; message M { oneof pay { string card = 1 [default = "x"]; string iban = 2; } }'
+    for event, result in (({"iban": "DE"}, False), ({"card": "x"}, True)):
+        client.registry.register(f"{(topic := client.topic())}-value", schema)
+        client.produce(topic, event)
+        assert verdict(client, topic, {"card": ANY}) is result
+
+
+def test_a_model_keeps_the_fields_that_only_its_json_has(client):
+    class Tagged(Refund):
+        @pydantic.model_serializer(when_used="json")
+        def with_tag(self):
+            return {"amount": self.amount, "type": "refund"}
+
+    client.produce(topic := client.topic(), {"amount": 5, "type": "refund"})
+    client.assert_produced(topic, Tagged(amount=5), timeout=0)
+
+
+@pytest.mark.filterwarnings("error")
+def test_a_tombstone_is_not_reported_as_plain_json(client):
+    client.registry.register(f"{(topic := client.topic())}-value", record("R", n="int"))
+    client.produce(topic, None, key="a")
+    client.assert_produced(topic, IsOneOf(None, {"n": 1}))
+
+
+def test_failures_and_warnings_escape_the_names_in_a_record(client):
+    client.produce(topic := client.topic(), {"n": 1, "\x1b[31mfield": 2}, headers={"\x1b[32mheader": "x"})
+    with pytest.raises(AssertionError) as failure:
+        client.assert_produced(topic, {"n": 1}, timeout=0)
+    with pytest.warns(AssertionWarning) as caught:
+        client.assert_not_produced(topic, {"other": 1}, partial=True, timeout=0)
+    text = f"{failure.value} {caught[0].message}"
+    assert "\x1b" not in text
+    assert all(name in text for name in (r"value.\x1b[31mfield", r"\x1b[32mheader"))

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from blumfeld.client.consumer.consumer import Consumed
+from blumfeld.launch.evidence.events import printable
 from blumfeld.schemas.wire_format import HEADER_NAMES, PARTS, read_frame
 from blumfeld.testing.helpers.matching.differences import show
 
@@ -116,7 +117,7 @@ class RecordFormatter:
     def __call__(self, record: Consumed) -> str:
         key, value = self._format(record, "key"), self._format(record, "value")
         line = f"{record.partition}:{record.offset}  key {key}  value {value}"
-        headers = ", ".join(f"{name}={show(data, 100)}" for name, data in record.headers[:20])
+        headers = ", ".join(f"{printable(name)}={show(data, 100)}" for name, data in record.headers[:20])
         return f"{line}  headers {headers}" if headers else line
 
     def _format(self, record: Consumed, part: str) -> str:

@@ -21,8 +21,10 @@ from typing import Any, Final, NamedTuple, cast
 from uuid import UUID
 
 from blumfeld.client.union_values import NamedBranch, without_branch_names
+from blumfeld.launch.evidence.events import printable
 from blumfeld.testing.helpers.matching import forms
 from blumfeld.testing.helpers.matching.patterns import (
+    IS_SET,
     Branch,
     ByClass,
     Check,
@@ -72,7 +74,7 @@ class Difference(NamedTuple):
     """Whether the reason is that the record lacks a field."""
 
     def __str__(self) -> str:
-        return f"{self.path}: {self.text}"
+        return f"{printable(self.path)}: {self.text}"  # the path can have a record's field names
 
 
 def parse_json(data: bytes) -> Any:
@@ -129,7 +131,9 @@ def compare(pattern: Any, actual: Any, path: str, mode: Mode = Mode.PLAIN) -> li
     found: list[Difference] = []
     if isinstance(pattern, dict) and isinstance(actual, dict):
         for name, item in pattern.items():
-            if name in actual:
+            if item is IS_SET and name not in getattr(actual, "stored", actual):  # proto2 can give it a default
+                found += compare(item, None, f"{path}.{name}", mode)
+            elif name in actual:
                 found += compare(item, actual[name], f"{path}.{name}", mode)
             elif not (item is None and isinstance(pattern, Fields) and pattern.may_omit_none):
                 text = f"expected {show(item)}, but the record has no such field"
@@ -238,9 +242,9 @@ def _combine(
         if not is_contains:
             return False
         # `Contains` also finds a substring or an object's key.
-        is_text = isinstance(items, str)
+        is_object = isinstance(items, dict)
         matcher.contained_values = [
-            key_name(value) if isinstance(value, UUID | Enum) or (type(value) is int and not is_text) else value
+            key_name(value) if isinstance(value, UUID | Enum) or (type(value) is int and is_object) else value
             for value in matcher.contained_values
         ]
         plain = without_branch_names(items)

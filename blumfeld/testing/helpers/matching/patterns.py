@@ -129,6 +129,7 @@ class Check:
 
 
 ANYTHING: Final = Check(lambda _: True, "<ANY>")
+IS_SET: Final = Check(lambda value: value is not None, "this member of the oneof to be set")
 
 
 def to_pattern(expected: Any, path: str, *, partial: bool = False) -> Any:
@@ -195,6 +196,8 @@ def _of_class(instance: object, items: dict[str, Any]) -> Fields:
 
 def _with_members(dump: Any, native: Any, source: Any) -> Any:
     """Restore the enum members and class names that a model's dump has lost. `source` is the dumped object."""
+    if isinstance(dump, dict | list) and isinstance(native, dict | list | tuple) and len(dump) != len(native):
+        return dump  # the model has a serializer only for JSON
     if isinstance(dump, dict) and isinstance(native, dict):
         is_object = values.is_model(source) or values.dataclass_fields(source) is not None
         items = {

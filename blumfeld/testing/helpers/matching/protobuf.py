@@ -15,6 +15,7 @@ from blumfeld.testing.helpers.matching.differences import show
 from blumfeld.testing.helpers.matching.forms import WithDefaults
 from blumfeld.testing.helpers.matching.patterns import (
     ANYTHING,
+    IS_SET,
     Check,
     Default,
     Member,
@@ -32,7 +33,6 @@ if TYPE_CHECKING:
 
 _WRAPPED_LONGS: Final = ("google.protobuf.Int64Value", "google.protobuf.UInt64Value")
 _ANY_LABELS: Final = (ANYTHING.label, "AnyThing", "AnyThing()")
-_IS_SET: Final = Check(lambda value: value is not None, "this member of the oneof to be set")
 
 
 def complete(codec: ProtobufCodec, descriptor: Any, value: Any) -> Any:
@@ -86,7 +86,7 @@ def adapt(codec: ProtobufCodec, descriptor: Any, pattern: Any, path: str) -> Any
             raise unknown_field(path, name, descriptor.full_name, descriptor.fields_by_name)
     for oneof in descriptor.oneofs:
         given = {field.name: adapted.get(field.name) for field in oneof.fields}
-        names = [name for name, item in given.items() if item is _IS_SET or not isinstance(item, Check | None)]
+        names = [name for name, item in given.items() if item is IS_SET or not isinstance(item, Check | None)]
         if len(names) > 1:
             raise Misfit(path, f"only one of {' and '.join(names)} can be set")
     for field in () if isinstance(pattern, SomeFields) else descriptor.fields:
@@ -102,7 +102,7 @@ def _adapt_field(codec: ProtobufCodec, field: Any, pattern: Any, path: str) -> A
     if isinstance(pattern, Check):
         oneof = field.containing_oneof  # an optional field of proto3 has a synthetic one
         if pattern.label in _ANY_LABELS and oneof is not None and oneof.name.lstrip("X_") != field.name.lstrip("X_"):
-            return _IS_SET
+            return IS_SET
         return pattern.adapted(partial(_adapt_field, codec, field, path=path))
     if not has_label(field, "repeated"):
         return _adapt_item(codec, field, pattern, path)

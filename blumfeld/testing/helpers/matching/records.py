@@ -346,7 +346,8 @@ class _Part:
                     yield f"a class matched although another Avro branch has its name; {differences[0]}"
                     break
         with suppress(Undecodable, RegistryError):
-            plain = next((each for each in records if decode(self._serde, each, self.name) is None), None)
+            with_data = (each for each in records if getattr(each, self.name) is not None)
+            plain = next((each for each in with_data if decode(self._serde, each, self.name) is None), None)
             if plain and self._message is None and (subject := f"{topic}-{self.name}") in self._serde.client.subjects():
                 kind = self._serde.client.version(subject, "latest").schema_type
                 if kind != "JSON":
