@@ -51,6 +51,9 @@ UNKNOWN_TOPIC_S = 1.0
 """How long to wait for an unknown topic to appear, because a new topic's metadata takes time to propagate."""
 ASSERTION_TIMEOUT_S = 5.0
 
+_MAX_AHEAD_MS = 3_600_000
+"""The default of `message.timestamp.after.max.ms`: a broker rejects a timestamp that is further ahead."""
+
 
 class Kafka:
     """A synchronous client for setting up and checking a cluster in a test.
@@ -402,10 +405,13 @@ class Kafka:
         return await self._producer.send(topic, messages, now_ms=now_ms, acks=acks)
 
     def _now_ms(self) -> int:
-        """Return the default timestamp of records, which follows the brokers' clock if a test has changed it."""
+        """Return the default timestamp of records, which follows a test's change to the brokers' clock or its own."""
         from blumfeld.testing.faults.clock import adjusted_time_ms
 
-        return (adjusted_time_ms(self._controlled) if self._controlled else None) or int(wall_time() * 1000)
+        own_ms, real_ms = self._env.clock.time_ms(), int(wall_time() * 1000)
+        is_accepted = type(own_ms) is int and own_ms <= real_ms + _MAX_AHEAD_MS  # a mock may return anything
+        adjusted_ms = adjusted_time_ms(self._controlled) if self._controlled else None
+        return adjusted_ms or (own_ms if is_accepted else real_ms)
 
     async def _track_creation(self, topic: str) -> None:
         """Add a topic to `created_topics` if this client is about to auto-create the topic by producing to it.

@@ -138,7 +138,7 @@ def pytest_load_initial_conftests(
     """
     environment = dict(os.environ)
     chaos_options.separate_paths(args, "--blumfeld-chaos")
-    known = parser.parse_known_args(options.without_short_options(args, OPTIONS), copy(early_config.option))
+    known = parser.parse_known_args(options.without_short_options(parser, args, OPTIONS), copy(early_config.option))
     early_config.known_args_namespace.file_or_dir = known.file_or_dir
     outcome = yield
     options.add(parser, short_names.SHORT, OPTIONS, INI_OPTIONS)
@@ -248,12 +248,10 @@ def blumfeld_broker(request: pytest.FixtureRequest) -> Iterator[Cluster]:
 @pytest.fixture(scope="session")
 def blumfeld_bootstrap_servers(request: pytest.FixtureRequest) -> str:
     """The bootstrap servers of the session's broker or of the `--kafka` cluster, as a `host:port` string."""
-    from blumfeld.testing.cluster import Cluster
-
     option = str(request.config.option.blumfeld)
     if option != BUILTIN:
         return option
-    return short_names.fixture_value(request, "blumfeld_broker", Cluster).bootstrap_servers
+    return str(short_names.fixture_value(request, "blumfeld_broker").bootstrap_servers)
 
 
 @pytest.fixture(scope="session")
@@ -306,7 +304,7 @@ def blumfeld_clients(request: pytest.FixtureRequest, _kafka_of_mark: Cluster | N
 
     if _kafka_of_mark is not None:
         return _kafka_of_mark.clients
-    return Clients(short_names.fixture_value(request, "blumfeld_bootstrap_servers", str))
+    return Clients(short_names.fixture_value(request, "blumfeld_bootstrap_servers"))
 
 
 @pytest.fixture(scope="session")
@@ -314,7 +312,7 @@ def _kafka_session(request: pytest.FixtureRequest) -> Iterator[Kafka]:
     from blumfeld.client.errors import ClientError
     from blumfeld.testing.kafka import Kafka
 
-    with Kafka(short_names.fixture_value(request, "blumfeld_bootstrap_servers", str)) as kafka:
+    with Kafka(short_names.fixture_value(request, "blumfeld_bootstrap_servers")) as kafka:
         if request.config.option.blumfeld != BUILTIN:
             try:
                 kafka.topics()
@@ -332,12 +330,11 @@ def blumfeld(request: pytest.FixtureRequest, _kafka_of_mark: Cluster | None) -> 
     """
     from blumfeld.client.errors import RequestFailed
     from blumfeld.registry import SCHEMAS_TOPIC
-    from blumfeld.testing.cluster import Cluster
     from blumfeld.testing.pytest_support import registry_cleanup
 
     broker = _kafka_of_mark
     if broker is None and request.config.option.blumfeld == BUILTIN:
-        broker = short_names.fixture_value(request, "blumfeld_broker", Cluster)
+        broker = short_names.fixture_value(request, "blumfeld_broker")
     if broker:
         broker.start()
     found: Kafka = request.getfixturevalue("_kafka_session") if _kafka_of_mark is None else _kafka_of_mark.kafka
@@ -371,10 +368,9 @@ def blumfeld_registry(request: pytest.FixtureRequest) -> Iterator[SchemaRegistry
     names an external registry, the cleanup only deletes the subjects that this client's `register` method created.
     """
     from blumfeld.launch.processes import registry_environment as variables
-    from blumfeld.testing.kafka import Kafka
     from blumfeld.testing.registry import SchemaRegistry
 
-    kafka = short_names.fixture_value(request, "blumfeld", Kafka)
+    kafka: Kafka = short_names.fixture_value(request, "blumfeld")
     option = request.config.option
     url = option.blumfeld_registry or (os.environ.get(variables.URL) if option.blumfeld != BUILTIN else None)
     if not url:
@@ -416,9 +412,7 @@ def blumfeld_cluster(request: pytest.FixtureRequest) -> Iterator[Callable[..., C
 @pytest.fixture
 def blumfeld_topic(request: pytest.FixtureRequest) -> str:
     """The name of a new single-partition topic, which is deleted after the test."""
-    from blumfeld.testing.kafka import Kafka
-
-    return short_names.fixture_value(request, "blumfeld", Kafka).topic()
+    return str(short_names.fixture_value(request, "blumfeld").topic())
 
 
 @pytest.fixture

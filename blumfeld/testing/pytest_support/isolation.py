@@ -20,7 +20,6 @@ from typing import TYPE_CHECKING, Any, Final
 import pytest
 
 from blumfeld.env.unpatched import real_files
-from blumfeld.launch.evidence.events import printable
 from blumfeld.testing.pytest_support import marks, mocks, short_names
 
 if TYPE_CHECKING:
@@ -224,5 +223,7 @@ class Isolation:
             if _LEFTOVERS in item.stash:
                 del item.stash[_LEFTOVERS]  # another plugin may run the test again
         elif outcome.excinfo is None and outcome.get_result().failed and (lines := item.stash.get(_LEFTOVERS, [])):
+            from blumfeld.launch.evidence.events import printable
+
             text = "\n".join([*map(printable, lines), _ADVICE])
             outcome.get_result().sections.append(("Kafka leftovers from earlier tests", text))

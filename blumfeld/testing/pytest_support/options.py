@@ -29,7 +29,7 @@ def name(prefix: str, suffix: str) -> str:
 
 def add(parser: pytest.Parser, prefix: str, command_line: Table, ini: Table) -> None:
     """Add the options with this prefix, except those whose name is taken."""
-    taken = {spelling for option in _options(parser) for spelling in option.names()}
+    taken = _taken(parser)
     for suffix, attributes in command_line.items():
         if name(prefix, suffix) not in taken:
             destination = f"{LONG}{suffix}".replace("-", "_")
@@ -39,12 +39,13 @@ def add(parser: pytest.Parser, prefix: str, command_line: Table, ini: Table) -> 
             parser.addini(prefix + suffix, **attributes)
 
 
-def without_short_options(args: Sequence[str], command_line: Table) -> list[str]:
-    """Remove the short options' values, which pytest would take for test paths while it looks for conftests.
+def without_short_options(parser: pytest.Parser, args: Sequence[str], command_line: Table) -> list[str]:
+    """Remove the values of undefined short options, which pytest would take for paths while it looks for conftests.
 
     A directory or Python file stays, because it can follow a project's flag of the same name.
     """
     with_value = {name(SHORT, suffix) for suffix, attributes in command_line.items() if "metavar" in attributes}
+    with_value -= _taken(parser)
     return [
         word
         for previous, word in zip(["", *args], args, strict=False)
@@ -98,6 +99,10 @@ class ShortOptions:
             if option.dest in self._attributes:
                 self._attributes.remove(option.dest)
                 setattr(self._config.option, option.dest, getattr(option, "default", None))
+
+
+def _taken(parser: pytest.Parser) -> set[str]:
+    return {spelling for option in _options(parser) for spelling in option.names()}
 
 
 def _options(parser: pytest.Parser) -> list[Any]:

@@ -7,18 +7,24 @@ fixtures that depend on it then use the override, whether a test requests them a
 from __future__ import annotations
 
 from types import ModuleType
-from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-T = TypeVar("T")
+    from collections.abc import Callable, Iterator
 
 LONG: Final = "blumfeld"
 SHORT: Final = "kafka"
 PLUGIN: Final = "blumfeld-kafka-names"
+_IS_OVERRIDE: Final[dict[str, Callable[[Any], bool]]] = {  # an override may be a wrapper instead of a subclass
+    "blumfeld": lambda value: callable(getattr(value, "topic", None)) and type(value).__module__ != "unittest.mock",
+    "blumfeld_broker": lambda value: (
+        hasattr(type(value), "bootstrap_servers")  # a stopped cluster's property raises
+        or isinstance(getattr(value, "bootstrap_servers", None), str)
+    ),
+    "blumfeld_bootstrap_servers": lambda value: isinstance(value, str),
+}
 
 
 def register(config: pytest.Config, own_plugin: ModuleType) -> None:
@@ -41,21 +47,21 @@ def is_own_fixture(name: str) -> bool:
     return name.startswith((LONG, SHORT))
 
 
-def fixture_value(request: pytest.FixtureRequest, long: str, kind: type[T]) -> T:
+def fixture_value(request: pytest.FixtureRequest, long: str) -> Any:
     """Return a fixture's value.
 
     If the fixture has a registered `kafka` or `kafka_*` alias, the lookup uses the alias, so that conftest overrides
-    apply. A fixture that has another type than `kind`, or too narrow a scope, is the project's own and not an override.
+    apply. A fixture that lacks the interface, or has too narrow a scope, is the project's own and not an override.
     """
     short = long.replace(LONG, SHORT, 1)
     if hasattr(request.config.pluginmanager.get_plugin(PLUGIN), short):
         try:
-            if isinstance(value := request.getfixturevalue(short), kind):
+            if _IS_OVERRIDE[long](value := request.getfixturevalue(short)):
                 return value
         except pytest.fail.Exception as error:
             if not str(error).startswith("ScopeMismatch"):
                 raise
-    return cast("T", request.getfixturevalue(long))
+    return request.getfixturevalue(long)
 
 
 def _alias(long: str, short: str, scope: Any, docstring: str | None) -> object:

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import re
+import time
 from pathlib import Path
 
+import freezegun
 import pytest
 
 from tests.testing.pytest_runs import run
@@ -133,3 +135,13 @@ def test_blocked_sockets_name_the_option_that_allows_them(tmp_path: Path) -> Non
     output = run(tmp_path, *arguments, test_a=readme_tests(["kafka"], only_first=True), code=1)
     option = re.search(r"Run pytest with (\S+),", output)[1]
     assert "1 passed" in run(tmp_path, *arguments, option)
+
+
+def test_records_have_the_frozen_time_unless_a_broker_would_reject_it(kafka, kafka_topic: str) -> None:
+    now_ms = time.time_ns() // 1_000_000
+    for moment in ("2024-05-01", "2100-01-01"):
+        with freezegun.freeze_time(moment):
+            kafka.produce(kafka_topic, moment)
+    past, future = (record.timestamp for record in kafka.consume(kafka_topic))
+    assert past == 1_714_521_600_000
+    assert now_ms - 1 <= future <= time.time() * 1000

@@ -74,3 +74,27 @@ def test_the_value_of_a_short_option_does_not_hide_the_conftests_of_testpaths(tm
     (tmp_path / "suite" / "conftest.py").write_text("def pytest_addoption(parser):\n    parser.addoption('--own')\n")
     (tmp_path / "suite" / "test_a.py").write_text("def test_a(pytestconfig):\n    assert pytestconfig.option.kafka\n")
     assert "1 passed" in run(tmp_path, "-o", "testpaths=suite", "--kafka", "builtin", "--own=1")
+
+
+def test_another_plugin_keeps_its_options_and_their_values(tmp_path: Path) -> None:
+    text = "def test_a(pytestconfig):\n    assert pytestconfig.option.kafka + pytestconfig.option.seeds == '25'\n"
+    assert "1 passed" in run(tmp_path, "-p", "other", "--kafka", "2", "--seeds", "5", other=OPTIONS, test_a=text)
+
+
+def test_an_override_can_be_a_wrapper(tmp_path: Path) -> None:
+    text = """
+        from types import SimpleNamespace
+        import pytest
+
+        @pytest.fixture(scope="session")
+        def kafka_broker():
+            return SimpleNamespace(bootstrap_servers="127.0.0.1:1")
+
+        @pytest.fixture
+        def kafka():
+            return SimpleNamespace(topic=lambda: "ours")
+
+        def test_a(kafka_bootstrap_servers, kafka_topic):
+            assert (kafka_bootstrap_servers, kafka_topic) == ("127.0.0.1:1", "ours")
+    """
+    assert "1 passed" in run(tmp_path, test_a=text)
