@@ -15,6 +15,7 @@ from blumfeld.broker.dynamic_config.listener_changes import validate_listeners
 from blumfeld.broker.dynamic_config.validation import ConfigChanges, validate_broker_configs, validate_resource
 from blumfeld.broker.forwarding import forward
 from blumfeld.cluster.controller.decision import ApiError
+from blumfeld.cluster.controller.default_replication import TARGETS
 from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest, AlterConfigsResponse
@@ -54,7 +55,8 @@ async def alter_configs(broker: Broker, context: Context, request: AlterConfigsR
 
 def _changed_names(present: Mapping[str, str], requested: AlterConfigsRequest.Resource) -> list[str]:
     values = {config.name: config.value for config in requested.configs}
-    return [name for name in {**present, **values} if present.get(name) != values.get(name)]
+    changed = [name for name in {**present, **values} if present.get(name) != values.get(name)]
+    return [name for name in changed if name not in TARGETS]  # the controller keeps the hidden configs
 
 
 def _validate(broker: Broker, resource: ConfigResource, requested: AlterConfigsRequest.Resource) -> ApiError | None:

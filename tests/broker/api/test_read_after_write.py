@@ -13,8 +13,10 @@ from blumfeld.broker.api.alter_configs import alter_configs
 from blumfeld.broker.api.create_acls import create_acls
 from blumfeld.broker.api.delete_acls import delete_acls
 from blumfeld.broker.api.incremental_alter_configs import incremental_alter_configs
+from blumfeld.broker.dynamic_config import validation
 from blumfeld.broker.metadata.published_image import publish
 from blumfeld.cluster.controller.api import acls
+from blumfeld.config.replication_targets import TARGET_MIN_ISR
 from blumfeld.protocol.messages.alter_client_quotas import AlterClientQuotasRequest
 from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest
 from blumfeld.protocol.messages.create_acls import CreateAclsRequest
@@ -150,3 +152,14 @@ async def test_acls_are_compared_again_only_after_an_acl_change(
     assert len(looked_at) == 1
     admin.catch_up()
     assert await is_done(task)
+
+
+async def test_alter_configs_does_not_wait_for_a_hidden_config_to_change(monkeypatch: pytest.MonkeyPatch) -> None:
+    admin, awaited = Admin().with_brokers(1).with_topic("orders", 1, 1, configs={TARGET_MIN_ISR: "2"}), []
+
+    async def wait_for_changes(broker, before, parts) -> None:
+        awaited.extend(parts(broker.image))
+
+    monkeypatch.setattr(validation, "wait_for_changes", wait_for_changes)
+    await admin.call(alter_configs, replaced("5"))
+    assert awaited == ["5"]

@@ -10,6 +10,7 @@ from blumfeld.cluster.metadata.features import default_levels
 from blumfeld.cluster.metadata.image import MetadataImage
 from blumfeld.config.kafka_config import load
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest
 from tests.cluster.controller.harness import AT_KAFKA_4_0, CLUSTER_ID, Controller
 from tests.cluster.controller.requests import BROKER, SET, change
 
@@ -75,3 +76,14 @@ def test_the_value_of_an_existing_cluster_stays(levels) -> None:
     controller = new_cluster(levels, is_of_older_release=True)
     assert activation_records(controller.image, in_transaction=False, min_in_sync=2, defers_min_isr=True) == []
     assert min_isr(controller) == 2
+
+
+@with_and_without_elr
+@pytest.mark.parametrize(("value", "expected"), [("1", 2), ("3", 3)])
+def test_a_full_alter_configs_that_repeats_the_default_does_not_keep_it(levels, value: str, expected: int) -> None:
+    controller, resource = new_cluster(levels), AlterConfigsRequest.Resource
+    configs = [resource.Config(name=MIN_ISR, value=value), resource.Config(name="log.retention.ms", value="1000")]
+    request = AlterConfigsRequest(resources=[resource(resource_type=BROKER, resource_name="", configs=configs)])
+    assert controller.send(request).responses[0].error_code == ErrorCode.NONE
+    assert min_isr(controller) == int(value)
+    assert min_isr(controller.with_brokers(2)) == expected

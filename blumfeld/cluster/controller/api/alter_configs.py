@@ -90,10 +90,12 @@ def alter_configs(state: ControllerState, request: AlterConfigsRequest) -> Decis
         resource = ConfigResource(requested.resource_type, requested.resource_name)
         error = _validate_resource(resource, counts[resource])
         if not error.is_failure:
-            changes: dict[str, str | None] = {
-                name: None for name in state.image.configs.of(resource) if name not in TARGETS
-            }
+            current = state.image.configs.of(resource)
+            changes: dict[str, str | None] = {name: None for name in current if name not in TARGETS}
             changes.update({config.name: config.value for config in requested.configs})
+            is_deferred = resource.type == ConfigResourceType.BROKER and TARGET_MIN_ISR in current
+            if is_deferred and changes.get(MIN_ISR) == current.get(MIN_ISR):
+                changes.pop(MIN_ISR, None)  # A client must repeat a value to keep it, so that is not a choice.
             error = _change(state, resource, changes, records)
         responses.append(
             AlterConfigsResponse.Resource(
