@@ -119,5 +119,7 @@ METRICS_LINES: Final = 50
 """The number of metric lines to format before checking whether to yield to the event loop."""
 CONSOLE_TOPICS: Final = 200
 """The number of topics to add to the web console's overview without yielding to the event loop."""
+SCAN_BATCH_BYTES: Final = 2 << 20
+"""The decompressed size above which the client decompresses a searched batch in a thread."""
 SCAN_RECORDS: Final = 32
 """The number of records to search before checking whether to yield to the event loop."""

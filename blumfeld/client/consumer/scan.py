@@ -17,17 +17,18 @@ Invariants:
   a shorter range is read instead. A range of one offset is read whatever its size.
 - Each round of fetches reads all partitions that can contribute to the page, with concurrent requests to their leaders.
   The number of round trips therefore depends on the amount of data, not on the number of partitions or batches.
-- Decoding yields to the event loop every few milliseconds. A scan holds at most two pages of results per partition in
-  memory, plus the responses of one round of fetches.
+- Decoding yields to the event loop every few milliseconds, and a large batch is decompressed in a thread. A scan holds
+  at most two pages of results per partition in memory, plus the responses of one round of fetches.
 """
 
 from __future__ import annotations
 
 import asyncio
 from bisect import bisect_right
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from heapq import nsmallest
+from itertools import chain, islice
 from types import TracebackType
 from typing import TYPE_CHECKING, Final, Generic, NamedTuple, TypeVar
 
@@ -36,9 +37,10 @@ from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consum
 from blumfeld.client.consumer.transaction_outcomes import Outcome, stable_outcomes, unstable_outcomes
 from blumfeld.client.errors import ClientError, check
 from blumfeld.concurrency import budgets
+from blumfeld.concurrency.executor import run_in_thread
 from blumfeld.concurrency.time_slicing import TimeSlice
 from blumfeld.protocol.batch import CorruptBatch, RecordBatch, iterate_batches
-from blumfeld.protocol.compression import MAX_DECOMPRESSED_BYTES, decompress
+from blumfeld.protocol.compression import MAX_DECOMPRESSED_BYTES, decompress_to_bytes
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.records import Record, read_records
 
@@ -452,15 +454,22 @@ class Scan(Generic[T]):
         max_bytes = max(MAX_DECOMPRESSED_BYTES, batch.length)
         if self._time_slice.is_over:
             await self._time_slice.yield_to_loop()
-        if self._may_match is not None and not self._may_match(
-            bytes(decompress(batch.codec, batch.payload, max_bytes))
-        ):
-            return
-        for number, record in enumerate(read_records(batch, max_bytes)):
+        try:
+            records = self._open_batch(batch, min(budgets.SCAN_BATCH_BYTES, max_bytes))
+        except ProtocolError:  # A batch that is too large raises the same error as a corrupt one.
+            records = await run_in_thread(self._open_batch, batch, max_bytes)
+        for number, record in enumerate(records):
             if record.offset in wanted and (self._is_wanted is None or self._is_wanted(record)):
                 step.found.append((record, outcome))
             if number % budgets.SCAN_RECORDS == 0 and self._time_slice.is_over:
                 await self._time_slice.yield_to_loop()
+
+    def _open_batch(self, batch: RecordBatch, max_bytes: int) -> Iterable[Record]:
+        """Decompress a batch and return its records, or none if it cannot contain a match. Raise ProtocolError."""
+        if self._may_match and not self._may_match(decompress_to_bytes(batch.codec, batch.payload, max_bytes)):
+            return ()
+        records = read_records(batch, max_bytes)
+        return chain(list(islice(records, 1)), records)  # reading the first record decompresses the batch
 
     async def _fetch(self, leader: int, is_stable: bool, offsets: Mapping[int, int]) -> list[RawFetchResult]:
         """Fetch from the given offsets of the partitions that one broker leads.

@@ -16,6 +16,7 @@ from blumfeld.client.consumer.scan import Scan, describe_topic, positions_at
 from blumfeld.client.consumer.transaction_outcomes import Outcome
 from blumfeld.client.producer.transactional import TransactionalProducer
 from blumfeld.client.producing import Message, Producer
+from blumfeld.concurrency import budgets
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.records import Record
 from blumfeld.testing.simulation import SimulatedCluster, Universe
@@ -187,4 +188,25 @@ def test_scan_seeks_by_timestamp_and_reports_unreadable_batches(monkeypatch: pyt
         assert len(piece.damage) == 2
         assert piece.damage[0].startswith("partition 0, offsets 8 to 8: ")
 
+    run_in_simulation(story)
+
+
+@pytest.mark.parametrize("may_match", [None, lambda payload: b"xx" in payload], ids=["all", "filtered"])
+def test_only_a_large_batch_is_decompressed_in_a_thread(monkeypatch: pytest.MonkeyPatch, may_match) -> None:
+    sizes, in_thread, run_in_thread = [1000, budgets.SCAN_BATCH_BYTES + 1, 2000], [], scanning.run_in_thread
+
+    def record_call(work, batch, max_bytes):
+        in_thread.append(batch.base_offset)
+        return run_in_thread(work, batch, max_bytes)
+
+    async def story(client: ClusterClient) -> None:
+        await client.create_topic("t", 1)
+        for size in sizes:
+            await Producer(client).send("t", [Message(b"x" * size)], now_ms=1000, codec=Codec.ZSTD)
+        topic = await describe_topic(client, "t")
+        async with Scan(client, topic, lambda record: len(record.value), may_match=may_match) as scan:
+            page = await scan.next_page({0: 0}, 10, 60)
+        assert (page.found, page.damage, in_thread) == (sizes, [], [1])
+
+    monkeypatch.setattr(scanning, "run_in_thread", record_call)
     run_in_simulation(story)
