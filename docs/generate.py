@@ -255,7 +255,7 @@ def definition_blocks(definition: ast.ClassDef | Function) -> Iterator[str]:
         yield code("\n".join(map(ast.unparse, fields)), "python")
     yield from docstring_blocks(definition, with_arguments=name in CONSTRUCTED_BY_USERS)
     bases = [base.id for base in definition.bases if isinstance(base, ast.Name) and base.id != "NamedTuple"]
-    if bases:
+    if bases and not bases[0].startswith("_"):
         yield f"This class extends `{bases[0]}`."
     members = public_members(definition)
     properties = [m for m in members if any(ast.unparse(d).endswith("property") for d in m.decorator_list)]

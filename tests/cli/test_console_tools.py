@@ -110,3 +110,21 @@ def test_only_long_options_may_have_one_dash(kafka, run):
     arguments = [f"-bootstrap-server={kafka.bootstrap_servers}", "-topic", "h"]
     assert run("kafka-get-offsets", arguments) == (1, "")
     assert "no partition matches" in run.errors
+
+
+def test_the_consumer_names_a_timestamp_that_the_broker_set(kafka, run):
+    topic = kafka.topic(config={"message.timestamp.type": "LogAppendTime"})
+    kafka.produce(topic, b"a")
+    (record,) = kafka.consume(topic)
+    line = f"--bootstrap-server {kafka.bootstrap_servers} --topic {topic} --from-beginning --max-messages 1".split()
+    output = run("kafka-console-consumer", [*line, "--property", "print.timestamp=true"])
+    assert output == (0, f"LogAppendTime:{record.timestamp}\ta\n")
+
+
+@pytest.mark.parametrize("setting", ["partitioner.class=com.example.Mine", "partitioner.ignore.keys=true"])
+def test_the_producer_refuses_another_partitioner_in_the_client_file(kafka, run, tmp_path, setting):
+    topic, path = kafka.topic(), tmp_path / "client.properties"
+    path.write_text(f"bootstrap.servers={kafka.bootstrap_servers}\n{setting}\n")
+    assert run("kafka-console-producer", ["--producer.config", str(path), "--topic", topic], b"a\n") == (1, "")
+    assert setting in run.errors
+    assert kafka.consume(topic) == []

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from blumfeld.client.consumer.consumer import Consumed
 
 _FORMATTER_DEFAULTS: Final = {
-    **{f"print.{column}": "false" for column in ("partition", "offset", "headers", "key")},
+    **{f"print.{column}": "false" for column in ("timestamp", "partition", "offset", "headers", "key")},
     "print.value": "true",
     "key.separator": "\t",
     "line.separator": "\n",
@@ -135,11 +135,14 @@ async def _records(cluster: ClusterClient, options: Namespace) -> AsyncGenerator
 
 
 def _format(record: Consumed, formatter: Mapping[str, str]) -> bytes:
+    from blumfeld.client.consumer.consumer import has_append_time
+
     def or_null(data: bytes | None) -> bytes:
         return os.fsencode(formatter["null.literal"]) if data is None else data
 
     headers = [name.encode(errors="replace") + b":" + or_null(value) for name, value in record.headers]
     columns = {
+        "timestamp": (b"LogAppendTime:%d" if has_append_time(record) else b"CreateTime:%d") % record.timestamp,
         "partition": b"Partition:%d" % record.partition,
         "offset": b"Offset:%d" % record.offset,
         "headers": os.fsencode(formatter["headers.separator"]).join(headers) or b"NO_HEADERS",

@@ -28,6 +28,7 @@ _READER_DEFAULTS: Final = {
 _CODECS: Final = ("none", "gzip", "snappy", "lz4", "zstd")
 _SETTINGS: Final = ("acks", "compression.type", "enable.idempotence", "batch.size", "linger.ms")
 """The last two only tune Java's batching. This tool sends the lines that are available without waiting."""
+_PARTITIONER: Final = "org.apache.kafka.clients.producer.internals.DefaultPartitioner"
 _READ_BYTES: Final = 64 << 10
 
 
@@ -53,6 +54,9 @@ async def _produce(cluster: ClusterClient, options: Namespace, reader: Mapping[s
     from blumfeld.client.producing import Producer
     from blumfeld.protocol.compression import Codec
 
+    client_setting(options, "partitioner.ignore.keys", ("false",))
+    if (partitioner := options.client_properties.get("partitioner.class", "").strip()) not in ("", _PARTITIONER):
+        raise ValueError(f"partitioner.class={partitioner} is not supported; remove it from the client properties")
     acks = int(client_setting(options, "acks", ("all", "-1", "0", "1"), options.acks).replace("all", "-1"))
     codec = Codec[client_setting(options, "compression.type", _CODECS, options.compression_codec).upper()]
     choices = ("true", "false") if acks == -1 else ("false",)  # idempotence needs acks=all

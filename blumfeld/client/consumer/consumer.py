@@ -33,8 +33,14 @@ PARTITION_MAX_BYTES: Final = 1 << 20
 RETRY_S: Final = 0.05
 
 
+class _TimestampType:
+    """A slot that is set if the broker chose the timestamp. As a field, it would change `asdict` in users' tests."""
+
+    __slots__ = ("_is_append_time",)
+
+
 @dataclass(frozen=True, slots=True)
-class Consumed:
+class Consumed(_TimestampType):
     """A consumed record with its topic, partition and offset."""
 
     topic: str
@@ -44,6 +50,11 @@ class Consumed:
     key: bytes | None
     value: bytes | None
     headers: Sequence[tuple[str, bytes | None]]
+
+
+def has_append_time(record: Consumed) -> bool:
+    """Return whether the timestamp type of a record that a consumer returned is LogAppendTime."""
+    return hasattr(record, "_is_append_time")
 
 
 class FetchResult(NamedTuple):
@@ -289,11 +300,14 @@ def _decode_records(
         if batch.is_control:
             aborted_producers.discard(batch.producer_id)
         elif not (batch.is_transactional and batch.producer_id in aborted_producers):
-            consumed += [
+            records = [
                 Consumed(topic, partition, r.offset, r.timestamp, r.key, r.value, r.headers)
                 for r in read_records(batch)
                 if r.offset >= position
             ]
+            for record in records if batch.timestamp_type else ():
+                object.__setattr__(record, "_is_append_time", True)
+            consumed += records
     return consumed, next_offset
 
 
