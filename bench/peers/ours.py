@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import signal
 import sys
 from collections.abc import Mapping, Sequence
@@ -11,6 +12,7 @@ from pathlib import Path
 from bench.bytecode import keep_bytecode
 from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.node.plan import PLAN_FILE, Plan
+from blumfeld.storage.directories.data_format import DATA_FORMAT_KEY
 
 STOP_TIMEOUT_S = 30.0
 
@@ -52,6 +54,8 @@ class BlumfeldPeer:
         self._plan = Plan.create(brokers=nodes, data=None if in_memory else str(directory / "data"), profile=profile)
         plan_file = directory / "data" / PLAN_FILE
         self._plan.save(str(plan_file))
+        if checkout is not None:  # An older release refuses a newer data format, although the cluster has no data yet.
+            plan_file.write_text(json.dumps({**json.loads(plan_file.read_bytes()), DATA_FORMAT_KEY: 1}))
         settings = [word for name, value in (properties or {}).items() for word in ("--set", f"{name}={value}")]
         make_process = BrokerProcess if checkout is None else partial(CheckoutProcess, checkout)
         self._processes = {
