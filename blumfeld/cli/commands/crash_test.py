@@ -118,9 +118,7 @@ def command(
     \b
     Examples:
       blumfeld crash-test --input orders=orders.jsonl -- python billing.py
-      blumfeld crash-test --input orders=orders.jsonl --exactly-once \\
-        --probe 'sqlite3 shop.db "select * from ledger"' \\
-        --reset 'rm -f shop.db' -- npm start
+      blumfeld crash-test --input orders=in.jsonl --probe 'python rows.py' --reset 'rm -f db' -- npm start
     """
     if os.name != "posix":
         raise click.ClickException("crash-test needs POSIX signals and process groups. On Windows, run it under WSL.")
