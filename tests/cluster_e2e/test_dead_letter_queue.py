@@ -31,6 +31,8 @@ def test_next_leader_finishes_the_write_to_an_auto_created_queue() -> None:
             leader = kafka.leaders(topic)[0]
             queue_leader = next(broker for broker in kafka.isr("dlq.jobs") if broker != leader)
             kafka.move_leader("dlq.jobs", to=queue_leader)
+            # Below min.insync.replicas, the new leader could no longer learn its high watermark.
+            assert kafka.offsets("dlq.jobs") == {0: 1}
             kafka.produce(topic, "second")
             with cluster.hold_isr("dlq.jobs", 0, [queue_leader]):  # below min.insync.replicas, so writes fail
                 handle(member, second="REJECT")

@@ -16,12 +16,13 @@ from tests.own_network import has_network_namespaces, in_network_namespace
 from tests.testing.examples import Step, run_shell_examples, shell_steps
 
 ROOT = Path(__file__).parents[2]
-PROJECTS = sorted(path.parent for path in ROOT.glob("examples/*/README.md"))
+PROJECTS = sorted(path.parent for path in ROOT.glob("examples/*/README.md") if path.parent.name != "crash_test")
+"""The projects with pytest tests. test_crash_test.py runs the other one."""
 PAGES = [
     ROOT / "README.md",
     ROOT / "docs" / "tutorial.md",
-    # test_chaos_examples.py and test_crash_test.py run the other two.
-    *(project / "README.md" for project in PROJECTS if project.name not in ("chaos", "crash_test")),
+    # test_chaos_examples.py runs the page of the chaos examples.
+    *(project / "README.md" for project in PROJECTS if project.name != "chaos"),
 ]
 
 REPEATABLE = ("blumfeld brokers", "blumfeld consume", "blumfeld describe", "blumfeld groups", "grep")

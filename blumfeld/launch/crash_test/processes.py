@@ -16,7 +16,7 @@ import tempfile
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import IO, Final
 
@@ -33,11 +33,18 @@ POLL_S: Final = 0.01
 
 
 class Instance:
-    """One start of the service's command, with all the processes that it creates. Raises `NotChecked`."""
+    """One start of the service's command, with all the processes that it creates."""
 
-    def __init__(self, words: Sequence[str], environment: Mapping[str, str], on_line: Callable[[str], None]) -> None:
+    _first: subprocess.Popen[bytes]
+
+    def __init__(self) -> None:
         self._marker = os.urandom(8).hex()
         self._others_due_s: float | None = None
+        self._pid: int | None = None
+        self._cleanup = ExitStack()
+
+    def start(self, words: Sequence[str], environment: Mapping[str, str], on_line: Callable[[str], None]) -> None:
+        """Start the command. Raises `NotChecked`. `kill` also works if Ctrl-C has interrupted this call."""
         try:
             self._first = subprocess.Popen(  # noqa: S603  running the user's command is the purpose
                 words,
@@ -49,16 +56,19 @@ class Instance:
             )
         except OSError as error:
             raise NotChecked(f"cannot start {words[0]}: {error.strerror}") from error
-        script = f"read line; kill -s KILL -- -{self._first.pid}"
-        self._guard = subprocess.Popen(  # noqa: S603
-            ["/bin/sh", "-c", script],
+        self._pid = self._first.pid
+        guard = subprocess.Popen(  # noqa: S603
+            ["/bin/sh", "-c", f"read line; kill -s KILL -- -{self._pid}"],
             stdin=subprocess.PIPE,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
             start_new_session=True,
         )
-        self._reader = threading.Thread(target=_copy_lines, args=(self._first.stdout, on_line), daemon=True)
-        self._reader.start()
+        self._cleanup.enter_context(guard)
+        self._cleanup.callback(guard.kill)
+        reader = threading.Thread(target=_copy_lines, args=(self._first.stdout, on_line), daemon=True)
+        reader.start()
+        self._cleanup.callback(reader.join, 1.0)
 
     @property
     def exit_code(self) -> int | None:
@@ -86,25 +96,24 @@ class Instance:
         """Kill all processes, and wait until they have exited."""
         deadline_s = time.monotonic() + KILL_TIMEOUT_S
         while (found := self._processes()) and time.monotonic() < deadline_s:
-            _signal([-self._first.pid, *found], signal.SIGKILL)
+            _signal(found, signal.SIGKILL)
             time.sleep(POLL_S)
-        self._guard.kill()
-        self._guard.communicate()
-        self._reader.join(1.0)
+        if self._pid is not None:
+            self._first.poll()
+        self._cleanup.close()
 
     def _processes(self) -> list[int]:
         """Return the IDs of the living processes or, without Linux's /proc, the negated ID of their process group."""
-        self._first.poll()
-        if not os.path.exists("/proc/self/stat"):
-            return _signal([-self._first.pid], 0)
+        if self._pid is not None and not os.path.exists("/proc/self/stat"):
+            self._first.poll()
+            return _signal([-self._pid], 0)
         found = []
-        for name in filter(str.isdecimal, os.listdir("/proc")):
+        for name in filter(str.isdecimal, os.listdir("/proc") if os.path.isdir("/proc") else ()):
             with suppress(OSError, ValueError):
                 state, _, _, session, *rest = Path(f"/proc/{name}/stat").read_bytes().rpartition(b")")[2].split()
                 is_alive = state != b"Z" or int(rest[13]) > 1  # a zombie's other threads may still hold its sockets
                 if is_alive and (
-                    int(session) == self._first.pid
-                    or self._marker.encode() in Path(f"/proc/{name}/environ").read_bytes()
+                    int(session) == self._pid or self._marker.encode() in Path(f"/proc/{name}/environ").read_bytes()
                 ):
                     found.append(int(name))
         return found

@@ -131,9 +131,8 @@ class Run:
             self.fetched.clear()
         self.note(f"{_name(number)} starts")
         environment = {"PYTHONUNBUFFERED": "1", **self.broker.environment, INSTANCE_VARIABLE: str(number)}
-        self.instances[number] = Instance(
-            self.service.command, environment, self.output.begin(f"[{_name(number)} starts]")
-        )
+        self.instances[number] = Instance()
+        self.instances[number].start(self.service.command, environment, self.output.begin(f"[{_name(number)} starts]"))
 
     def kill(self, number: int = 1, text: str = "is killed") -> None:
         """Kill an instance, and do at once what the session timeout and the transaction timeout would do."""

@@ -202,6 +202,11 @@ def _second_instance(judge: Judge) -> None:
         raise NotChecked("the service assigns its partitions without a group")
     if all(run.broker.partition_counts[topic] == 1 for topic in run.topics):
         raise NotChecked("the seed gives the input only one partition")
+    meeting = main[: len(main) * 2 // 3]
+    if _outputs(run.baseline):  # the partitions are then revoked while output is in flight
+        run.add_fault(_HELD_OUTPUT, **_all_output(run.baseline))
+        run.feed(meeting)
+        run.until(lambda: run.fired or judge.is_finished(), idle_s=HOLD_S)
     first, known = {event.member for event in run.events if isinstance(event, Member)}, len(run.events)
     names = {event.transactional_id for event in run.events if isinstance(event, End)}
     run.start(2)
@@ -220,12 +225,10 @@ def _second_instance(judge: Judge) -> None:
         return bool(run.broker.assigned_members(groups) - first)
 
     run.until(lambda: has_second(lambda: any(isinstance(event, Member) for event in run.events[known:])))
-    if _outputs(run.baseline):  # the partitions are then revoked while output is in flight
-        run.add_fault(_HELD_OUTPUT, **_all_output(run.baseline))
-    run.feed(main[: len(main) * 2 // 3])
+    run.feed(meeting)
     due_s = time.monotonic() + HOLD_IN_REBALANCE_S
     run.until(lambda: has_second(lambda: _is_overtaken(judge) or has_partition() or time.monotonic() > due_s))
-    if run.fired and _is_overtaken(judge):
+    if run.until(lambda: run.fired and _is_overtaken(judge), idle_s=0):  # reads a commit that came with the rebalance
         run.kill(2)
         run.kill(text=_KILLED)
         judge.finish()

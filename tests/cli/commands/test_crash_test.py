@@ -77,15 +77,21 @@ def test_the_fixed_example_passes_every_scenario():
 @pytest.mark.parametrize(
     ("scenario", "options", "traits", "kind"),
     [
-        ("kill-after-commit", [word.replace("balance", "seen") for word in TABLE], "table commit-first", "lost"),
+        pytest.param(
+            "kill-after-commit",
+            [word.replace("balance", "seen") for word in TABLE],
+            "table commit-first",
+            "lost",
+            marks=pytest.mark.full,
+        ),
         ("kill-before-commit", [*TABLE, "--exactly-once"], "table no-dedup", "duplicated"),
         ("kill-after-txn-end", ["--exactly-once"], "transactions offsets-outside", "duplicated"),
-        ("sigterm", [], "no-flush", "lost"),
+        pytest.param("sigterm", [], "no-flush", "lost", marks=pytest.mark.full),
         ("reject-output", [], "ignore-errors", "lost"),
-        ("hold-output", [], "notice commit-first", "lost"),
-        ("retry-output", [], "short-flush", "lost"),
+        pytest.param("hold-output", [], "notice commit-first", "lost", marks=pytest.mark.full),
+        pytest.param("retry-output", [], "short-flush", "lost", marks=pytest.mark.full),
         ("second-instance", [], "commit-at-revoke", "lost"),
-        ("invalid-json", [], "drop-batch", "lost"),
+        pytest.param("invalid-json", [], "drop-batch", "lost", marks=pytest.mark.full),
         pytest.param("second-instance", [], "zombie", "stuck", marks=pytest.mark.full),
     ],
 )
@@ -100,7 +106,7 @@ def test_a_scenario_finds_its_bug(scenario, options, traits, kind):
         ("kill-before-commit,outage,second-instance", [], "consumer-protocol"),
         ("kill-before-txn-end,kill-after-txn-end,reject-output,outage", ["--exactly-once"], "transactions"),
         ("kill-before-commit,sigterm,odd-input", [*TABLE, "--exactly-once"], "table"),
-        ("hold-output,reject-output", RESET, "outbox"),
+        pytest.param("hold-output,reject-output", RESET, "outbox", marks=pytest.mark.full),
     ],
 )
 def test_a_correct_service_has_no_finding(scenarios, options, traits):
@@ -120,6 +126,7 @@ def test_schema_encoded_records_on_a_seeded_broker():
 
 
 @pytest.mark.slow
+@pytest.mark.full
 def test_a_table_topic_is_fed_before_the_faults():
     customers = ({"key": name, "value": {"id": name, "city": "Graz"}} for name in ("ana", "ben", "chi", "dev", "eli"))
     Path("customers.jsonl").write_text("\n".join(map(json.dumps, customers)))
@@ -140,6 +147,7 @@ def test_a_finding_can_be_accepted_in_one_scenario():
 
 
 @pytest.mark.slow
+@pytest.mark.full
 def test_a_service_that_ignores_sigterm():
     assert check([*ORDERS, "--scenario", "sigterm", "--timeout", "10"], "ignore-sigterm") == ["sigterm:no-exit"]
 
@@ -148,9 +156,9 @@ def test_a_service_that_ignores_sigterm():
 @pytest.mark.parametrize(
     ("options", "traits", "reason"),
     [
-        (["--timeout", "10"], "no-commit", "committed no offset"),
-        (["--timeout", "10"], "table", "Show its effects with --probe"),
-        (TABLE[:2], "table", "clear it with --reset"),
+        pytest.param(["--timeout", "10"], "no-commit", "committed no offset", marks=pytest.mark.full),
+        pytest.param(["--timeout", "10"], "table", "Show its effects with --probe", marks=pytest.mark.full),
+        pytest.param(TABLE[:2], "table", "clear it with --reset", marks=pytest.mark.full),
         (["--reset", "echo no database >&2; exit 7"], "", "--reset exited with code 7: no database"),
         (["--probe", "false"], "", "--probe exited with code 1"),
     ],

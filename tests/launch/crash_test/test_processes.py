@@ -1,6 +1,9 @@
 """Stopping a service behind a wrapper, and the limits of `--probe` and `--reset`."""
 
 import os
+import subprocess
+import sys
+from unittest.mock import patch
 
 import pytest
 
@@ -14,7 +17,8 @@ SERVICE = "trap 'echo flushed; exit' TERM; echo ready; while :; do sleep 0.05; d
 @pytest.mark.parametrize(("wrapper", "others_after_s"), [("", 60), ("trap : TERM;", 0)])
 def test_sigterm_reaches_a_service_whose_wrapper_does_not_forward_it(wrapper, others_after_s):
     lines = []
-    instance = Instance(["sh", "-c", f'{wrapper} sh -c "$0"; true', SERVICE], os.environ, lines.append)
+    instance = Instance()
+    instance.start(["sh", "-c", f'{wrapper} sh -c "$0"; true', SERVICE], os.environ, lines.append)
     try:
         wait_until(lambda: "ready" in lines)
         instance.terminate(others_after_s)
@@ -31,3 +35,19 @@ def test_sigterm_reaches_a_service_whose_wrapper_does_not_forward_it(wrapper, ot
 def test_a_shell_command_is_bounded(command, timeout_s, reason):
     with pytest.raises(NotChecked, match=reason):
         run_shell("--probe", command, os.environ, timeout_s)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux finds processes by their environment")
+def test_a_start_that_ctrl_c_interrupts_leaves_no_process():
+    started, popen, instance = [], subprocess.Popen, Instance()
+
+    def interrupted(*arguments, **options):
+        started.append(popen(*arguments, **options))
+        raise KeyboardInterrupt
+
+    with patch("subprocess.Popen", interrupted), pytest.raises(KeyboardInterrupt):
+        instance.start(["sh", "-c", "echo ready; exec sleep 100"], os.environ, print)
+    with started[0] as process:
+        process.stdout.readline()
+        instance.kill()
+    assert process.returncode == -9
