@@ -93,7 +93,7 @@ def command(
 
     CMD gets the same variables as under `blumfeld run`, such as $KAFKA_BOOTSTRAP_SERVERS, and is restarted if it exits.
     Two clean runs show its effects: the records that it writes to other topics, and the lines that --probe prints. Each
-    scenario then runs it on a new broker, with one fault. A small service takes about a minute.
+    scenario then runs it on a new broker, with one fault. A small service takes under a minute.
 
     A line of FILE looks like {"key": "ana", "value": {"id": "o-1"}}. An input is lost if it is committed without its
     effects. The service is stuck if it stops before them, and no-exit means that it outlives SIGTERM.
