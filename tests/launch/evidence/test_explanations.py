@@ -47,12 +47,12 @@ def test_a_resent_write_is_a_duplicate(cluster, first_line):
     produce(cluster, "orders", "two coffees")
     assert first_line().startswith(
         "Possible cause: Offsets 0 and 1 of orders-0 are the same record, resent after REQUEST_TIMED_OUT by producer "
-        "`till`, which is not idempotent. Set enable.idempotence=true. If the producer is the test's own"
+        "`till`, which is not idempotent. Set enable.idempotence=true and acks=all"
     )
 
 
 @pytest.mark.parametrize(
-    ("is_idempotent", "expected"), [(False, "Set enable_idempotence=True."), (True, "does not explain this failure")]
+    ("is_idempotent", "expected"), [(False, "Set enable_idempotence=True "), (True, "does not explain this failure")]
 )
 async def test_a_lost_response(cluster, first_line, is_idempotent, expected):
     options = {"enable_idempotence": is_idempotent, "retry_backoff_ms": 10}

@@ -160,7 +160,7 @@ def consumer_protocol(cluster, name):
 SCENARIOS = {
     "mixed-partitioners": (mixed_partitioners, "partitioner=murmur2_random"),
     "short-lived-producers": (short_lived_producers, "opened 10 connections to write 10 records"),
-    "no-idempotence": (no_idempotence, "Set enable.idempotence=true."),
+    "no-idempotence": (no_idempotence, "Set enable.idempotence=true and acks=all"),
     "weak-acks": (weak_acks, "with acks=1"),
     "missed-records": (missed_records, "missed offset 0."),
     "aborted-reads": (aborted_reads, "fetched offset 0 of aborted-reads-bad-0"),
