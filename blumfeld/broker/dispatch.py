@@ -72,10 +72,11 @@ def _no_mute(seconds: float) -> None:
 class ClientInformation:
     """The client ID and software that a client reported in its ApiVersions request (KIP-511)."""
 
-    __slots__ = ("client_id", "software", "version")
+    __slots__ = ("client_id", "request_version", "software", "version")
 
     def __init__(self) -> None:
         self.client_id = self.software = self.version = ""
+        self.request_version = -1
 
 
 class Peer:

@@ -39,6 +39,7 @@ def api_versions(broker: Broker, context: Context, request: ApiVersionsRequest) 
         client.client_id = context.client_id[:MAX_NAME_LENGTH]
         client.software = request.client_software_name[:MAX_NAME_LENGTH]
         client.version = request.client_software_version[:MAX_NAME_LENGTH]
+        client.request_version = context.api_version
         add_features(response, broker, context.api_version)
     return response
 

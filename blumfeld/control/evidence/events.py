@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field, fields
-from typing import Any, Final, TypedDict, get_args
+from typing import Any, Final, NotRequired, TypedDict, get_args
 
 NO_RESPONSE: Final = "NO_RESPONSE"
 """The `error` of a request to which the client got no response."""
@@ -173,6 +173,8 @@ class Log(TypedDict):
     dropped: int
     topics: list[str]
     events: list[dict[str, Any]]
+    api_versions: NotRequired[list[tuple[str, str, int]]]
+    """The client ID, API name and version of the requests by which `libraries.py` recognises a client."""
 
 
 _KINDS: Final[dict[str, type[Event]]] = {

@@ -46,6 +46,7 @@ from blumfeld.control.evidence.events import (
     Write,
     to_json,
 )
+from blumfeld.control.evidence.libraries import SIGNATURE_APIS
 from blumfeld.control.injection.error_injection import name_of
 from blumfeld.control.injection.fault import is_internal_client
 from blumfeld.control.injection.request_log import MAX_NAME_LENGTH
@@ -159,6 +160,8 @@ class Observer(Middleware):
         self._connections: dict[tuple[str, int], _Connection] = {}
         self._written = _WrittenOffsets()
         self._starts: dict[str, tuple[int, int]] = {}
+        self._api_versions: dict[tuple[str, str, int], None] = {}
+        """Outlives the log, because a client that stays connected rarely repeats its Metadata request."""
 
     def start(self, user: str) -> None:
         """Start observing on behalf of `user`, whose reads begin at this point unless they pass a cursor."""
@@ -192,6 +195,7 @@ class Observer(Middleware):
             "dropped": wanted - len(events) + self._skipped - skipped,
             "topics": list(islice(self._broker.image.topics.ids, MAX_ITEMS)),
             "events": [],
+            "api_versions": list(self._api_versions),
         }
 
         def serialize() -> Log:
@@ -207,7 +211,11 @@ class Observer(Middleware):
 
         def handle(broker: Broker, context: Context, request: Any) -> Any:
             exchange = self._begin(context)
-            on_response = None if exchange is None else observe(self, exchange, request)
+            if exchange is None:
+                return handler(broker, context, request)
+            if key.name in SIGNATURE_APIS and not (exchange.common["software"] or exchange.common["own"]):
+                self._note_versions(exchange.common["client_id"], key, context)
+            on_response = observe(self, exchange, request)
             return _call(handler, broker, context, request, on_response)
 
         return handle
@@ -240,6 +248,15 @@ class Observer(Middleware):
             )
         self._connections[key] = connection
         return _Exchange(context, connection, self._common(connection))
+
+    def _note_versions(self, client_id: str, key: ApiKey, context: Context) -> None:
+        first = context.peer.client_information.request_version
+        for api, version in (ApiKey.API_VERSIONS, first), (key, context.api_version):
+            if version >= 0:
+                self._api_versions[client_id, api.name, version] = None
+        if len(self._api_versions) > MAX_ITEMS:  # a part of a client's versions could match the wrong library
+            oldest = next(iter(self._api_versions))[0]
+            self._api_versions = {entry: None for entry in self._api_versions if entry[0] != oldest}
 
     def _common(self, connection: _Connection) -> _Common:
         return {**connection.identity, "at_ms": self._broker.env.clock.time_ms(), "sequence": next(self._sequence)}
