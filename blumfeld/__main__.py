@@ -5,6 +5,8 @@ from __future__ import annotations
 import gc
 import sys
 
+from blumfeld.env.printable import escape_terminal_output
+
 
 def main() -> None:
     """Run the `blumfeld` command.
@@ -14,6 +16,7 @@ def main() -> None:
     if sys.argv[1:] == ["health"]:
         from blumfeld.launch.healthcheck import health
 
+        escape_terminal_output()
         code = health()
         if code is not None:
             sys.exit(code)

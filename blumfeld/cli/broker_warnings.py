@@ -7,6 +7,8 @@ from collections import deque
 from collections.abc import Iterable
 from typing import Final
 
+from blumfeld.env.printable import printable
+
 MAX_WARNINGS: Final = 20
 MAX_LENGTH: Final = 1000
 _WARNING: Final = re.compile(
@@ -35,10 +37,5 @@ def find_warnings(lines: Iterable[str]) -> list[str]:
             omitted += len(last) == last.maxlen
             last.append((message, match[0]))
     gap = [f"({omitted} more)"] if omitted else []
-    return [_printable(line) for line in (*first.values(), *gap, *(line for _, line in last))]
-
-
-def _printable(line: str) -> str:
-    """Shorten a line, and escape control characters, which clients can put into the names that the broker logs."""
-    text = "".join(character if character.isprintable() else repr(character)[1:-1] for character in line[:MAX_LENGTH])
-    return text if len(line) <= MAX_LENGTH else f"{text}..."
+    shown = (*first.values(), *gap, *(line for _, line in last))
+    return [printable(line[:MAX_LENGTH]) + ("..." if line[MAX_LENGTH:] else "") for line in shown]

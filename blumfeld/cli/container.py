@@ -12,6 +12,7 @@ import sys
 from collections.abc import Mapping, MutableMapping, Sequence
 from typing import TYPE_CHECKING
 
+from blumfeld.env.printable import escape_terminal_output
 from blumfeld.launch.healthcheck import READY_FILE, READY_MESSAGE, REGISTRY_SUFFIX
 
 if TYPE_CHECKING:
@@ -160,6 +161,7 @@ def run(tool: str) -> None:
     if tool not in ("kafka-console-consumer", "kafka-server-start"):
         output = io.BufferedWriter(_ToolOutput(sys.stdout.fileno(), "w", closefd=False))
         sys.stdout = io.TextIOWrapper(output, encoding="utf-8", errors="replace", line_buffering=True)
+    escape_terminal_output()
     sys.exit(run_tool(tool, sys.argv[1:]))
 
 

@@ -22,6 +22,7 @@ from blumfeld.client.admin.share_groups import positions
 from blumfeld.client.admin.streams_groups import NO_TASK, tasks
 from blumfeld.client.errors import RequestFailed
 from blumfeld.client.groups import SHARE, STREAMS, Groups
+from blumfeld.env.printable import printable
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
@@ -154,11 +155,6 @@ def _show_members(members: Collection[Member], *, as_json: bool) -> None:
         rows.append([*cells, by_topic] if as_json else [printable(cell or EMPTY_CELL) for cell in (*cells, text)])
     columns = ("member", "instance", "client", "host", "partitions")
     show(rows, columns, as_json=as_json, headings=_HEADINGS, empty_message="The group has no members.")
-
-
-def printable(text: str) -> str:
-    """Escape control characters, because a client chooses its own IDs."""
-    return text if text.isprintable() else text.encode("unicode_escape").decode()
 
 
 async def _members(cluster: ClusterClient, group: str) -> tuple[Member, ...]:

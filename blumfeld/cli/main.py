@@ -16,6 +16,7 @@ import click
 
 import blumfeld
 from blumfeld.cli.option_forwarding import ForwardingGroup
+from blumfeld.env.printable import escape_terminal_output
 from blumfeld.kernel import FORM, REQUEST_PATH_FORM
 
 COMMAND_GROUPS = {
@@ -154,4 +155,6 @@ def main(arguments: Sequence[str] | None = None) -> None:
     """Run the `blumfeld` command with `arguments`, which default to `sys.argv`."""
     if isinstance(sys.stdout, TextIOWrapper):
         sys.stdout.reconfigure(errors="backslashreplace")  # escape characters that the terminal cannot encode
-    cli.main(args=None if arguments is None else list(arguments), prog_name="blumfeld")
+    escape_terminal_output()
+    # Without `color`, click would remove the escape sequences from users' text in a pipe.
+    cli.main(args=None if arguments is None else list(arguments), prog_name="blumfeld", color=True)

@@ -22,6 +22,7 @@ _KCAT_HINTS = {
     ("produce", "-t"): "Give the topic as a positional argument.",
 }
 """The replacement for each of kcat's common options, by command and option."""
+_HYPHEN_HINT = "If a name or value starts with a hyphen, put it last, after `--`."
 
 
 class ForwardingGroup(click.Group):
@@ -49,12 +50,15 @@ class ForwardingGroup(click.Group):
             return super().invoke(ctx)
         except click.NoSuchOption as error:
             if error.ctx is not None and (hint := _KCAT_HINTS.get((error.ctx.command.name or "", error.option_name))):
-                error.ctx.fail(f"No such option {error.option_name!r}. {hint}")
+                error.ctx.fail(f"No such option {error.option_name!r}. {hint} {_HYPHEN_HINT}")
             arguments = [] if error.ctx is None else error.ctx.command.params
             name = error.option_name.lstrip("-")
-            if error.ctx is None or not any(isinstance(a, click.Argument) and a.name == name for a in arguments):
-                raise
-            error.ctx.fail(f"No such option {error.option_name!r}. Give the {name} as a positional argument.")
+            positional = [argument.name for argument in arguments if isinstance(argument, click.Argument)]
+            if error.ctx is not None and name in positional:
+                error.ctx.fail(f"No such option {error.option_name!r}. Give the {name} as a positional argument.")
+            if error.ctx is not None and positional and not error.possibilities:
+                error.ctx.fail(f"No such option {error.option_name!r}. {_HYPHEN_HINT}")
+            raise
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]

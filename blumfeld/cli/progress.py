@@ -10,6 +10,8 @@ import sys
 import time
 from typing import TYPE_CHECKING
 
+from blumfeld.env.printable import EscapingStream, unescaped
+
 if TYPE_CHECKING:
     from collections.abc import Callable
     from types import TracebackType
@@ -80,10 +82,14 @@ class ProgressBar:
         from rich.console import Console
         from rich.progress import Progress
 
-        console = self._console or Console(stderr=True)
-        progress = Progress(*self._columns(), console=console, transient=True)
+        console = self._console or Console(file=unescaped(sys.stderr))
+        progress = Progress(*self._columns(), console=console, transient=True, redirect_stdout=sys.stdout.isatty())
         task = progress.add_task(self._description, total=self._total)
+        streams = {"stdout": sys.stdout, "stderr": sys.stderr}
         progress.start()
+        for name, stream in streams.items():  # until the bar stops, rich replaces them and interprets escape sequences
+            if (replacement := getattr(sys, name)) is not stream:
+                setattr(sys, name, EscapingStream(replacement))
         return progress, task
 
     def _columns(self) -> list[ProgressColumn]:

@@ -24,6 +24,7 @@ from blumfeld.client.errors import ClientError, NoBroker, NoKafka, OutOfReach, R
 from blumfeld.client.start_times import parse_time
 from blumfeld.env.clock import SystemClock
 from blumfeld.env.environment import Env
+from blumfeld.env.printable import printable, unescaped
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.rpc.node_client import Closed, HandshakeFailed, LoginFailed, NodeConnectionError
 from blumfeld.security.client_security import ClientSecurity
@@ -305,14 +306,15 @@ def _show_table(rows: Sequence[Sequence[Any]], titles: Sequence[str]) -> None:
     from rich.table import Table
     from rich.text import Text
 
-    console = Console()
-    widths = [max(len(str(cell)) for cell in column) for column in zip(titles, *rows, strict=True)]
+    console = Console(file=unescaped(sys.stdout))
+    texts = [[printable(str(cell)) for cell in row] for row in rows]
+    widths = [max(map(len, column)) for column in zip(titles, *texts, strict=True)]
     if sum(widths) + _COLUMN_GAP * (len(widths) - 1) > console.width:  # otherwise rich would fold names first
         titles = [title.replace(" ", "\n", 1) for title in titles]
     table = Table(box=SIMPLE_HEAD, show_edge=False, pad_edge=False)
     for column, title in enumerate(titles):
         is_numeric = all(isinstance(row[column], int) or row[column] == EMPTY_CELL for row in rows)
         table.add_column(title, justify="right" if is_numeric else "left", overflow="fold")
-    for row in rows:
-        table.add_row(*(Text(str(cell)) for cell in row))  # Text keeps rich from parsing brackets as markup
+    for cells in texts:
+        table.add_row(*map(Text, cells))  # Text keeps rich from parsing brackets as markup
     console.print(table)

@@ -77,15 +77,17 @@ def commit(cluster: str, group: str, topic: str, offset: int) -> None:
 
 
 class Terminal:
-    """A process on its own 100-column pseudo-terminal. Keyword arguments redirect individual streams."""
+    """A process on its own pseudo-terminal. Keyword arguments redirect individual streams."""
 
-    def __init__(self, command: list[str], env: dict[str, str] | None = None, **streams: Any) -> None:
+    def __init__(
+        self, command: list[str], env: dict[str, str] | None = None, columns: int = 100, **streams: Any
+    ) -> None:
         import fcntl
         import struct
         import termios
 
         self._master, slave = os.openpty()
-        fcntl.ioctl(slave, termios.TIOCSWINSZ, struct.pack("HHHH", 40, 100, 0, 0))
+        fcntl.ioctl(slave, termios.TIOCSWINSZ, struct.pack("HHHH", 40, columns, 0, 0))
 
         def take_terminal() -> None:
             os.setsid()
@@ -111,6 +113,11 @@ class Terminal:
     def text(self) -> str:
         """The output so far, without ANSI escape sequences."""
         return re.sub(r"\x1b\[[0-9;?]*[A-Za-z]", "", self._seen.decode(errors="replace")).replace("\r\n", "\n")
+
+    @property
+    def raw(self) -> str:
+        """The output so far, as the terminal received it."""
+        return self._seen.decode(errors="replace")
 
     def type(self, keys: str) -> None:
         os.write(self._master, keys.encode())

@@ -158,7 +158,7 @@ command.params[-1:-1] = [option for option in run.command.params if option.name 
 
 
 def _show(text: str, *, err: bool) -> None:
-    from blumfeld.launch.evidence.events import printable
+    from blumfeld.env.printable import printable
 
     click.echo(printable(text.removesuffix("\n").expandtabs(4)), nl=text.endswith("\n"), err=err)
 

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from typing import Final, Literal
 
 from blumfeld.control.evidence.events import Event, Log, PartitionEvent, from_json
+from blumfeld.env.printable import printable as printable
 
 Library = Literal["", "librdkafka", "aiokafka", "kafka-python", "kafkajs", "sarama", "franz-go", "java"]
 SettingName = Literal[
@@ -131,11 +132,6 @@ def setting(event: Event, name: SettingName) -> str:
     """Return a setting as the client's library spells it, or in words if the library is unknown."""
     spellings, found = _SETTINGS[name], library(event)
     return spellings.get(found) or spellings["java" if found == "librdkafka" else ""]
-
-
-def printable(text: str) -> str:
-    """Escape the control characters in a name that a client chose."""
-    return text if text.isprintable() else repr(text)[1:-1]
 
 
 def client(event: Event) -> str:

@@ -1,0 +1,22 @@
+"""Format the commands that messages suggest, so that they can be pasted into a shell whatever names they contain."""
+
+from __future__ import annotations
+
+import shlex
+
+
+def quote(word: str) -> str:
+    """Quote a word for a shell. Control characters get the `$'…'` form, because a terminal shows them escaped."""
+    if word.isprintable():
+        return shlex.quote(word)
+    data = word.encode(errors="surrogateescape")
+    return "$'" + "".join(chr(b) if 32 <= b < 127 and b not in b"'\\" else f"\\x{b:02x}" for b in data) + "'"
+
+
+def advice(command: str, name: str, options: str = "") -> str:
+    """Return `blumfeld COMMAND NAME OPTIONS` in backticks. A name that starts with a hyphen comes last, after `--`.
+
+    The caller quotes the values in `options`.
+    """
+    words = (options, "--", quote(name)) if name.startswith("-") else (quote(name), options)
+    return f"`blumfeld {command} {' '.join(filter(None, words))}`"

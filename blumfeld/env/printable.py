@@ -1,0 +1,75 @@
+"""Escape the control characters in text that users choose, such as keys, headers and IDs.
+
+Invariant: after `escape_terminal_output`, nothing that is written to `sys.stdout` or `sys.stderr` can control a
+terminal, so commands and loggers need not escape their output. Pipes and files get the text unchanged. Code that draws
+colours writes to `unescaped(stream)`, and must pass users' text through `printable` itself.
+"""
+
+from __future__ import annotations
+
+import io
+import sys
+from collections.abc import Iterable
+from typing import Any, TextIO, cast
+
+
+def _escape(character: str) -> str:
+    """Return the escape sequence of a character. Those that JSON can contain raw get a form that is valid in JSON."""
+    return f"\\u{ord(character):04x}" if "\x7f" <= character <= "\xff" else ascii(character)[1:-1]
+
+
+def printable(text: str) -> str:
+    """Escape all characters that are not printable, including tabs and newlines, so that `text` stays on one line."""
+    return text if text.isprintable() else "".join(each if each.isprintable() else _escape(each) for each in text)
+
+
+class EscapingStream:
+    """A text stream that escapes C0, C1 and bidirectional controls, except tabs and newlines."""
+
+    def __init__(self, stream: TextIO) -> None:
+        self.unescaped = stream
+        self.buffer = _EscapingBuffer(self)
+        bidirectional = (0x61C, 0x200E, 0x200F, *range(0x2028, 0x202F), *range(0x2066, 0x206A))
+        codes = (*range(9), *range(11, 32), *range(0x7F, 0xA0), *bidirectional)
+        self._escapes = {code: _escape(chr(code)) for code in codes}
+
+    def write(self, text: str) -> int:
+        self.unescaped.write(str.translate(text, self._escapes))
+        return len(text)
+
+    def writelines(self, lines: Iterable[str]) -> None:
+        self.write("".join(lines))
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.unescaped, name)
+
+
+class _EscapingBuffer(io.RawIOBase):
+    """The binary side of an `EscapingStream`. Bytes that are not UTF-8 are escaped too."""
+
+    def __init__(self, text: EscapingStream) -> None:
+        self._text = text
+
+    def writable(self) -> bool:
+        return True
+
+    def fileno(self) -> int:
+        return -1  # with the real descriptor, click would write directly to a Windows console
+
+    def write(self, data: Any, /) -> int:
+        self._text.write(bytes(data).decode(errors="backslashreplace"))
+        self._text.flush()
+        return len(data)
+
+
+def escape_terminal_output() -> None:
+    """Escape the control characters in all further output on stdout and stderr, where these are terminals."""
+    for name in ("stdout", "stderr"):
+        stream = getattr(sys, name)
+        if stream is not None and not isinstance(stream, EscapingStream) and stream.isatty():
+            setattr(sys, name, EscapingStream(stream))
+
+
+def unescaped(stream: TextIO | Any) -> TextIO:
+    """Return the stream on which Blumfeld's own colours and cursor movements reach the terminal."""
+    return stream.unescaped if isinstance(stream, EscapingStream) else cast("TextIO", stream)
