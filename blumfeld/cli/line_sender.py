@@ -6,15 +6,19 @@ Any other error ends the command.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from blumfeld.cli.input_lines import InvalidLine, Line
+from blumfeld.cli.record_conversion import LineConverter
+from blumfeld.client import record_json
 from blumfeld.client.errors import RequestFailed
 from blumfeld.client.producing import Message, Producer
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.errors import ErrorCode
 
+RECORDS_PER_BATCH = 500
 RECORD_ERRORS = {
     ErrorCode.MESSAGE_TOO_LARGE,
     ErrorCode.RECORD_LIST_TOO_LARGE,
@@ -86,3 +90,30 @@ class LineSender:
         else:
             self.sent += len(lines)
             self.unsent.difference_update(line.number for line in lines)
+
+
+async def send_all(source: AsyncIterator[Sequence[Line]], to_message: LineConverter, sender: LineSender) -> None:
+    """Send the input lines in order.
+
+    A line that cannot be converted to a message is reported as a failure.
+    """
+    number = 0
+    async for lines in source:
+        batch: list[NumberedMessage] = []
+        for line in lines:
+            number += 1
+            try:
+                if isinstance(line, InvalidLine):
+                    raise record_json.InvalidRecordJson(line.reason)
+                message = to_message(line)
+            except record_json.InvalidRecordJson as error:
+                await sender.send(batch)
+                batch = []
+                sender.on_failure(number, str(error))
+                continue
+            if message is not None:
+                batch.append(NumberedMessage(number, message))
+            if len(batch) == RECORDS_PER_BATCH:
+                await sender.send(batch)
+                batch = []
+        await sender.send(batch)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
-from blumfeld.cli.commands.consume import _render_json
 from blumfeld.cli.record_decoding import RecordDecoder
 from blumfeld.cli.record_encoding import RecordEncoder
+from blumfeld.cli.record_output import render_json
 from blumfeld.client import record_json
 from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.schemas.registry_client import RegisteredSchema
@@ -30,7 +30,7 @@ class Copier:
         _, fields = await self._decoder.decode(record)
         if not has_base64:
             del fields["value_base64"]
-        return _render_json(
+        return render_json(
             {name: item for name, item in record_json.to_fields(record).items() if name != "value_base64"} | fields
         )
 

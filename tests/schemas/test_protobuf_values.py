@@ -13,9 +13,9 @@ from types import SimpleNamespace
 import pytest
 from google.protobuf import json_format, message_factory
 
-from blumfeld.cli.commands.consume import _render_json
 from blumfeld.cli.record_decoding import RecordDecoder
 from blumfeld.cli.record_encoding import RecordEncoder
+from blumfeld.cli.record_output import render_json
 from blumfeld.client import exact_json, record_json
 from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.schemas.codecs.codec import create_codec
@@ -140,7 +140,7 @@ async def check_round_trips(seed):
         record = Consumed("t", 0, 0, 0, None, data, ())
         fields = record_json.to_fields(record) | (await consumer.decode(record))[1]
         del fields["value_base64"]
-        line = _render_json(fields)
+        line = render_json(fields)
         assert fields["value_message"] == name, (seed, line)
         assert producer.from_fields(record_json.parse_line(line.encode())).value == data, (seed, line)
         assert printed.setdefault(line, data) == data, (seed, line)

@@ -2,92 +2,29 @@
 
 from __future__ import annotations
 
-import re
-import shlex
 import sys
-from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
-from contextlib import ExitStack, aclosing, contextmanager, suppress
-from functools import partial
-from string import Formatter
-from typing import Any, NamedTuple
+from contextlib import ExitStack, aclosing
 
 import click
 
 from blumfeld.cli.broker_options import Integer
 from blumfeld.cli.commands.completion import complete_groups, complete_topics
 from blumfeld.cli.progress import ProgressBar
+from blumfeld.cli.record_output import FIELDS, LINE_END, Template, parse_template, render, render_json
+from blumfeld.cli.record_reading import (
+    consume_in_group,
+    explain_corruption,
+    explain_no_records,
+    matches_in,
+    start_positions,
+)
 from blumfeld.cli.record_selection import RecordSelector, metadata_hint
 from blumfeld.cli.registry_options import RegistryOptions, registry_options
-from blumfeld.cli.session import EMPTY_CELL, client_command, parse_escapes, parse_timestamp
-from blumfeld.client import exact_json
+from blumfeld.cli.session import client_command, parse_escapes, parse_timestamp
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consumer
 from blumfeld.client.consumer.filters import Filter
-from blumfeld.client.errors import CorruptRecords
-from blumfeld.client.record_json import text, to_fields
-
-FIELDS = "{topic} {partition} {offset} {timestamp} {key} {value} {headers}"
-LINE_END = b"\n"
-MAX_RANGE_BYTES = 512 << 20
-"""The limit on the records that `--ranges` holds in memory to merge them."""
-_FORMAT_ERRORS = (LookupError, AttributeError, ValueError, TypeError, OverflowError, MemoryError)
-
-
-class Template(NamedTuple):
-    """A `--format` template, which is a Python format string over the fields of a record."""
-
-    text: str
-    ends_line: bool
-    """Whether the template ends with an escaped newline, which replaces the default delimiter."""
-
-    def render(self, record: Consumed) -> str:
-        """Format a record. Raises ClickException if the template cannot be applied to its fields."""
-        fields = to_fields(record)
-        with suppress(*_FORMAT_ERRORS):
-            return self.text.format(**fields)  # much faster than a Formatter
-        try:
-            return _NullFormatter().format(self.text, **fields)
-        except _FORMAT_ERRORS as error:
-            raise click.ClickException(
-                f"--format cannot print {record.topic}-{record.partition} at offset {record.offset}: "
-                f"{str(error) or 'the result is too large'}. Change the format, or use --json."
-            ) from error
-
-
-class _NullFormatter(Formatter):
-    """A formatter that treats a null or missing part of a record as the text `None`, which a plain `{key}` prints."""
-
-    def get_field(self, field_name: str, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
-        try:
-            value, name = super().get_field(field_name, args, kwargs)
-        except (LookupError, AttributeError, TypeError):
-            value, name = None, field_name
-        return value, name
-
-    def format_field(self, value: Any, format_spec: str) -> str:
-        return format("None" if value is None else value, format_spec)
-
-
-def parse_template(given: str) -> Template:
-    r"""Validate a `--format` template, and convert `\t` and `\n`.
-
-    Backslashes are special only before these two letters, where a doubled one stands for itself.
-    """
-
-    def unescape(found: re.Match[str]) -> str:
-        pairs, is_escape = divmod(len(found[1]), 2)
-        return "\\" * pairs + ({"t": "\t", "n": "\n"}[found[2]] if is_escape else found[2])
-
-    template = re.sub(r"(\\+)([tn])", unescape, given)
-    try:
-        template.format(**to_fields(Consumed("topic", 0, 0, 0, b"key", b"value", ())))
-    except _FORMAT_ERRORS as error:
-        raise click.BadParameter(
-            f"{given!r} is not a valid format: {error}. The available fields are {FIELDS}."
-        ) from error
-    if "{" not in template and re.search("%[kopstT]", template):
-        click.echo(f"--format prints % literally. Its fields are {FIELDS}.", err=True)
-    return Template(template, template.endswith("\n") and not given.endswith("\n"))
+from blumfeld.client.record_json import to_fields
 
 
 def parse_offset_ranges(given: str) -> dict[int, range]:
@@ -277,11 +214,11 @@ async def command(
             return
         decoded, fields = selected
         if as_json:
-            line = _render_json(to_fields(record) | fields)
+            line = render_json(to_fields(record) | fields)
         elif template is not None:
             line = template.render(decoded)
         else:
-            line = _render(decoded, with_topic=len(topics) > 1, with_headers=with_headers)
+            line = render(decoded, with_topic=len(topics) > 1, with_headers=with_headers)
         click.echo(line, nl=end == LINE_END)
         if end != LINE_END:
             click.echo(end, nl=False)
@@ -289,7 +226,7 @@ async def command(
     if ranges:
         from blumfeld.client.consumer.ranges import interleave
 
-        matches = await _matches_in(cluster, topics[0], ranges, selector, read_committed=read_committed)
+        matches = await matches_in(cluster, topics[0], ranges, selector, read_committed=read_committed)
         for record in interleave(matches, lambda record: record, newest_first=newest_first)[:count]:
             await show(record, is_match=True)
         selector.report()
@@ -297,11 +234,11 @@ async def command(
     if group is not None:
         reset = EARLIEST if from_start else LATEST
         async with aclosing(
-            _consume_in_group(
+            consume_in_group(
                 cluster, topics, group, reset, count, follow=follow is not False, read_committed=read_committed
             )
         ) as group_records:
-            with _explain_corruption(group):
+            with explain_corruption(group):
                 async for record in group_records:
                     await show(record)
         return
@@ -310,7 +247,7 @@ async def command(
     ends = {name: await consumer.offsets(name, partitions, LATEST) for name in topics}
     if from_start and offset is None:
         offset = 0
-    positions = {name: await _start_positions(consumer, name, ends[name], offset, timestamp) for name in topics}
+    positions = {name: await start_positions(consumer, name, ends[name], offset, timestamp) for name in topics}
     total = sum(max(ends[name][index] - at, 0) for name in topics for index, at in positions[name].items())
     with ExitStack() as stack:
         stack.callback(selector.report)
@@ -327,11 +264,11 @@ async def command(
                 return
         if sys.stdout.isatty() and sys.stderr.isatty():
             if stops_at_end and not total:
-                await _explain_no_records(consumer, ends, shows_offsets=offset is not None and timestamp is None)
+                await explain_no_records(consumer, ends, shows_offsets=offset is not None and timestamp is None)
             elif not reads_existing:
                 hint = "Waiting for new records. Use --from-start to print existing records. Press Ctrl-C to stop."
                 click.echo(hint, err=True)
-        stack.enter_context(_explain_corruption())
+        stack.enter_context(explain_corruption())
         shows_progress = stops_at_end and tail is None and not sys.stdout.isatty()
         bar = stack.enter_context(ProgressBar("consuming", total, "records", enabled=shows_progress))
         async for record in consumer.records_of(positions, stop_at=ends if stops_at_end else None):
@@ -346,133 +283,3 @@ async def command(
             await show(record)
             if printed == count:
                 break
-
-
-async def _matches_in(
-    cluster: ClusterClient, topic: str, ranges: Mapping[int, range], selector: RecordSelector, *, read_committed: bool
-) -> list[Consumed]:
-    """Return the records in `ranges` that match the filter."""
-    from blumfeld.client.consumer.ranges import records_in
-
-    matches, size = [], 0
-    async with aclosing(records_in(cluster, topic, ranges, read_committed=read_committed)) as records:
-        async for record in records:
-            if await selector.matches(record):
-                matches.append(record)
-                parts = (record.key, record.value, *(value for _, value in record.headers))
-                size += sum(128 + len(part or b"") for part in parts)  # with the objects' own memory
-            if size > MAX_RANGE_BYTES:
-                raise click.ClickException(
-                    f"--ranges selects more than {MAX_RANGE_BYTES >> 20} MiB, which is too much to merge in memory. "
-                    "Use shorter ranges, or --partition with --offset and --count."
-                )
-    return matches
-
-
-async def _start_positions(
-    consumer: Consumer, topic: str, ends: Mapping[int, int], offset: int | None, timestamp: int | None
-) -> dict[int, int]:
-    """Return the first offset to read in each partition of `ends`. The default is the partition's end."""
-    if timestamp is not None:
-        found = await consumer.offsets(topic, ends, timestamp)
-        return {index: found[index] if found[index] >= 0 else end for index, end in ends.items()}
-    if offset is not None:
-        return {index: max(offset, start) for index, start in (await consumer.offsets(topic, ends, EARLIEST)).items()}
-    return dict(ends)
-
-
-@contextmanager
-def _explain_corruption(group: str | None = None) -> Iterator[None]:
-    """Convert CorruptRecords into a CLI error that explains how to skip the corrupt batch."""
-    try:
-        yield
-    except CorruptRecords as error:
-        topic, partition, offset = error.topic, error.partition, error.next_offset
-        skip = f"consume {topic} --partition {partition} --offset {offset}"
-        if group is not None:
-            skip = f"groups {shlex.quote(group)} --reset --topic {topic}:{partition} --to-offset {offset} --execute"
-        raise click.ClickException(
-            f"{error}\nTo skip the batch, run `blumfeld {skip}`."
-            " Other replicas may have an intact copy: `blumfeld dump-log` verifies their log files."
-        ) from error
-
-
-async def _consume_in_group(
-    cluster: ClusterClient,
-    topics: Sequence[str],
-    group: str,
-    reset: int,
-    count: int | None,
-    *,
-    follow: bool,
-    read_committed: bool,
-) -> AsyncGenerator[Consumed, None]:
-    """Consume `topics` as a member of `group` and yield their records.
-
-    Stop after `count` records or, without `follow`, once the group has committed the offsets at which the assigned
-    partitions ended at the start. Offsets are committed after the caller has processed each batch.
-    """
-    from blumfeld.client.consumer.group_consumer import MAX_RECORDS, GroupConsumer
-    from blumfeld.client.errors import Rebalanced
-
-    is_assigned = False  # A member without partitions is finished, unless the group is still rebalancing.
-
-    async def set_assigned(value: bool, _: object) -> None:
-        nonlocal is_assigned
-        is_assigned = value
-
-    ends: dict[tuple[str, int], int] = {}
-    for topic in topics:
-        await cluster.topic(topic, leading=())
-        if not follow:
-            found = await Consumer(cluster, read_committed=read_committed).offsets(topic, None, LATEST)
-            ends |= {(topic, index): end for index, end in found.items()}
-    if follow and sys.stdout.isatty() and sys.stderr.isatty():
-        click.echo(f"Waiting for records in group {group}. Press Ctrl-C to stop.", err=True)
-    remaining, committed = count, dict[tuple[str, int], int]()
-    async with GroupConsumer(
-        cluster,
-        group,
-        topics,
-        reset=reset,
-        read_committed=read_committed,
-        on_assigned=partial(set_assigned, True),
-        on_revoked=partial(set_assigned, False),
-    ) as consumer:
-        while remaining is None or remaining > 0:
-            records = await consumer.poll(max_records=MAX_RECORDS if remaining is None else min(remaining, MAX_RECORDS))
-            for record in records:
-                yield record
-            # Commit even without records, so that the group does not miss records produced later.
-            if (positions := consumer.positions) != committed:
-                with suppress(Rebalanced):  # the partition's new owner receives these records again
-                    await consumer.commit(positions)
-                    committed = positions
-            if not follow and is_assigned and all(committed.get(at, -1) >= ends.get(at, 0) for at in consumer.owned):
-                return
-            remaining = None if remaining is None else remaining - len(records)
-
-
-async def _explain_no_records(
-    consumer: Consumer, ends: Mapping[str, Mapping[int, int]], *, shows_offsets: bool
-) -> None:
-    ranges = []
-    for topic, end in ends.items() if shows_offsets else ():
-        starts = sorted((await consumer.offsets(topic, end, EARLIEST)).items())
-        ranges += [f"{topic}-{index} has offsets {at} to {end[index] - 1}" for index, at in starts if at < end[index]]
-    hint = ", ".join(ranges[:5]) + (", …" if ranges[5:] else ".") if ranges else "Use --follow to wait for new records."
-    click.echo(f"No records found in {', '.join(ends)}. {hint}", err=True)
-
-
-def _render_json(fields: Mapping[str, Any]) -> str:
-    line = exact_json.dumps(fields, ensure_ascii=sys.stdout.encoding.lower() != "utf-8")
-    return line.encode(errors="backslashreplace").decode()  # a decoded JSON value can contain a lone surrogate
-
-
-def _render(record: Consumed, *, with_topic: bool, with_headers: bool) -> str:
-    value = text(record.value) if record.value is not None else "(null)"
-    line = f"{value}" if record.key is None else f"{text(record.key)}\t{value}"
-    if with_headers:
-        headers = " ".join(f"{name}={text(content)}" for name, content in record.headers)
-        line = f"{headers or EMPTY_CELL}\t{line}"
-    return f"{record.topic}\t{line}" if with_topic else line

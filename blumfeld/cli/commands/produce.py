@@ -2,26 +2,21 @@
 
 from __future__ import annotations
 
-import asyncio
 import codecs
-import os
-import stat
 import sys
-from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from difflib import get_close_matches
 from functools import partial
-from typing import TYPE_CHECKING, Any
 
 import click
 from click.core import ParameterSource
 
 from blumfeld.cli.commands.completion import complete_topics
 from blumfeld.cli.input_lines import BYTES as AS_BYTES
-from blumfeld.cli.input_lines import InputLines, InvalidLine, Line, is_legacy_text
-from blumfeld.cli.line_sender import LineSender, NumberedMessage, Stopped
-from blumfeld.cli.progress import BYTES, ProgressBar
+from blumfeld.cli.input_lines import InputLines
+from blumfeld.cli.line_sender import LineSender, Stopped, send_all
+from blumfeld.cli.record_conversion import as_tombstone, from_json_line, from_line, with_encoder, with_hint
+from blumfeld.cli.record_input import argument_lines, read_lines
 from blumfeld.cli.registry_discovery import find_registry
 from blumfeld.cli.registry_options import RegistryOptions, is_registry_disabled, registry_options
 from blumfeld.cli.schema_hint import SchemaHint
@@ -29,21 +24,11 @@ from blumfeld.cli.session import client_command, parse_escapes, parse_pair
 from blumfeld.client import record_json
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError
-from blumfeld.client.producing import Message, Producer
+from blumfeld.client.producing import Producer
 from blumfeld.env.clock import SystemClock
 from blumfeld.env.threads import run_in_daemon_thread
 from blumfeld.protocol.compression import Codec
 from blumfeld.rpc.node_client import NodeConnectionError
-
-if TYPE_CHECKING:
-    from blumfeld.cli.record_encoding import RecordEncoder
-
-RECORDS_PER_BATCH = 500
-READ_BYTES = 64 << 10
-"""The number of bytes read from standard input at once.
-
-Together with `RECORDS_PER_BATCH`, this size keeps batches well below a broker's size limit.
-"""
 
 
 def parse_encoding(name: str) -> str:
@@ -249,16 +234,16 @@ async def command(
     is_new_topic = sys.stderr.isatty() and not quiet and await _check_missing(cluster, topic)
     if from_json:
         partitions = len((await cluster.topic(topic, create=True, leading=())).partitions)
-        to_message = _from_json(partition, partitions, quiet, (encoder or record_json).from_fields)
+        to_message = from_json_line(partition, partitions, quiet, (encoder or record_json).from_fields)
     else:
-        to_message = _from_line(key, key_separator, headers, partition, has_warned=quiet or encoding is not None)
+        to_message = from_line(key, key_separator, headers, partition, has_warned=quiet or encoding is not None)
         if tombstone:
-            to_message = _as_tombstone(to_message, skips_blank_lines=not values)
+            to_message = as_tombstone(to_message, skips_blank_lines=not values)
         if encoder is not None:
-            to_message = _with_encoder(to_message, encoder, skips_blank_lines=not (values or raw or tombstone))
+            to_message = with_encoder(to_message, encoder, skips_blank_lines=not (values or raw or tombstone))
     hint = SchemaHint(cluster, topic)
     if encoder is None and may_discover and not (quiet or raw):
-        to_message = _with_hint(to_message, hint)
+        to_message = with_hint(to_message, hint)
     input_kind = "value" if values else "line"
     failures = 0
 
@@ -286,7 +271,7 @@ async def command(
             err=True,
         )
     try:
-        await _send_all(_argument_lines(values) if values else _read_lines(lines, quiet=quiet), to_message, sender)
+        await send_all(argument_lines(values) if values else read_lines(lines, quiet=quiet), to_message, sender)
     except Stopped as stopped:
         later = sender.count_sent_after(stopped.args[0])
         click.echo(
@@ -320,159 +305,3 @@ async def _check_missing(cluster: ClusterClient, topic: str) -> bool:
     if close_matches and topic not in known:
         click.echo(f"Topic {topic} does not exist yet. Did you mean {close_matches[0]}?", err=True)
     return topic not in known
-
-
-LineConverter = Callable[[bytes], Message | None]
-
-
-def _from_line(
-    key: str | None,
-    separator: bytes | None,
-    headers: Sequence[tuple[str, str]],
-    partition: int | None,
-    *,
-    has_warned: bool,
-) -> LineConverter:
-    """Return a function that converts an input line into a message.
-
-    If there is a key separator, the function splits the line into a key and a value.
-    """
-    pairs = tuple((name, os.fsencode(value)) for name, value in headers)
-    default_key = None if key is None else os.fsencode(key)
-
-    def message(line: bytes) -> Message:
-        nonlocal has_warned
-        if not has_warned and is_legacy_text(line):
-            click.echo(
-                "Warning: the input is not valid UTF-8 and is sent unchanged. Use --encoding NAME to convert it.",
-                err=True,
-            )
-            has_warned = True
-        if separator and separator in line:
-            line_key, _, value = line.partition(separator)
-            return Message(value, line_key, pairs, None, partition)
-        return Message(line, default_key, pairs, None, partition)
-
-    return message
-
-
-def _as_tombstone(to_message: LineConverter, *, skips_blank_lines: bool) -> LineConverter:
-    def message(line: bytes) -> Message | None:
-        plain = None if skips_blank_lines and not line else to_message(line)
-        return None if plain is None else replace(plain, key=line, value=None)
-
-    return message
-
-
-def _with_hint(to_message: LineConverter, hint: SchemaHint) -> LineConverter:
-    def message(line: bytes) -> Message | None:
-        if (converted := to_message(line)) is not None:
-            hint.observe(converted)
-        return converted
-
-    return message
-
-
-def _with_encoder(to_message: LineConverter, encoder: RecordEncoder, *, skips_blank_lines: bool) -> LineConverter:
-    def message(line: bytes) -> Message | None:
-        plain = None if skips_blank_lines and encoder.skips(line) else to_message(line)
-        return None if plain is None else encoder.encode(plain)
-
-    return message
-
-
-def _from_json(
-    partition: int | None, partitions: int, quiet: bool, from_fields: Callable[[dict[str, Any]], Message]
-) -> LineConverter:
-    """Return a function that converts a JSON line into a message.
-
-    The function returns None for a blank line. A record keeps the partition given in its line, so that a copied topic
-    has the same layout. If the topic has no such partition, the record is partitioned by key.
-    """
-    has_warned = quiet
-
-    def message(line: bytes) -> Message | None:
-        nonlocal has_warned
-        plain = line.removeprefix(codecs.BOM_UTF8)  # concatenated files can have a BOM on any line
-        if not plain.strip():
-            return None
-        found = from_fields(record_json.parse_line(plain))
-        if partition is not None:
-            found.partition = partition
-        elif found.partition is not None and found.partition >= partitions:
-            if not has_warned:
-                click.echo(
-                    f"Partition {found.partition} does not exist. Records that specify a nonexistent partition are "
-                    "partitioned by key instead.",
-                    err=True,
-                )
-                has_warned = True
-            found.partition = None
-        return found
-
-    return message
-
-
-async def _send_all(source: AsyncIterator[Sequence[Line]], to_message: LineConverter, sender: LineSender) -> None:
-    """Send the input lines in order.
-
-    A line that cannot be converted to a message is reported as a failure.
-    """
-    number = 0
-    async for lines in source:
-        batch: list[NumberedMessage] = []
-        for line in lines:
-            number += 1
-            try:
-                if isinstance(line, InvalidLine):
-                    raise record_json.InvalidRecordJson(line.reason)
-                message = to_message(line)
-            except record_json.InvalidRecordJson as error:
-                await sender.send(batch)
-                batch = []
-                sender.on_failure(number, str(error))
-                continue
-            if message is not None:
-                batch.append(NumberedMessage(number, message))
-            if len(batch) == RECORDS_PER_BATCH:
-                await sender.send(batch)
-                batch = []
-        await sender.send(batch)
-
-
-async def _argument_lines(values: Sequence[str]) -> AsyncIterator[Sequence[Line]]:
-    yield [os.fsencode(value) for value in values]
-
-
-async def _read_lines(lines: InputLines, *, quiet: bool) -> AsyncIterator[Sequence[Line]]:
-    """Yield lines of standard input as soon as they are complete, without waiting for more input."""
-    descriptor = sys.stdin.fileno()
-    status = os.fstat(descriptor)
-    total = status.st_size if stat.S_ISREG(status.st_mode) else None
-    with ProgressBar("producing", total, BYTES, enabled=not quiet and not os.isatty(descriptor)) as bar:
-        while data := await _read(descriptor):
-            if complete := lines.feed(data):
-                yield complete
-            bar.advance(len(data))
-        if complete := lines.end():
-            yield complete
-
-
-async def _read(descriptor: int) -> bytes:
-    """Wait for input on a file descriptor and return the available bytes, or empty bytes at end of file.
-
-    The wait can be cancelled.
-    """
-    if stat.S_ISREG(os.fstat(descriptor).st_mode):  # a file never blocks, and kqueue would not report its end
-        return os.read(descriptor, READ_BYTES)
-    loop = asyncio.get_running_loop()
-    ready = asyncio.Event()
-    try:
-        loop.add_reader(descriptor, ready.set)
-    except (OSError, NotImplementedError):  # Windows, or a device that cannot be polled, such as /dev/null
-        return await run_in_daemon_thread(lambda: os.read(descriptor, READ_BYTES), "stdin")
-    try:
-        await ready.wait()
-    finally:
-        loop.remove_reader(descriptor)
-    return os.read(descriptor, READ_BYTES)

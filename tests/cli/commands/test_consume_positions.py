@@ -7,7 +7,7 @@ import json
 import click
 import pytest
 
-from blumfeld.cli.commands.consume import parse_template
+from blumfeld.cli.record_output import parse_template
 from blumfeld.cli.record_selection import metadata_hint
 from blumfeld.cli.session import parse_timestamp
 from blumfeld.client.consumer.consumer import LATEST, Consumed, Consumer

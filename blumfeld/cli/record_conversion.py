@@ -1,0 +1,109 @@
+"""Convert the input lines of `blumfeld produce` to messages."""
+
+from __future__ import annotations
+
+import codecs
+import os
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from blumfeld.cli.input_lines import is_legacy_text
+from blumfeld.cli.schema_hint import SchemaHint
+from blumfeld.client import record_json
+from blumfeld.client.producing import Message
+
+if TYPE_CHECKING:
+    from blumfeld.cli.record_encoding import RecordEncoder
+
+LineConverter = Callable[[bytes], Message | None]
+
+
+def from_line(
+    key: str | None,
+    separator: bytes | None,
+    headers: Sequence[tuple[str, str]],
+    partition: int | None,
+    *,
+    has_warned: bool,
+) -> LineConverter:
+    """Return a function that converts an input line into a message.
+
+    If there is a key separator, the function splits the line into a key and a value.
+    """
+    pairs = tuple((name, os.fsencode(value)) for name, value in headers)
+    default_key = None if key is None else os.fsencode(key)
+
+    def message(line: bytes) -> Message:
+        nonlocal has_warned
+        if not has_warned and is_legacy_text(line):
+            click.echo(
+                "Warning: the input is not valid UTF-8 and is sent unchanged. Use --encoding NAME to convert it.",
+                err=True,
+            )
+            has_warned = True
+        if separator and separator in line:
+            line_key, _, value = line.partition(separator)
+            return Message(value, line_key, pairs, None, partition)
+        return Message(line, default_key, pairs, None, partition)
+
+    return message
+
+
+def as_tombstone(to_message: LineConverter, *, skips_blank_lines: bool) -> LineConverter:
+    def message(line: bytes) -> Message | None:
+        plain = None if skips_blank_lines and not line else to_message(line)
+        return None if plain is None else replace(plain, key=line, value=None)
+
+    return message
+
+
+def with_hint(to_message: LineConverter, hint: SchemaHint) -> LineConverter:
+    def message(line: bytes) -> Message | None:
+        if (converted := to_message(line)) is not None:
+            hint.observe(converted)
+        return converted
+
+    return message
+
+
+def with_encoder(to_message: LineConverter, encoder: RecordEncoder, *, skips_blank_lines: bool) -> LineConverter:
+    def message(line: bytes) -> Message | None:
+        plain = None if skips_blank_lines and encoder.skips(line) else to_message(line)
+        return None if plain is None else encoder.encode(plain)
+
+    return message
+
+
+def from_json_line(
+    partition: int | None, partitions: int, quiet: bool, from_fields: Callable[[dict[str, Any]], Message]
+) -> LineConverter:
+    """Return a function that converts a JSON line into a message.
+
+    The function returns None for a blank line. A record keeps the partition given in its line, so that a copied topic
+    has the same layout. If the topic has no such partition, the record is partitioned by key.
+    """
+    has_warned = quiet
+
+    def message(line: bytes) -> Message | None:
+        nonlocal has_warned
+        plain = line.removeprefix(codecs.BOM_UTF8)  # concatenated files can have a BOM on any line
+        if not plain.strip():
+            return None
+        found = from_fields(record_json.parse_line(plain))
+        if partition is not None:
+            found.partition = partition
+        elif found.partition is not None and found.partition >= partitions:
+            if not has_warned:
+                click.echo(
+                    f"Partition {found.partition} does not exist. Records that specify a nonexistent partition are "
+                    "partitioned by key instead.",
+                    err=True,
+                )
+                has_warned = True
+            found.partition = None
+        return found
+
+    return message
