@@ -16,12 +16,31 @@ from blumfeld.client import record_json
 from blumfeld.client.producing import Message
 
 if TYPE_CHECKING:
+    from blumfeld.cli.produce_options import ProduceOptions
     from blumfeld.cli.record_encoding import RecordEncoder
+    from blumfeld.client.cluster import ClusterClient
 
 LineConverter = Callable[[bytes], Message | None]
 
 
-def from_line(
+async def create_converter(
+    cluster: ClusterClient, options: ProduceOptions, encoder: RecordEncoder | None
+) -> LineConverter:
+    """Return the function that converts an input line into a message, or into None if the line is skipped."""
+    if options.from_json:
+        partitions = len((await cluster.topic(options.topic, create=True, leading=())).partitions)
+        return _from_json_line(options.partition, partitions, options.quiet, (encoder or record_json).from_fields)
+    has_warned = options.quiet or options.encoding is not None
+    convert = _from_line(options.key, options.key_separator, options.headers, options.partition, has_warned=has_warned)
+    if options.tombstone:
+        convert = _as_tombstone(convert, skips_blank_lines=not options.arguments)
+    if encoder is not None:
+        skips_blank_lines = not (options.arguments or options.raw or options.tombstone)
+        convert = _with_encoder(convert, encoder, skips_blank_lines=skips_blank_lines)
+    return convert
+
+
+def _from_line(
     key: str | None,
     separator: bytes | None,
     headers: Sequence[tuple[str, str]],
@@ -52,7 +71,7 @@ def from_line(
     return message
 
 
-def as_tombstone(to_message: LineConverter, *, skips_blank_lines: bool) -> LineConverter:
+def _as_tombstone(to_message: LineConverter, *, skips_blank_lines: bool) -> LineConverter:
     def message(line: bytes) -> Message | None:
         plain = None if skips_blank_lines and not line else to_message(line)
         return None if plain is None else replace(plain, key=line, value=None)
@@ -69,7 +88,7 @@ def with_hint(to_message: LineConverter, hint: SchemaHint) -> LineConverter:
     return message
 
 
-def with_encoder(to_message: LineConverter, encoder: RecordEncoder, *, skips_blank_lines: bool) -> LineConverter:
+def _with_encoder(to_message: LineConverter, encoder: RecordEncoder, *, skips_blank_lines: bool) -> LineConverter:
     def message(line: bytes) -> Message | None:
         plain = None if skips_blank_lines and encoder.skips(line) else to_message(line)
         return None if plain is None else encoder.encode(plain)
@@ -77,7 +96,7 @@ def with_encoder(to_message: LineConverter, encoder: RecordEncoder, *, skips_bla
     return message
 
 
-def from_json_line(
+def _from_json_line(
     partition: int | None, partitions: int, quiet: bool, from_fields: Callable[[dict[str, Any]], Message]
 ) -> LineConverter:
     """Return a function that converts a JSON line into a message.

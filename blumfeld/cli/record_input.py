@@ -8,7 +8,10 @@ import stat
 import sys
 from collections.abc import AsyncIterator, Sequence
 
+import click
+
 from blumfeld.cli.input_lines import InputLines, Line
+from blumfeld.cli.produce_options import ProduceOptions
 from blumfeld.cli.progress import BYTES, ProgressBar
 from blumfeld.env.threads import run_in_daemon_thread
 
@@ -19,16 +22,18 @@ Together with `RECORDS_PER_BATCH`, this size keeps batches well below a broker's
 """
 
 
-async def argument_lines(values: Sequence[str]) -> AsyncIterator[Sequence[Line]]:
-    yield [os.fsencode(value) for value in values]
-
-
-async def read_lines(lines: InputLines, *, quiet: bool) -> AsyncIterator[Sequence[Line]]:
-    """Yield lines of standard input as soon as they are complete, without waiting for more input."""
+async def read_input(options: ProduceOptions, lines: InputLines) -> AsyncIterator[Sequence[Line]]:
+    """Yield the arguments, or else lines of standard input as soon as they are complete."""
+    if options.arguments:
+        yield [os.fsencode(value) for value in options.arguments]
+        return
+    if sys.stdin.isatty() and not options.quiet:
+        rule = "All input is sent as one record." if options.raw else "Each line is sent as a record."
+        click.echo(f"{rule} Press Ctrl-D to finish.", err=True)
     descriptor = sys.stdin.fileno()
     status = os.fstat(descriptor)
     total = status.st_size if stat.S_ISREG(status.st_mode) else None
-    with ProgressBar("producing", total, BYTES, enabled=not quiet and not os.isatty(descriptor)) as bar:
+    with ProgressBar("producing", total, BYTES, enabled=not options.quiet and not os.isatty(descriptor)) as bar:
         while data := await _read(descriptor):
             if complete := lines.feed(data):
                 yield complete

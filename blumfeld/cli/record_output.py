@@ -11,6 +11,8 @@ from typing import Any, NamedTuple
 
 import click
 
+from blumfeld.cli.consume_options import ConsumeOptions
+from blumfeld.cli.record_selection import RecordSelector
 from blumfeld.cli.session import EMPTY_CELL
 from blumfeld.client import exact_json
 from blumfeld.client.consumer.consumer import Consumed
@@ -78,12 +80,43 @@ def parse_template(given: str) -> Template:
     return Template(template, template.endswith("\n") and not given.endswith("\n"))
 
 
+class RecordPrinter:
+    """The output of one `consume` command."""
+
+    def __init__(self, options: ConsumeOptions, selector: RecordSelector) -> None:
+        self._options = options
+        self.selector = selector
+        self.printed = 0
+        default_end = b"" if options.raw or (options.template and options.template.ends_line) else LINE_END
+        self._end = default_end if options.delimiter is None else options.delimiter
+
+    async def show(self, record: Consumed, *, is_match: bool = False) -> None:
+        """Print the record if it matches the filter. With `is_match`, the caller has already applied the filter."""
+        selected = await (self.selector.decode if is_match else self.selector.select)(record)
+        if selected is None:
+            return
+        self.printed += 1
+        options, (decoded, fields) = self._options, selected
+        if options.raw:
+            click.echo((record.value or b"") + self._end, nl=False)
+            return
+        if options.as_json:
+            line = render_json(to_fields(record) | fields)
+        elif options.template is not None:
+            line = options.template.render(decoded)
+        else:
+            line = _render(decoded, with_topic=len(options.topics) > 1, with_headers=options.with_headers)
+        click.echo(line, nl=self._end == LINE_END)
+        if self._end != LINE_END:
+            click.echo(self._end, nl=False)
+
+
 def render_json(fields: Mapping[str, Any]) -> str:
     line = exact_json.dumps(fields, ensure_ascii=sys.stdout.encoding.lower() != "utf-8")
     return line.encode(errors="backslashreplace").decode()  # a decoded JSON value can contain a lone surrogate
 
 
-def render(record: Consumed, *, with_topic: bool, with_headers: bool) -> str:
+def _render(record: Consumed, *, with_topic: bool, with_headers: bool) -> str:
     value = text(record.value) if record.value is not None else "(null)"
     line = f"{value}" if record.key is None else f"{text(record.key)}\t{value}"
     if with_headers:

@@ -20,6 +20,7 @@ from blumfeld.client.errors import ClientError, NodeConnectionError
 from blumfeld.schemas.wire_format import PARTS, read_frame
 
 if TYPE_CHECKING:
+    from blumfeld.cli.consume_options import ConsumeOptions
     from blumfeld.cli.record_decoding import RecordDecoder
     from blumfeld.client.cluster import ClusterClient
     from blumfeld.protocol.records import Record
@@ -44,30 +45,17 @@ def metadata_hint(where: Filter) -> str | None:
 
 
 class RecordSelector:
-    """The decoder and the `--where` filter of one `consume` command.
+    """The decoder and the `--where` filter of one `consume` command."""
 
-    Args:
-        is_raw: Whether the original bytes are printed, so that only the filter needs decoded records.
-        is_for_programs: Whether the output has a format to which `$SCHEMA_REGISTRY_URL` does not apply.
-        is_endless: Whether the command follows the topic, so that a warning cannot wait for its end.
-    """
-
-    def __init__(
-        self,
-        cluster: ClusterClient,
-        registry: RegistryOptions | None,
-        where: Filter | None,
-        *,
-        is_raw: bool,
-        is_for_programs: bool,
-        is_endless: bool,
-    ) -> None:
+    def __init__(self, cluster: ClusterClient, options: ConsumeOptions) -> None:
         self._cluster = cluster
-        self._where = where
-        self._is_endless = is_endless
+        self._where = options.where
+        self._is_endless = not options.stops_at_end  # so a warning cannot wait for the end
         self._decoder: RecordDecoder | None = None
         self._undecoded = 0
-        is_needed = bool(where) or not is_raw
+        registry = options.registry
+        is_needed = bool(options.where) or not options.raw
+        is_for_programs = options.raw or options.as_json or options.template is not None
         if registry is not None and (is_needed if registry.is_selected else not is_for_programs):
             self._decoder = _create_decoder(registry)
         self._may_discover = is_needed and self._decoder is None and not is_registry_disabled()

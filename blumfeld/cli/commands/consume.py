@@ -2,29 +2,20 @@
 
 from __future__ import annotations
 
-import sys
-from contextlib import ExitStack, aclosing
+from typing import Any
 
 import click
 
 from blumfeld.cli.broker_options import Integer
 from blumfeld.cli.commands.completion import complete_groups, complete_topics
-from blumfeld.cli.progress import ProgressBar
-from blumfeld.cli.record_output import FIELDS, LINE_END, Template, parse_template, render, render_json
-from blumfeld.cli.record_reading import (
-    consume_in_group,
-    explain_corruption,
-    explain_no_records,
-    matches_in,
-    start_positions,
-)
+from blumfeld.cli.consume_options import ConsumeOptions
+from blumfeld.cli.record_output import FIELDS, RecordPrinter, parse_template
+from blumfeld.cli.record_reading import explain_corruption, print_from_positions, print_in_group, print_ranges
 from blumfeld.cli.record_selection import RecordSelector, metadata_hint
-from blumfeld.cli.registry_options import RegistryOptions, registry_options
+from blumfeld.cli.registry_options import registry_options
 from blumfeld.cli.session import client_command, parse_escapes, parse_timestamp
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consumer
 from blumfeld.client.consumer.filters import Filter
-from blumfeld.client.record_json import to_fields
 
 
 def parse_offset_ranges(given: str) -> dict[int, range]:
@@ -130,29 +121,7 @@ def parse_offset_ranges(given: str) -> dict[int, range]:
 @click.option("--read-committed", is_flag=True, help="Skip records of open and aborted transactions.")
 @registry_options
 @client_command
-async def command(
-    cluster: ClusterClient,
-    topic: tuple[str, ...],
-    from_start: bool,
-    offset: int | None,
-    timestamp: int | None,
-    until: int | None,
-    tail: int | None,
-    ranges: dict[int, range] | None,
-    newest_first: bool,
-    partition: tuple[int, ...],
-    group: str | None,
-    count: int | None,
-    follow: bool | None,
-    where: Filter | None,
-    with_headers: bool,
-    template: Template | None,
-    as_json: bool,
-    raw: bool,
-    delimiter: bytes | None,
-    read_committed: bool,
-    registry: RegistryOptions | None,
-) -> None:
+async def command(cluster: ClusterClient, topic: tuple[str, ...], **given: Any) -> None:
     """Print the records of each TOPIC. By default, wait for new records.
 
     Keys and values that have a schema are printed and filtered as JSON, with --registry or, on a terminal, with the
@@ -167,119 +136,20 @@ async def command(
       blumfeld consume orders --ranges 0:120-179
       blumfeld consume orders --group billing --from-start --no-follow
     """
-    if raw and (as_json or template is not None or with_headers):
-        raise click.UsageError("--raw prints only values and cannot be combined with --json, --format or --headers.")
-    if group is not None and (partition or offset is not None or timestamp is not None):
-        raise click.UsageError(
-            "--group resumes from the committed offsets, so it cannot be combined with --partition, --offset or "
-            "--timestamp."
-        )
-    if group is not None and where:
-        raise click.UsageError(
-            "--group cannot be combined with --where, because records that are filtered out would be committed too."
-        )
-    if tail is not None and (from_start or (offset, timestamp, group) != (None, None, None)):
-        raise click.UsageError("--tail cannot be combined with --from-start, --offset, --timestamp or --group.")
-    if until is not None and (follow or (tail, ranges, group) != (None, None, None)):
-        raise click.UsageError("--until cannot be combined with --follow, --tail, --ranges or --group.")
-    if until is not None and timestamp is not None and until < timestamp:
-        raise click.UsageError("--until is earlier than --timestamp. Give the start time with --timestamp.")
-    from_start = from_start or (until is not None and offset is None and timestamp is None)
-    if where and (hint := metadata_hint(where)):
+    options = ConsumeOptions(tuple(dict.fromkeys(topic)), **given)
+    if options.where and (hint := metadata_hint(options.where)):
         click.echo(hint, err=True)
-    topics = tuple(dict.fromkeys(topic))
-    has_other_start = from_start or partition or any(given is not None for given in (offset, timestamp, tail, group))
-    if ranges and (has_other_start or follow or len(topics) > 1):
-        raise click.UsageError("--ranges takes one topic, and no other option that selects partitions or offsets.")
-    if newest_first and not ranges:
-        raise click.UsageError("--newest-first requires --ranges.")
-    end = delimiter if delimiter is not None else b"" if raw or (template and template.ends_line) else LINE_END
-    reads_existing = from_start or (offset, timestamp, tail, ranges) != (None, None, None, None)
-    stops_at_end = reads_existing and not follow and group is None
-    is_for_programs = raw or as_json or template is not None
-    selector = RecordSelector(
-        cluster, registry, where, is_raw=raw, is_for_programs=is_for_programs, is_endless=not stops_at_end
-    )
-    printed = 0
-
-    async def show(record: Consumed, *, is_match: bool = False) -> None:
-        """Print the record if it matches the filter."""
-        nonlocal printed
-        selected = await (selector.decode if is_match else selector.select)(record)
-        if selected is None:
-            return
-        printed += 1
-        if raw:
-            click.echo((record.value or b"") + end, nl=False)
-            return
-        decoded, fields = selected
-        if as_json:
-            line = render_json(to_fields(record) | fields)
-        elif template is not None:
-            line = template.render(decoded)
-        else:
-            line = render(decoded, with_topic=len(topics) > 1, with_headers=with_headers)
-        click.echo(line, nl=end == LINE_END)
-        if end != LINE_END:
-            click.echo(end, nl=False)
-
-    if ranges:
-        from blumfeld.client.consumer.ranges import interleave
-
-        matches = await matches_in(cluster, topics[0], ranges, selector, read_committed=read_committed)
-        for record in interleave(matches, lambda record: record, newest_first=newest_first)[:count]:
-            await show(record, is_match=True)
+    selector = RecordSelector(cluster, options)
+    printer = RecordPrinter(options, selector)
+    if options.ranges:
+        await print_ranges(cluster, options, options.ranges, printer)
         selector.report()
-        return
-    if group is not None:
-        reset = EARLIEST if from_start else LATEST
-        async with aclosing(
-            consume_in_group(
-                cluster, topics, group, reset, count, follow=follow is not False, read_committed=read_committed
-            )
-        ) as group_records:
-            with explain_corruption(group):
-                async for record in group_records:
-                    await show(record)
-        return
-    consumer = Consumer(cluster, read_committed=read_committed)
-    partitions = sorted(set(partition)) or None
-    ends = {name: await consumer.offsets(name, partitions, LATEST) for name in topics}
-    if from_start and offset is None:
-        offset = 0
-    positions = {name: await start_positions(consumer, name, ends[name], offset, timestamp) for name in topics}
-    total = sum(max(ends[name][index] - at, 0) for name in topics for index, at in positions[name].items())
-    with ExitStack() as stack:
-        stack.callback(selector.report)
-        if tail is not None:
-            from blumfeld.client.consumer.newest import newest_records
-
-            tests = (selector.may_match, selector.matches) if where else (None, None)
-            newest = await newest_records(cluster, ends, tail, *tests, read_committed=read_committed)
-            for record in newest.records[:count]:
-                await show(record, is_match=True)
-            if newest.damage:
-                raise click.ClickException(f"Skipped corrupt batches, such as {newest.damage[0]}.")
-            if printed and (stops_at_end or printed == count):
-                return
-        if sys.stdout.isatty() and sys.stderr.isatty():
-            if stops_at_end and not total:
-                await explain_no_records(consumer, ends, shows_offsets=offset is not None and timestamp is None)
-            elif not reads_existing:
-                hint = "Waiting for new records. Use --from-start to print existing records. Press Ctrl-C to stop."
-                click.echo(hint, err=True)
-        stack.enter_context(explain_corruption())
-        shows_progress = stops_at_end and tail is None and not sys.stdout.isatty()
-        bar = stack.enter_context(ProgressBar("consuming", total, "records", enabled=shows_progress))
-        async for record in consumer.records_of(positions, stop_at=ends if stops_at_end else None):
-            bar.advance()
-            if until is not None:
-                # ListOffsets cannot find this end: it may return an out-of-order record that precedes the start.
-                stop_at = ends[record.topic]
-                if record.timestamp >= until:
-                    stop_at[record.partition] = min(stop_at[record.partition], record.offset)
-                if record.offset >= stop_at[record.partition]:
-                    continue
-            await show(record)
-            if printed == count:
-                break
+    elif options.group is not None:
+        with explain_corruption(options.group):
+            await print_in_group(cluster, options, options.group, printer)
+    else:
+        try:
+            with explain_corruption():
+                await print_from_positions(cluster, options, printer)
+        finally:
+            selector.report()

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import codecs
 import sys
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from difflib import get_close_matches
 from functools import partial
+from typing import TYPE_CHECKING, Any
 
 import click
 from click.core import ParameterSource
@@ -15,13 +17,13 @@ from blumfeld.cli.commands.completion import complete_topics
 from blumfeld.cli.input_lines import BYTES as AS_BYTES
 from blumfeld.cli.input_lines import InputLines
 from blumfeld.cli.line_sender import LineSender, Stopped, send_all
-from blumfeld.cli.record_conversion import as_tombstone, from_json_line, from_line, with_encoder, with_hint
-from blumfeld.cli.record_input import argument_lines, read_lines
+from blumfeld.cli.produce_options import ProduceOptions
+from blumfeld.cli.record_conversion import create_converter, with_hint
+from blumfeld.cli.record_input import read_input
 from blumfeld.cli.registry_discovery import find_registry
-from blumfeld.cli.registry_options import RegistryOptions, is_registry_disabled, registry_options
+from blumfeld.cli.registry_options import is_registry_disabled, registry_options
 from blumfeld.cli.schema_hint import SchemaHint
 from blumfeld.cli.session import client_command, parse_escapes, parse_pair
-from blumfeld.client import record_json
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError
 from blumfeld.client.producing import Producer
@@ -29,6 +31,9 @@ from blumfeld.env.clock import SystemClock
 from blumfeld.env.threads import run_in_daemon_thread
 from blumfeld.protocol.compression import Codec
 from blumfeld.rpc.node_client import NodeConnectionError
+
+if TYPE_CHECKING:
+    from blumfeld.cli.record_encoding import RecordEncoder
 
 
 def parse_encoding(name: str) -> str:
@@ -158,30 +163,7 @@ def parse_encoding(name: str) -> str:
 )
 @registry_options
 @client_command
-async def command(
-    cluster: ClusterClient,
-    topic: str,
-    values: tuple[str, ...],
-    key: str | None,
-    key_separator: bytes | None,
-    headers: tuple[tuple[str, str], ...],
-    partition: int | None,
-    from_json: bool,
-    tombstone: bool,
-    raw: bool,
-    delimiter: bytes | None,
-    encoding: str | None,
-    on_error: str,
-    codec: str,
-    acks: str,
-    quiet: bool,
-    value_schema: str | None,
-    key_schema: str | None,
-    value_message: str | None,
-    key_message: str | None,
-    schema_header: bool,
-    registry: RegistryOptions | None,
-) -> None:
+async def command(cluster: ClusterClient, **given: Any) -> None:
     """Produce VALUES, or each line of standard input, to TOPIC.
 
     A missing topic is created if the cluster allows automatic topic creation. With --registry or a schema option such
@@ -194,108 +176,54 @@ async def command(
       blumfeld produce customers --key customer-1 --tombstone
       blumfeld produce orders --value-schema order.avsc '{"amount": 10}'
     """
-    if from_json and (key is not None or key_separator or headers or raw):
-        raise click.UsageError(
-            "--json cannot be combined with --key, --key-separator, --header or --raw, because each line "
-            "has its own key and headers."
-        )
-    if tombstone and (from_json or raw or key_separator or value_schema or (values and key is not None)):
-        raise click.UsageError(
-            "A tombstone has no value, so --tombstone cannot be combined with --json, --raw, --key-separator, "
-            "--value-schema, or both --key and VALUES."
-        )
-    if tombstone and key is not None:
-        values = (key,)
-    if values and (raw or delimiter is not None or encoding is not None):
-        raise click.UsageError(
-            "--raw, --delimiter and --encoding apply to standard input and cannot be combined with VALUES."
-        )
-    if raw and (delimiter is not None or encoding is not None):
-        raise click.UsageError("--raw sends the input unchanged and cannot be combined with --delimiter or --encoding.")
-    schemas, messages = {"key": key_schema, "value": value_schema}, {"key": key_message, "value": value_message}
-    has_schema_options = schema_header or any((*schemas.values(), *messages.values()))
-    may_discover = not is_registry_disabled()
-    if registry is None and has_schema_options and may_discover:
+    options = ProduceOptions(**given)
+    options.check()
+    encoder = await _create_encoder(cluster, options)
+    is_new_topic = sys.stderr.isatty() and not options.quiet and await _check_missing(cluster, options.topic)
+    to_message = await create_converter(cluster, options, encoder)
+    hint = SchemaHint(cluster, options.topic)
+    if encoder is None and not (is_registry_disabled() or options.quiet or options.raw):
+        to_message = with_hint(to_message, hint)
+    lines = InputLines(AS_BYTES, b"") if options.raw else InputLines(options.encoding, options.delimiter)
+    report = _Report(options)
+    acks, codec = -1 if options.acks == "all" else int(options.acks), Codec[options.codec.upper()]
+    sender = LineSender(Producer(cluster), options.topic, acks, codec, SystemClock().time_ms, report.on_failure)
+    try:
+        with report.explain_early_end(sender):
+            await send_all(read_input(options, lines), to_message, sender)
+    finally:
+        await hint.close(waits=not sys.exc_info()[0])
+        if is_new_topic and (sender.sent or options.from_json):
+            click.echo(f"Created topic {options.topic} with the cluster's defaults", err=True)
+        if not options.quiet and (sender.sent or not (report.failures or sys.exc_info()[0])):
+            report.summarize(sender.sent, encoder, lines.encoding)
+    if report.failures:
+        raise click.exceptions.Exit(1)
+
+
+async def _create_encoder(cluster: ClusterClient, options: ProduceOptions) -> RecordEncoder | None:
+    """Return the encoder that the registry and schema options select, or None if records are sent as they are."""
+    topic, registry = options.topic, options.registry
+    schemas = {"key": options.key_schema, "value": options.value_schema}
+    messages = {"key": options.key_message, "value": options.value_message}
+    has_schema_options = options.schema_header or any((*schemas.values(), *messages.values()))
+    if registry is None and has_schema_options and not is_registry_disabled():
         with suppress(ClientError, NodeConnectionError):
             registry = await find_registry(cluster)
     if registry is None and has_schema_options:
         raise click.UsageError("The schema options need a schema registry. Use --registry or set $SCHEMA_REGISTRY_URL.")
-    encoder = None
-    if registry is not None and (has_schema_options or (registry.is_selected and not raw)):
-        from blumfeld.cli.record_encoding import RecordEncoder
+    if registry is None or not (has_schema_options or (registry.is_selected and not options.raw)):
+        return None
+    from blumfeld.cli.record_encoding import RecordEncoder
 
-        create = partial(RecordEncoder, registry.create_client(), topic, schemas, messages, uses_header=schema_header)
-        encoder = await run_in_daemon_thread(create, "registry")
-        is_requested = click.get_current_context().get_parameter_source("registry") is ParameterSource.COMMANDLINE
-        if (is_requested or has_schema_options) and not (encoder.encoders or from_json):
-            raise click.ClickException(
-                f"The registry has no subject {topic}-value or {topic}-key. Select a schema with --value-schema."
-            )
-    is_new_topic = sys.stderr.isatty() and not quiet and await _check_missing(cluster, topic)
-    if from_json:
-        partitions = len((await cluster.topic(topic, create=True, leading=())).partitions)
-        to_message = from_json_line(partition, partitions, quiet, (encoder or record_json).from_fields)
-    else:
-        to_message = from_line(key, key_separator, headers, partition, has_warned=quiet or encoding is not None)
-        if tombstone:
-            to_message = as_tombstone(to_message, skips_blank_lines=not values)
-        if encoder is not None:
-            to_message = with_encoder(to_message, encoder, skips_blank_lines=not (values or raw or tombstone))
-    hint = SchemaHint(cluster, topic)
-    if encoder is None and may_discover and not (quiet or raw):
-        to_message = with_hint(to_message, hint)
-    input_kind = "value" if values else "line"
-    failures = 0
-
-    def on_failure(number: int, reason: str) -> None:
-        nonlocal failures
-        failures += 1
-        click.echo(f"Error: {input_kind} {number} was not sent: {reason}", err=True)
-        if on_error == "stop":
-            raise Stopped(number)
-
-    sender = LineSender(
-        Producer(cluster),
-        topic,
-        acks=-1 if acks == "all" else int(acks),
-        codec=Codec[codec.upper()],
-        now_ms=SystemClock().time_ms,
-        on_failure=on_failure,
-    )
-    lines = InputLines(AS_BYTES, b"") if raw else InputLines(encoding, delimiter)
-    if not values and sys.stdin.isatty() and not quiet:
-        click.echo(
-            "All input is sent as one record. Press Ctrl-D to finish."
-            if raw
-            else "Each line is sent as a record. Press Ctrl-D to finish.",
-            err=True,
+    create = partial(RecordEncoder, registry.create_client(), topic, schemas, messages)
+    encoder = await run_in_daemon_thread(partial(create, uses_header=options.schema_header), "registry")
+    is_requested = click.get_current_context().get_parameter_source("registry") is ParameterSource.COMMANDLINE
+    if (is_requested or has_schema_options) and not (encoder.encoders or options.from_json):
+        raise click.ClickException(
+            f"The registry has no subject {topic}-value or {topic}-key. Select a schema with --value-schema."
         )
-    try:
-        await send_all(argument_lines(values) if values else read_lines(lines, quiet=quiet), to_message, sender)
-    except Stopped as stopped:
-        later = sender.count_sent_after(stopped.args[0])
-        click.echo(
-            f"Stopped at the first error{f'; {later} later record(s) had already been sent' if later else ''}", err=True
-        )
-    except (ClientError, NodeConnectionError):
-        if sender.sent:
-            click.echo(f"The first {input_kind} that was not sent is {min(sender.unsent)}", err=True)
-        raise
-    finally:
-        await hint.close(waits=not sys.exc_info()[0])
-        if is_new_topic and (sender.sent or from_json):
-            click.echo(f"Created topic {topic} with the cluster's defaults", err=True)
-        if not quiet and (sender.sent or not (failures or sys.exc_info()[0])):
-            records = f"{sender.sent} {'tombstone' if tombstone else 'record'}{'' if sender.sent == 1 else 's'}"
-            schema = f" with {encoder.encoders['value'].title}" if encoder and "value" in encoder.encoders else ""
-            source = f" (converted from {lines.encoding})" if lines.encoding not in (None, AS_BYTES, encoding) else ""
-            blank = encoder.skipped_lines if encoder else 0
-            skipped = f"; skipped {blank} blank line{'' if blank == 1 else 's'}" if blank else ""
-            click.echo(
-                f"Produced {records} to {topic}{'' if from_json or tombstone else schema}{source}{skipped}", err=True
-            )
-    if failures:
-        raise click.exceptions.Exit(1)
+    return encoder
 
 
 async def _check_missing(cluster: ClusterClient, topic: str) -> bool:
@@ -305,3 +233,40 @@ async def _check_missing(cluster: ClusterClient, topic: str) -> bool:
     if close_matches and topic not in known:
         click.echo(f"Topic {topic} does not exist yet. Did you mean {close_matches[0]}?", err=True)
     return topic not in known
+
+
+class _Report:
+    """The messages about failed lines, and the summary."""
+
+    def __init__(self, options: ProduceOptions) -> None:
+        self._options = options
+        self.failures = 0
+
+    def on_failure(self, number: int, reason: str) -> None:
+        self.failures += 1
+        click.echo(f"Error: {self._options.input_kind} {number} was not sent: {reason}", err=True)
+        if self._options.on_error == "stop":
+            raise Stopped(number)
+
+    @contextmanager
+    def explain_early_end(self, sender: LineSender) -> Iterator[None]:
+        try:
+            yield
+        except Stopped as stopped:
+            later = sender.count_sent_after(stopped.args[0])
+            also = f"; {later} later record(s) had already been sent" if later else ""
+            click.echo(f"Stopped at the first error{also}", err=True)
+        except (ClientError, NodeConnectionError):
+            if sender.sent:
+                click.echo(f"The first {self._options.input_kind} that was not sent is {min(sender.unsent)}", err=True)
+            raise
+
+    def summarize(self, sent: int, encoder: RecordEncoder | None, encoding: str | None) -> None:
+        options = self._options
+        records = f"{sent} {'tombstone' if options.tombstone else 'record'}{'' if sent == 1 else 's'}"
+        values = encoder.encoders.get("value") if encoder and not (options.from_json or options.tombstone) else None
+        schema = f" with {values.title}" if values else ""
+        source = f" (converted from {encoding})" if encoding not in (None, AS_BYTES, options.encoding) else ""
+        blank = encoder.skipped_lines if encoder else 0
+        skipped = f"; skipped {blank} blank line{'' if blank == 1 else 's'}" if blank else ""
+        click.echo(f"Produced {records} to {options.topic}{schema}{source}{skipped}", err=True)
