@@ -6,7 +6,8 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Final, Literal
 
-from blumfeld.control.evidence.events import Event, Log, PartitionEvent, from_json
+from blumfeld.control.evidence.events import Event, Log, PartitionEvent
+from blumfeld.control.evidence.libraries import named_events
 from blumfeld.env.printable import printable as printable
 
 Library = Literal["", "librdkafka", "aiokafka", "kafka-python", "kafkajs", "sarama", "franz-go", "java"]
@@ -118,8 +119,7 @@ librdkafka has Java's spelling unless it has an entry. The empty name describes 
 
 def in_order(logs: Iterable[Log]) -> list[Event]:
     """Return the events of several brokers in the order in which their requests arrived."""
-    events = (event for log in logs for event in from_json(log))
-    return sorted(events, key=lambda event: (event.at_ms, event.sequence))
+    return sorted(named_events(list(logs)), key=lambda event: (event.at_ms, event.sequence))
 
 
 def library(event: Event) -> Library:
