@@ -32,7 +32,7 @@ class ActiveFault(NamedTuple):
     """One active request fault, cluster fault or clock change, on one node or on several.
 
     A cluster fault is a link, disk or ISR fault. `ids` maps each node ID to the fault's ID on that node. `command`
-    holds the CLI arguments that recreate the fault, and is empty if the CLI has no such command. `affected` is the
+    holds the arguments of `fault add` that recreate the fault, and is empty for other kinds. `affected` is the
     number of requests that a request fault has affected, summed over all nodes.
     """
 
@@ -125,7 +125,7 @@ class ActiveFaults:
 
 def _from_request_fault(node: int, fault: Mapping[str, Any]) -> ActiveFault:
     options = {name: value for name, value in fault.items() if name not in ("id", "done", "api")}
-    command = ["fault", "add", *filter(None, (fault.get("api"),))]
+    command = list(filter(None, (fault.get("api"),)))
     for name, value in options.items():
         command += [f"--{name.replace('_', '-')}", *(() if value is True else (f"{value}",))]
     description = f"{_describe_requests(fault)} {_describe_effect(fault)}"

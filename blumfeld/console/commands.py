@@ -1,9 +1,13 @@
-"""Build the CLI commands that the console displays as equivalents of the actions on its pages."""
+"""Build the CLI commands that the console displays as equivalents of the actions on its pages.
+
+Invariant: a command does what its page does. A form with editable fields therefore has no command.
+"""
 
 from __future__ import annotations
 
 import os
 import shlex
+from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from blumfeld.console import texts
@@ -12,32 +16,39 @@ if TYPE_CHECKING:
     from blumfeld.console.visit import Visit
 
 
-def command(visit: Visit, *args: object) -> str:
+def command(visit: Visit, subcommand: str, name: str | None = None, *arguments: object) -> str:
     """Return a shell-quoted `blumfeld` command line that connects to the cluster as the console does.
 
-    For example, `command(visit, "groups", "kitchen")` returns `blumfeld groups kitchen -b HOST:PORT`. If the console
+    `name` is the first positional argument, such as a topic or a group, or None if there is none. For example,
+    `command(visit, "topics delete", "orders")` returns `blumfeld topics delete orders -b HOST:PORT`. If the console
     has a client properties file, the command names the file, so that no credentials appear on the page. Schema registry
     credentials are also passed by file name.
     """
     file = visit.console.command_config
     options: tuple[str, ...] = ("--command-config", file) if file else ()
     serde, prefix = visit.console.schemas.serde, ""
-    if serde is not None and (args[0] == "consume" or (args[0] == "produce" and "--json" in args)):
+    if serde is not None and subcommand == "consume":
         client = serde.client
         options += ("--registry", client.url)
         options += ("--registry-ca", os.path.abspath(client.ca_file)) if client.ca_file else ()
         options += ("--registry-cert", os.path.abspath(client.cert_file)) if client.cert_file else ()
         if credentials := visit.console.registry_credentials:
             prefix = f'SCHEMA_REGISTRY_BASIC_AUTH_USER_INFO="$(cat {shlex.quote(credentials)})" '
-    words = ["blumfeld", *map(str, args), "-b", visit.servers, *options]
-    if args[0] == "consume" and words[2].startswith("-"):  # such a topic name would be read as an option
-        words += ["--", words.pop(2)]
-    return prefix + " ".join(map(_quote, words))
+    line = _line(f"blumfeld {subcommand}", name, (*arguments, "-b", visit.servers, *options))
+    return line and prefix + line
+
+
+def _line(program: str, name: str | None, arguments: Iterable[object]) -> str:
+    """Join a command line. Return "" if a word contains a null character, at which a shell would cut the word."""
+    words = list(map(str, arguments))
+    if name is not None:
+        words = [*words, "--", name] if name.startswith("-") else [name, *words]
+    return "" if "\0" in "".join(words) else " ".join((program, *map(_quote, words)))
 
 
 def _quote(word: str) -> str:
-    """Quote a word for a shell. Characters that a page would show as escapes use the `$'…'` form of bash and zsh."""
-    if texts.visible(word) == word:
+    """Quote a word for a shell. Characters that a page cannot show as they are use the `$'…'` form of bash and zsh."""
+    if word.isprintable() and texts.visible(word) == word:
         return shlex.quote(word)
     data = word.encode(errors="replace")
     return "$'" + "".join(chr(b) if 32 <= b < 127 and chr(b) not in "'\\!" else f"\\x{b:02x}" for b in data) + "'"
@@ -46,7 +57,7 @@ def _quote(word: str) -> str:
 def kafka_command(visit: Visit, tool: str, *args: str) -> str:
     """Return a shell-quoted command line that runs an Apache Kafka tool against this cluster."""
     file = visit.console.command_config or "FILE"
-    return shlex.join((tool, "--bootstrap-server", visit.servers, "--command-config", file, *args))
+    return _line(tool, None, ("--bootstrap-server", visit.servers, "--command-config", file, *args))
 
 
 def reusable_path(file: str | None) -> str:
@@ -60,6 +71,6 @@ def reusable_path(file: str | None) -> str:
     return os.path.abspath(file) if is_reusable else "client.properties"
 
 
-def control_command(visit: Visit, *args: object) -> str:
+def control_command(visit: Visit, subcommand: str, name: str | None = None, *arguments: object) -> str:
     """Return a shell-quoted command line for a command that uses the control ports, such as `clock freeze`."""
-    return shlex.join(("blumfeld", *map(str, args), *visit.controls.options))
+    return _line(f"blumfeld {subcommand}", name, (*arguments, *visit.controls.options))

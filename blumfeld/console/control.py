@@ -10,6 +10,7 @@ may listen on a different port.
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -69,7 +70,7 @@ class Controls:
 
         The URLs are not passed directly, because they can contain a secret.
         """
-        return [word for file in self._ready_files for word in ("--ready-file", file)]
+        return [word for file in self._ready_files for word in ("--ready-file", os.path.abspath(file))]
 
     @property
     def nodes(self) -> list[int]:

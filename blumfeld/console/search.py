@@ -153,13 +153,13 @@ class Search:
             return {partition: topic.extents[partition].end for partition in chosen}
         return {partition: max(self.offset, topic.extents[partition].start) for partition in chosen}
 
-    def cli_arguments(self, rows: Sequence[Row], *, has_registry: bool) -> list[str]:
-        """Return the `blumfeld consume` arguments that print `rows` in the same order.
+    def cli_options(self, rows: Sequence[Row], *, has_registry: bool) -> list[str]:
+        """Return the `blumfeld consume` options that print `rows` in the same order.
 
         The offsets are explicit, so later records do not change the result. `messages.js` updates them as it adds rows.
         """
         ranges = format_ranges((row.partition, row.offset) for row in rows)
-        words = ["consume", self.topic, "--ranges", ranges or "0:0-0"]  # without rows, the page hides the command
+        words = ["--ranges", ranges or "0:0-0"]  # without rows, the page hides the command
         words += ["--newest-first"] if self.is_newest_first else []
         words += ["--where", self.words] if self.filter else []
         words += ["--no-registry"] if self.filter and not has_registry else []  # it could find one and match more

@@ -38,7 +38,7 @@ def run(command: list[str], cluster: Cluster, directory: Path) -> None:
     """Run a command line from a page as a super user."""
     file = directory / "root.properties"
     file.write_text("".join(f"{name}={value}\n" for name, value in cluster._security().items()))
-    variables = {**os.environ, "BLUMFELD_COMMAND_CONFIG": str(file), "BLUMFELD_PASSWORD": "by command"}
+    variables = {**os.environ, "BLUMFELD_COMMAND_CONFIG": str(file)}
     done = subprocess.run(
         [sys.executable, "-m", *command], capture_output=True, text=True, timeout=60, env=variables, check=False
     )
@@ -49,9 +49,9 @@ def run(command: list[str], cluster: Cluster, directory: Path) -> None:
 async def test_displayed_commands_carry_the_client_properties(guarded: Cluster, tmp_path: Path) -> None:
     file = tmp_path / "my client.properties"
     file.write_text("".join(f"{name}={value}\n" for name, value in guarded.clients.security.items()))
-    paths = ("", "/delete", "/groups", "/messages/new", "/messages/0/0", "/messages")
+    paths = ("", "/delete", "/groups", "/messages/0/0", "/messages")
     async with Surfer(guarded.bootstrap_servers, security=guarded._security(), command_config=str(file)) as surfer:
-        for path in ("/new-topic", "/access/acls", *(f"/topics/orders{path}" for path in paths)):
+        for path in ("/access/acls", *(f"/topics/orders{path}" for path in paths)):
             page = await surfer.get(path)
             assert page.command[-2:] == ["--command-config", str(file)], path
     assert blumfeld(*page.command[1:]).stdout == "two coffees\n"
@@ -121,9 +121,7 @@ async def test_acls_are_previewed_before_they_are_added_or_removed(guarded: Clus
         assert [rule for rule in rules(await surfer.get("/access/acls")) if "alice" in rule] == before
 
 
-async def test_user_passwords_are_set_but_never_shown(
-    guarded: Cluster, tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_user_passwords_are_set_but_never_shown(guarded: Cluster, caplog: pytest.LogCaptureFixture) -> None:
     def may_log_in(name: str, password: str) -> bool:
         module = guarded.clients.security["sasl.jaas.config"]
         other = module.replace('"alice"', f'"{name}"').replace('"secret"', f'"{password}"')
@@ -149,15 +147,13 @@ async def test_user_passwords_are_set_but_never_shown(
         await surfer.send(one, "Set password", password="another")
         assert may_log_in("bob", "another")
         assert not may_log_in("bob", "open sesame")
-        run(one.soup.select(".command code")[0].get_text().split(), guarded, tmp_path)
-        assert may_log_in("bob", "by command")
         gone = await surfer.send(one, "Remove bob")
         assert "Removed user bob." in gone.main
         assert "bob" not in [row["user"] for row in gone.rows()]
     assert "open sesame" not in caplog.text
 
 
-async def test_quotas_are_set_and_removed(guarded: Cluster, tmp_path: Path) -> None:
+async def test_quotas_are_set_and_removed(guarded: Cluster) -> None:
     async with root(guarded) as surfer:
         new = await surfer.get("/access/quotas/quota")
         made = await surfer.send(new, "Save", **{"user": "alice", "client-id": "*", "producer_byte_rate": "1,500,000"})
@@ -167,12 +163,7 @@ async def test_quotas_are_set_and_removed(guarded: Cluster, tmp_path: Path) -> N
         typed = {"producer_byte_rate": "", "request_percentage": "12.5"}
         changed = await surfer.send(one, "Save", **typed)
         assert (changed.rows()[0]["producer byte rate"], changed.rows()[0]["request percentage"]) == ("–", "12.5")
-        same = (await surfer.get(one.url)).command
         assert not (await surfer.send(one, "Save", producer_byte_rate="")).rows()
-        run(same, guarded, tmp_path)
-        surfer.console.cache.invalidate()
-        assert [row["request percentage"] for row in (await surfer.get("/access/quotas")).rows()] == ["12.5"]
-        await surfer.send(one, "Save", producer_byte_rate="")
         for fields, complaint in (
             ({"user": "alice", "ip": "127.0.0.1"}, "For an IP quota, enter only the IP address"),
             ({"user": "alice", "producer_byte_rate": "much"}, "invalid quota 'much'"),

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
 from blumfeld.client.cluster import ClusterClient
@@ -59,7 +61,7 @@ async def test_fault_is_shown_on_every_page_until_it_is_removed(kafka_broker: Cl
         words = f"PRODUCE requests for {topic} fail with UNKNOWN_SERVER_ERROR; 0 affected so far"
         assert f"Broker 1: {words}." in page.main
         same = next(code.get_text() for code in page.soup.select(".command code") if "fault add" in code.get_text())
-        options = f"--topic {topic} --error UNKNOWN_SERVER_ERROR --ready-file 'a file'"
+        options = f"--topic {topic} --error UNKNOWN_SERVER_ERROR --ready-file '{Path('a file').absolute()}'"
         assert same == f"blumfeld fault add PRODUCE {options}"
         page = await surfer.get("/topics")
         assert words in page.soup.select_one("#state").get_text()

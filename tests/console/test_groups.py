@@ -167,7 +167,7 @@ async def test_offsets_are_reset_as_previewed_and_the_group_is_deleted(surfer: S
             assert "must be inactive for this operation" in page.main
         assert kafka.committed(group)[topic, 0] == 4
     farewell = await surfer.get(f"/groups/delete?{home.partition('?')[2]}")
-    less = await surfer.send(farewell, "Delete", topic=other)
+    less = await surfer.send(farewell, "Remove offsets", topic=other)
     assert f"for {other}." in less.main
     assert kafka.committed(group) == {(topic, 0): 4}
     assert "Deleted group" in (await surfer.send(farewell, "Delete")).main

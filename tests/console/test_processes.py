@@ -114,7 +114,7 @@ def test_standalone_console_connects_to_a_running_cluster(kafka_broker: Cluster,
     file.write_text("security.protocol=PLAINTEXT\n")
     with serving(servers, "--read-only", "--command-config", os.path.relpath(file)) as url:
         assert servers in get(url)[1]
-        assert f"-b {servers} --command-config {file}<" in get(url, "/new-topic")[1]
+        assert f"-b {servers} --command-config {file}<" in get(url, "/transactions")[1]
     (tmp_path / "password").write_text("secret\n")
     with serving("-b", servers, "--password-file", str(tmp_path / "password")) as url:
         assert get(url) == (303, "/login?to=%2Ftopics")

@@ -73,6 +73,7 @@ async def test_hanging_transaction_is_found_and_aborted(surfer: Surfer, kafka: K
             (link,) = (a["href"] for a in found.soup.select("td[data-title=producer] a"))
             page = await other.get(link)
             assert [(row["topic"], row["first offset"]) for row in page.rows()] == [(topic, "0")]
+            assert not page.soup.select(".command")  # it would abort the producer's other partitions too
             assert "Aborted transaction" in (await other.send(page, "Abort")).main
             assert (
                 "No hanging transactions"

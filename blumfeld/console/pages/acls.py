@@ -145,7 +145,7 @@ async def preview(visit: Visit) -> Response:
         "acl_preview.html",
         acls=Table(_columns(has_links=False), rules, {}),
         previewed_json=json.dumps([rule.display_fields for rule in rules]),
-        command=command(visit, "acls", "add", *_cli_options(form["what"], rules)),
+        command=command(visit, "acls add", None, *_cli_options(form["what"], rules)),
     )
 
 
@@ -184,7 +184,7 @@ async def confirm_remove(visit: Visit) -> Response:
         "remove_acl.html",
         acls=Table(_columns(has_links=False), rules, {}),
         previewed_json=json.dumps([rule.display_fields for rule in rules]),
-        command=command(visit, "acls", "remove", *_cli_options("", rules)) if len(rules) == 1 else "",
+        command=command(visit, "acls remove", None, *_cli_options("", rules)) if len(rules) == 1 else "",
         principal=rules[0].principal,
         others=sum(rule.principal == rules[0].principal for rule in found) - len(rules),
     )

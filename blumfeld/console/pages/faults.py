@@ -61,9 +61,9 @@ async def faults(visit: Visit) -> Response:
     def command_for(item: ActiveFault) -> str:
         if not item.command:
             return ""
-        if item.ids.keys() == set(nodes):
-            return control_command(visit, *item.command)
-        return " && ".join(control_command(visit, *item.command, "--broker", node) for node in item.ids)
+        scopes = [()] if item.ids.keys() == set(nodes) else [("--broker", node) for node in item.ids]
+        lines = (control_command(visit, "fault add", None, *item.command, *scope) for scope in scopes)
+        return " && ".join(filter(None, lines))
 
     return visit.render(
         "faults.html",
@@ -72,10 +72,8 @@ async def faults(visit: Visit) -> Response:
         snapshots=Table(columns, saved.values(), visit.query, name="snapshots"),
         effects=EFFECTS,
         brokers=[(ALL, "all brokers"), *((str(node), f"broker {node}") for node in nodes)],
-        freeze=control_command(visit, "clock", "freeze"),
-        advance=control_command(visit, "clock", "advance", 45),
-        resume=control_command(visit, "clock", "resume"),
-        save=control_command(visit, "snapshot", "save"),
+        freeze=control_command(visit, "clock freeze"),
+        resume=control_command(visit, "clock resume"),
     )
 
 
@@ -160,7 +158,7 @@ async def save(visit: Visit) -> Response:
 async def confirm_restore(visit: Visit) -> Response:
     """Ask for confirmation before restoring a snapshot."""
     name = visit.query.get("name", "")
-    return visit.render("restore.html", name=name, command=control_command(visit, "snapshot", "restore", name))
+    return visit.render("restore.html", name=name, command=control_command(visit, "snapshot restore", name))
 
 
 @page.post("/faults/restore", on=confirm_restore)

@@ -101,11 +101,14 @@ async def preview(visit: Visit) -> Response:
     offsets = await _offsets(visit, name)
     await offsets.check_empty()
     wanted = dict(map(parse_topic_partitions, form["places"].split()))
+    if len(wanted) < len(form["places"].split()):
+        raise ValueError("A topic is listed twice. List its partitions together, as in orders:0,2.")
     moves = await offsets.plan(destination(form, visit.cluster.env.clock.time_ms()), wanted or None)
     if not moves:
         raise ValueError(f"group {name} has no committed offsets: enter the topics whose offsets you want to set")
     option = _OPTIONS.get(form["to"], f"--to-{form['to']}")
-    words = [option, form["value"].strip()] if form["to"] in _OPTIONS else [option]
+    value = form.number("value", least=-_MAX_SHIFT) if form["to"] in ("offset", "shift") else form["value"].strip()
+    words = [option, value] if form["to"] in _OPTIONS else [option]
     topic_options = [word for item in form["places"].split() for word in ("--topic", item)]
     return visit.render(
         "group_preview.html",
@@ -143,10 +146,7 @@ async def confirm_delete(visit: Visit) -> Response:
         group=name,
         members=len(details.group.members),
         topics=topics,
-        choices=[
-            ("", "the whole group"),
-            *((topic, f"only the group's offsets for topic {topic}") for topic in topics),
-        ],
+        choices=[(topic, topic) for topic in topics],
         command=command(visit, "groups", name, "--delete"),
     )
 

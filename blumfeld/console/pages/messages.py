@@ -55,7 +55,8 @@ async def messages(visit: Visit) -> Response:
             result = await run_search(visit, search)
             schemas = visit.console.schemas
             no_command = search.why_no_command(has_local_schemas=bool(schemas.for_topic(name)))
-            command_line = command(visit, *search.cli_arguments(result.rows, has_registry=schemas.serde is not None))
+            options = search.cli_options(result.rows, has_registry=schemas.serde is not None)
+            command_line = command(visit, "consume", name, *options)
     except ValueError as error:
         visit.failure = describe_error(error, visit.servers)
         search = Search(name, {})
@@ -88,8 +89,7 @@ async def message(visit: Visit) -> Response:
     if await decoder.load_missing():
         row = whole.row(decoder, view, MAX_VALUE_CHARS)
     consume = command(visit, "consume", name, "-p", partition, "--offset", offset, "-n", 1, "--json")
-    commands = consume, f"{consume} | {command(visit, 'produce', name, '--json')}"
-    return visit.render("message.html", topic=name, row=row, view=view, views=VIEWS, commands=commands)
+    return visit.render("message.html", topic=name, row=row, view=view, views=VIEWS, command_line=consume)
 
 
 @page.get("/topics/{topic}/messages/{partition:int}/{offset:int}/value")

@@ -12,7 +12,6 @@ from starlette.responses import Response
 from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.client.producing import IdempotentProducer, Message
 from blumfeld.console import schema_fields, texts
-from blumfeld.console.commands import command
 from blumfeld.console.page import Page
 from blumfeld.console.search import fetch_record
 from blumfeld.console.templating import url
@@ -69,7 +68,6 @@ async def new(visit: Visit) -> Response:
         warning=warning,
         has_odd_headers=record is not None and _lines(record.headers) is None,
         topics=topics[:MAX_SUGGESTED_TOPICS],
-        command_line=command(visit, "produce", name, "two coffees", "-k", "table 4"),
     )
 
 

@@ -86,17 +86,11 @@ async def quota(visit: Visit) -> Response:
     known = await visit.cached("quotas", lambda: list_quotas(visit.cluster))
     rates = next((quota.rates for quota in known if quota.entity == entity), {})
     names = (*CLIENT_QUOTA_KEYS, *IP_QUOTA_KEYS) if is_new else IP_QUOTA_KEYS if IP in entity else CLIENT_QUOTA_KEYS
-    options = [word for kind, name in _entity_params(entity).items() for word in (f"--{kind}", name)] or [
-        "--user",
-        "NAME",
-    ]
-    settings = [f"{name}={rate:g}" for name, rate in rates.items()] or [f"{names[0]}=1000000"]
     return visit.render(
         "quota.html",
         entity_name=format_entity(entity),
         entity=_entity_params(entity),
         rates=[(name, DESCRIPTIONS[name], f"{rates[name]:.15g}" if name in rates else "") for name in names],
-        command=command(visit, "quotas", "set", *options, *settings),
     )
 
 

@@ -113,7 +113,8 @@ async def transaction(visit: Visit) -> Response:
         open_s=_open_s(visit, found),
         held=Table(columns, held, visit.query),
         action=url("transactions", "transaction", **visit.query),
-        command=command(visit, "transactions", found.name, "--abort"),
+        # For a hanging transaction, the page aborts one partition, but the command would abort all of them.
+        command=command(visit, "transactions", found.name, "--abort") if found.transactional_id else "",
     )
 
 

@@ -44,8 +44,7 @@ async def user(visit: Visit) -> Response:
         name=name,
         user=known.get(name),
         mechanisms=[(mechanism, mechanism) for mechanism in MECHANISMS],
-        set_command=command(visit, "users", "set", name or "NAME"),
-        remove_command=command(visit, "users", "remove", name),
+        remove_command=command(visit, "users remove", name),
     )
 
 
