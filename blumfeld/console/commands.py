@@ -34,16 +34,16 @@ def command(visit: Visit, subcommand: str, name: str | None = None, *arguments: 
         options += ("--registry-cert", os.path.abspath(client.cert_file)) if client.cert_file else ()
         if credentials := visit.console.registry_credentials:
             prefix = f'SCHEMA_REGISTRY_BASIC_AUTH_USER_INFO="$(cat {shlex.quote(credentials)})" '
-    line = _line(f"blumfeld {subcommand}", name, (*arguments, "-b", visit.servers, *options))
+    line = _line(subcommand, name, (*arguments, "-b", visit.servers, *options))
     return line and prefix + line
 
 
-def _line(program: str, name: str | None, arguments: Iterable[object]) -> str:
+def _line(subcommand: str, name: str | None, arguments: Iterable[object]) -> str:
     """Join a command line. Return "" if a word contains a null character, at which a shell would cut the word."""
     words = list(map(str, arguments))
     if name is not None:
         words = [*words, "--", name] if name.startswith("-") else [name, *words]
-    return "" if "\0" in "".join(words) else " ".join((program, *map(_quote, words)))
+    return "" if "\0" in "".join(words) else " ".join(("blumfeld", subcommand, *map(_quote, words)))
 
 
 def _quote(word: str) -> str:
@@ -52,12 +52,6 @@ def _quote(word: str) -> str:
         return shlex.quote(word)
     data = word.encode(errors="replace")
     return "$'" + "".join(chr(b) if 32 <= b < 127 and chr(b) not in "'\\!" else f"\\x{b:02x}" for b in data) + "'"
-
-
-def kafka_command(visit: Visit, tool: str, *args: str) -> str:
-    """Return a shell-quoted command line that runs an Apache Kafka tool against this cluster."""
-    file = visit.console.command_config or "FILE"
-    return _line(tool, None, ("--bootstrap-server", visit.servers, "--command-config", file, *args))
 
 
 def reusable_path(file: str | None) -> str:
@@ -73,4 +67,4 @@ def reusable_path(file: str | None) -> str:
 
 def control_command(visit: Visit, subcommand: str, name: str | None = None, *arguments: object) -> str:
     """Return a shell-quoted command line for a command that uses the control ports, such as `clock freeze`."""
-    return _line(f"blumfeld {subcommand}", name, (*arguments, *visit.controls.options))
+    return _line(subcommand, name, (*arguments, *visit.controls.options))

@@ -12,7 +12,7 @@ from urllib.parse import quote, urlencode
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
 from blumfeld.console import texts
-from blumfeld.console.commands import command, kafka_command
+from blumfeld.console.commands import command
 from blumfeld.console.contents import json_tokens
 
 if TYPE_CHECKING:
@@ -49,8 +49,7 @@ class Templates:
             count=texts.count, size=texts.size, rate=texts.rate, duration=texts.duration, timestamp=texts.timestamp
         )
         self._environment.filters.update(span=texts.span, moment=texts.moment)  # earlier names
-        self._environment.globals.update(asset=asset, url=url, menu=self.menu, json_tokens=json_tokens)
-        self._environment.globals.update(cli=command, kafka_command=kafka_command)
+        self._environment.globals.update(asset=asset, url=url, menu=self.menu, json_tokens=json_tokens, cli=command)
 
     def render(self, template: str, **context: Any) -> str:
         """Render a template to HTML."""

@@ -26,7 +26,6 @@ from blumfeld.node.ready_file import Ready, ReadyBroker
 from blumfeld.protocol.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
 from blumfeld.testing import Cluster
 from tests.console.surfer import Surfer
-from tests.interop.java_tools import JavaTools
 
 pytestmark = pytest.mark.skipif(not shutil.which("bash"), reason="the commands are quoted for bash")
 
@@ -69,7 +68,7 @@ def test_every_command_has_a_test():
 @pytest.fixture(scope="module")
 def secured():
     seed = {"users": {"alice": "secret"}, "acls": ["alice --topic x"]}
-    with Cluster(seed=seed, config={"delegation.token.secret.key": "another secret"}) as cluster:
+    with Cluster(seed=seed) as cluster:
         cluster.snapshot("empty")
         yield cluster
 
@@ -115,8 +114,7 @@ def words_of(page, containing=""):
     if form is not None and form.name == "form":
         editable = form.select("input:not([type=hidden]), select, textarea")
         assert all("to confirm" in field.parent.get_text() for field in editable), "the command ignores the form"
-    program = code.get_text().split()[0]
-    script = f"{program}() {{ printf '%s\\0' \"$@\"; }}; {code.get_text()}"
+    script = f"blumfeld() {{ printf '%s\\0' \"$@\"; }}; {code.get_text()}"
     return subprocess.run(["bash", "-c", script], capture_output=True, check=True).stdout.decode().split("\0")[:-1]
 
 
@@ -376,19 +374,6 @@ async def test_list_quotas(surfer):
         f"user {found['user']}",
         found["value"],
     )
-
-
-@covers("tokens.html")
-@pytest.mark.java
-async def test_list_tokens(surfer):
-    await surfer.send(await load(surfer, "access", "tokens"), "Create")
-    page, tools = await load(surfer, "access", "tokens"), JavaTools()
-    try:
-        output = tools.run("DelegationTokenCommand", *words_of(page, "kafka-delegation-tokens.sh"))
-    finally:
-        tools.close()
-    found = [line.split()[0] for line in output.splitlines() if "User:" in line and "Calling" not in line]
-    assert found == column(page, "token") != []
 
 
 # --- Control ports ---
