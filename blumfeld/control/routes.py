@@ -23,6 +23,7 @@ ENDPOINTS: Final[Mapping[str, str]] = {
     "chaos": "evidence.chaos:show",
     "chaos/start": "evidence.chaos:start",
     "chaos/stop": "evidence.chaos:stop",
+    "chaos/test": "evidence.chaos:begin_test",
     "clients": "endpoints.clients:list_clients",
     "clock": "endpoints.clock:show",
     "clock/advance": "endpoints.clock:advance",

@@ -63,6 +63,8 @@ class Chaos:
         self._schedule = ChaosSchedule(plan)
         self._recorded: deque[dict[str, Any]] = deque(maxlen=MAX_RECORDED)
         self._count = 0
+        self.test: str | None = None
+        """The test to which new faults belong."""
 
     def affects(self, key: ApiKey) -> bool:
         """Return whether chaos mode needs to see the requests of an API."""
@@ -125,6 +127,7 @@ class Chaos:
                 "target": target.resource if target.partition is None else f"{target.resource}-{target.partition}",
                 "outcome": outcome,
                 **({} if choice.selector is None else {"replays": str(choice.selector)}),
+                **({} if self.test is None else {"test": self.test}),
             }
         )
 
@@ -188,6 +191,17 @@ def show(node: Node) -> dict[str, Any] | None:
     return None if chaos is None else chaos.to_json()
 
 
+async def begin_test(node: Node, *, name: str | None = None) -> dict[str, Any] | None:
+    """Attribute later chaos faults to the test `name`, and return the client behaviour since the previous call."""
+    chaos = node.component(FaultInjector).chaos
+    if chaos is None:
+        return None
+    chaos.test = name
+    evidence = node.component(Observer).read("chaos")
+    node.component(Observer).start("chaos")
+    return {"at_ms": node.member.env.clock.time_ms(), "evidence": await evidence}
+
+
 async def stop(node: Node) -> dict[str, Any] | None:
     """Stop chaos mode, and return its seed and the faults that it injected, or null if it was off."""
     report = show(node)
@@ -195,5 +209,5 @@ async def stop(node: Node) -> dict[str, Any] | None:
     if report is not None:
         evidence = node.component(Observer).read("chaos")
         node.component(Observer).stop("chaos")
-        report["evidence"] = await evidence
+        report |= {"at_ms": node.member.env.clock.time_ms(), "evidence": await evidence}
     return report

@@ -35,6 +35,8 @@ READ_ONLY: Final = routes.READ_ONLY | {"brokers"}
 _BROKER: Final = inspect.Parameter("broker", inspect.Parameter.KEYWORD_ONLY, default=None, annotation="int | None")
 _MAX_WAIT_S: Final = 3700.0
 """The time limit for a `wait/` request, which exceeds the longest timeout that a node accepts."""
+MAX_RUNNING_TESTS: Final = 1_000
+MAX_TEST_NAME_LENGTH: Final = 1_000
 
 
 class ManagedBroker(Protocol):
@@ -68,12 +70,16 @@ class ClusterEndpoints:
         self._is_closed = False
         self._chaos: ChaosRun | None = None
         self._audit: AuditRun | None = None
+        self._tests: list[str] = []
+        """The tests that are running."""
+        self._has_overlap = False
+        """Whether any of the running tests has overlapped with another test."""
         self._own: dict[str, Callable[..., Any]] = {
             "audit/collect": self.collect_audit,
             "audit/include": self.include_in_audit,
             "audit/start": self.start_audit,
             "audit/stop": self.stop_audit,
-            "audit/test": self.begin_audited_test,
+            "audit/test": self.replace_test,
             "brokers": self.list_brokers,
             "brokers/kill": self.kill,
             "brokers/restart": self.restart,
@@ -85,6 +91,8 @@ class ClusterEndpoints:
             "reset": self.reset,
             "snapshots/restore": self.restore,
             "snapshots/save": self.save,
+            "tests/end": self.end_test,
+            "tests/start": self.start_test,
             "openapi": self.openapi,
         }
         self._forwarded: dict[str, Callable[[str, int | None, dict[str, Any]], Any]] = {
@@ -196,6 +204,41 @@ class ClusterEndpoints:
         """Restore a snapshot and discard all later changes. All brokers must be running."""
         snapshots.restore(self._all_controls(), name)
 
+    # --- The current test ---
+
+    def start_test(self, *, name: str) -> None:
+        """Attribute chaos faults and audit findings to the test `name`, for as long as no other test runs."""
+        if len(self._tests) >= MAX_RUNNING_TESTS:
+            raise BadRequest(f"{MAX_RUNNING_TESTS} tests are running already: end each test with POST /tests/end")
+        self._has_overlap = bool(self._tests)
+        self._set_tests([*self._tests, name])
+
+    def end_test(self, *, name: str, failed: bool = False, message: str | None = None) -> None:
+        """End the test `name`. Chaos mode looks for the cause of a failure in the `message` of its exception."""
+        name, tests = name[:MAX_TEST_NAME_LENGTH], list(self._tests)
+        if name not in tests:
+            raise BadRequest(f"the test {name!r} is not running: start it with POST /tests/start")
+        tests.remove(name)
+        self._set_tests(tests)
+        if failed and self._chaos is not None:
+            self._chaos.add_failure(name, message or "", was_alone=not self._has_overlap)
+
+    def replace_test(self, *, name: str | None = None) -> None:
+        """End all running tests without a result, and start the test `name`."""
+        self._running_audit()
+        self._has_overlap = False
+        self._set_tests([] if name is None else [name])
+
+    @property
+    def _current_test(self) -> str | None:
+        return self._tests[0] if len(self._tests) == 1 else None
+
+    def _set_tests(self, tests: Sequence[str]) -> None:
+        self._tests = [name[:MAX_TEST_NAME_LENGTH] for name in tests]
+        for run in (self._chaos, self._audit):
+            if run is not None:
+                run.begin_test(self._current_test)
+
     # --- Chaos mode ---
 
     def start_chaos(
@@ -213,6 +256,8 @@ class ClusterEndpoints:
             raise BadRequest(str(error)) from error
         for broker in self._ready(None):
             self._chaos.add(broker, broker.id, _control(broker))
+        if self._current_test is not None:
+            self._chaos.begin_test(self._current_test)
 
     def show_chaos(self) -> dict[str, Any] | None:
         """Return chaos mode's random seed and the faults injected so far, or null if chaos mode is off."""
@@ -235,10 +280,7 @@ class ClusterEndpoints:
         self._audit = AuditRun()
         for broker in self._ready(None):
             self._audit.add(broker, broker.id, _control(broker))
-
-    def begin_audited_test(self, *, name: str | None = None) -> None:
-        """Attribute client behaviour from now on to the test `name`."""
-        self._running_audit().begin_test(name)
+        self._audit.begin_test(self._current_test)
 
     def collect_audit(self) -> None:
         """Move the evidence from the brokers' bounded logs into the audit."""

@@ -12,15 +12,17 @@ import json
 import os
 import shlex
 import threading
-from collections.abc import Iterable, Mapping
+from collections import deque
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Any, Final
 
 from blumfeld.control.evidence.chaos_plan import ChaosPlan
 
 if TYPE_CHECKING:
     from blumfeld.launch.cluster_control.client import Control
+    from blumfeld.launch.evidence.explanations import Analysis
 
 SEED_VARIABLE: Final = "BLUMFELD_CHAOS_SEED"
 """The variable in which `blumfeld run --chaos` passes its seed to the command."""
@@ -41,6 +43,9 @@ HELP: Final = {
 }
 MAX_SEED_DIGITS: Final = 20
 MAX_LISTED_FAULTS: Final = 50
+MAX_KEPT_EVENTS: Final = 100_000
+"""The limit on the events that are collected from the brokers between tests. The oldest are dropped first."""
+MAX_FAILED_TESTS: Final = 200
 
 
 def is_seed(text: str) -> bool:
@@ -66,6 +71,11 @@ class ChaosRun:
         self._lock = threading.Lock()
         self._active: dict[object, tuple[int, Control]] = {}
         self._finished: list[tuple[int, Any]] = []
+        self._test: str | None = None
+        self._evidence: deque[tuple[int, Any]] = deque()
+        """The brokers' responses that contain events, each with the number of `begin_test` calls before it."""
+        self._turn = self._kept = self._dropped = 0
+        self._failed_tests: deque[dict[str, Any]] = deque(maxlen=MAX_FAILED_TESTS)
 
     def add(self, key: object, node_id: int, control: Control) -> None:
         """Start chaos mode on a broker, unless this session has already started it there. Raises ControlError."""
@@ -74,6 +84,8 @@ class ChaosRun:
             if known is not None and known[1].url == control.url:
                 return
             control.send("chaos/start", seed=self._plan.seed, **self._plan.lists())
+            if self._test is not None:
+                self._keep(_ask(control, "chaos/test", name=self._test))
             if known is not None:  # the broker has crashed and restarted
                 self._finished.append((node_id, None))
             self._active[key] = node_id, control
@@ -83,15 +95,41 @@ class ChaosRun:
         with self._lock:
             if key in self._active:
                 node_id, control = self._active.pop(key)
-                self._finished.append((node_id, _ask(control, "chaos/stop")))
+                self._finished.append((node_id, self._keep(_ask(control, "chaos/stop"))))
+
+    def _keep(self, part: Any) -> Any:
+        if part:
+            self._evidence.append((self._turn, part))
+            self._kept += len(part["evidence"]["events"]) + 1
+            while self._kept > MAX_KEPT_EVENTS:
+                oldest = self._evidence.popleft()[1]["evidence"]
+                self._kept -= len(oldest["events"]) + 1
+                self._dropped += len(oldest["events"]) + oldest["dropped"]
+        return part
+
+    def begin_test(self, test: str | None) -> None:
+        """Attribute the faults from now on to `test`, or to no test."""
+        with self._lock:
+            for _, control in self._active.values():
+                self._keep(_ask(control, "chaos/test", name=test))
+            self._test, self._turn = test, self._turn + 1
+
+    def add_failure(self, test: str, message: str, *, was_alone: bool) -> None:
+        """Explain the failure of the test that the last `begin_test` ended, unless other tests overlapped with it."""
+        from blumfeld.launch.evidence.verdict import explain
+
+        with self._lock:
+            parts = [part for turn, part in self._evidence if turn == self._turn - 1]
+            lines = explain(_analyse(parts), message) if was_alone else None
+            self._failed_tests.append({"name": test, "explanation": lines})
 
     def stop(self) -> dict[str, Any]:
         """Stop chaos mode on all brokers and return the report, with the possible causes of a failure."""
-        from blumfeld.launch.evidence.explanations import analyse
-
         for key in list(self._active):
             self.remove(key)
-        return {**self.report(), **analyse([part["evidence"] for _, part in self._finished if part])}
+        analysis = _analyse([part for _, part in self._evidence])
+        analysis["dropped_events"] += self._dropped
+        return {**self.report(), **analysis, "failed_tests": list(self._failed_tests)}
 
     def report(self) -> dict[str, Any]:
         """Return the chaos report: the seed, the number of injected faults, and the faults in order.
@@ -109,6 +147,12 @@ class ChaosRun:
             "missing": sorted({node_id for node_id, part in parts if not part}),
             "unfired": unfired(self._plan, faults),
         }
+
+
+def _analyse(parts: Sequence[Mapping[str, Any]]) -> Analysis:
+    from blumfeld.launch.evidence.explanations import analyse
+
+    return analyse([part["evidence"] for part in parts], max((part["at_ms"] for part in parts), default=0))
 
 
 def unfired(plan: ChaosPlan, faults: Iterable[Mapping[str, Any]]) -> list[str]:
@@ -135,23 +179,21 @@ def read_log(path: str) -> list[dict[str, Any]]:
         return [json.loads(line) for line in log]
 
 
-def _ask(control: Control, endpoint: str) -> Any:
+def _ask(control: Control, endpoint: str, **arguments: Any) -> Any:
     """Call a control endpoint and return its response, or None if the broker is paused or the call fails."""
     from blumfeld.launch.cluster_control.client import ControlError
 
     with suppress(ControlError):
-        return control.send(endpoint)
+        return control.send(endpoint, **arguments)
     return None
 
 
-def format_report(report: Mapping[str, Any], seed: int, failure: str = "") -> str:
-    """Format a report from `ChaosRun` as text that lists the injected faults.
+def format_report(report: Mapping[str, Any], seed: int, explanation: Sequence[str]) -> str:
+    """Format a report from `ChaosRun` as text: the lines of `explanation`, and then the injected faults.
 
-    `seed` is the seed that the user can pass to repeat the run. The text starts with the likely causes, which are
-    ranked with the help of `failure`, the message of the test's exception.
+    `seed` is the seed that the user can pass to repeat the run.
     """
     from blumfeld.launch.evidence.events import printable
-    from blumfeld.launch.evidence.explanations import Analysis, explain
 
     listed = report["faults"][-MAX_LISTED_FAULTS:]
     heading = f"Chaos seed {seed} injected {report['count']} fault(s)"
@@ -167,8 +209,6 @@ def format_report(report: Mapping[str, Any], seed: int, failure: str = "") -> st
         for node_id in report["missing"]
     ]
     lines += [f"  Did not fire: {selector}" for selector in report.get("unfired", ())]
-    if report["count"] or report["missing"]:
-        causes = explain(cast(Analysis, report), failure)
-    else:
-        causes = ["No fault was injected. Check whether the test also fails without chaos, or after another failure."]
-    return "\n".join([*causes, *map(printable, lines)])
+    if not (report["count"] or report["missing"]):
+        explanation = ["No fault was injected. Check whether the test also fails without chaos, or after another one."]
+    return "\n".join([*explanation, *map(printable, lines)])

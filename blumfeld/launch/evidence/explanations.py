@@ -1,20 +1,20 @@
-"""Explain a failure under chaos mode from the events that the brokers observed. This module does no I/O.
+"""Find the consequences of failed requests in the events that the brokers observed. This module does no I/O.
 
 Each request that failed is followed through the later events. A request that the client retried without consequences
-explains nothing. The brokers cannot see why a test failed, so the causes are ranked: first those whose error appears in
-the test's exception, then those that changed the records that a consumer received.
+explains nothing. The brokers cannot see why a test failed, so `verdict.py` compares each result with the failure.
 """
 
 from __future__ import annotations
 
 import re
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Any, Final, Literal, NamedTuple, TypedDict, TypeVar, get_args
 
 from blumfeld.control.evidence.events import (
     NO_RESPONSE,
+    Closed,
     Commit,
     Committed,
     End,
@@ -52,15 +52,22 @@ CauseKind = Literal[
 
 MAX_FAILED_REQUESTS: Final = 500
 MAX_FOLLOWING_EVENTS: Final = 2_000
-MAX_SHOWN: Final = 3
+MAX_RECORDS: Final = 20
+"""The number of redelivered records whose values can link a redelivery to a failure."""
+STOPPED_AFTER_MS: Final = 1_000
+"""How long before the end of a test a consumer must have closed, so that the test's own cleanup did not close it."""
+SILENT_AFTER_MS: Final = 6_000
+"""How long a consumer that stays connected must not rejoin. It exceeds the default heartbeat intervals."""
 RANKING: Final[tuple[CauseKind, ...]] = get_args(CauseKind)
-_OFTEN_HARMLESS: Final[tuple[CauseKind, ...]] = ("unread duplicate", "no retry", "rebalance", "possible client defect")
 _REBALANCE_ERRORS: Final = frozenset(
     {"UNKNOWN_MEMBER_ID", "ILLEGAL_GENERATION", "REBALANCE_IN_PROGRESS", "STALE_MEMBER_EPOCH", "FENCED_MEMBER_EPOCH"}
 )
-_REBALANCE_SYMPTOMS: Final = "unknownmember|commitfailed|illegalgeneration|rebalanc|assignmentlost|stalemember"
+_REBALANCE_SYMPTOMS: Final = (
+    "unknownmember|commitfailede|illegalgeneration|rebalanceinprogress|groupisrebalancing|assignmentlost|stalemember"
+    "|fencedmemberepoch|notawareofthismember|memberisnotknown|generationidisnotvalid"
+)
 _SYMPTOMS: Final = {
-    NO_RESPONSE: "transport|disconnect|connection|networkexception",
+    NO_RESPONSE: "codetransport|brokertransportfailure|kafka(js)?connection|networkexception|nodedisconnected",
     "NOT_LEADER_OR_FOLLOWER": "notleader",
     "COORDINATOR_LOAD_IN_PROGRESS": "loadinprogress|coordinatorisloading",
 }
@@ -70,29 +77,52 @@ _OWN_CONSUMER: Final = "If the consumer is the test's own, let the test accept r
 
 
 class Cause(NamedTuple):
-    """A possible cause of a failure. `symptom` is a pattern for the exception that it would raise in a client."""
+    """An observation that may have caused a failure, with the details that can link it to one."""
 
     kind: CauseKind
-    text: str
+    fact: str
+    fix: str
     symptom: str = ""
+    """A pattern for the exception that a client would raise."""
+    repeated: int = 0
+    """The number of records that were stored or delivered again."""
+    digests: Sequence[int] = ()
+    keys: Sequence[str] = ()
+    uncommitted: int = 0
+    """The offset of a failed commit that no later commit replaced."""
+    has_stopped: bool = False
+    request: int = 0
+    """The position of the failed request's event. One request can have several consequences."""
+    client_id: str = ""
+    topic: str = ""
+    group: str = ""
+    records: int = 0
+    """The number of records in the topic."""
+    has_backlog: bool = False
+    """Whether the topic has records that the group never tried to commit."""
 
 
 class Analysis(TypedDict):
-    """The part of a chaos report that `explain` reads. Each cause has the fields of a `Cause`."""
+    """The part of a chaos report that `verdict.py` reads. Each cause has the fields of a `Cause`, and `text`."""
 
     causes: list[dict[str, Any]]
     dropped_events: int
 
 
-def analyse(logs: Sequence[Log]) -> Analysis:
-    """Return the possible `causes` of a failure and the number of `dropped_events`, as JSON data."""
+def analyse(logs: Sequence[Log], end_ms: int = 0) -> Analysis:
+    """Return the possible `causes` of a failure and the number of `dropped_events`, as JSON data.
+
+    `end_ms` is the brokers' time when the logs were read.
+    """
     events = in_order(logs)
     related: dict[tuple[object, ...], list[int]] = defaultdict(list)
     for index, event in enumerate(events):
         for subject in _subjects(event):
             related[subject].append(index)
     failed = [index for index, event in enumerate(events) if _is_relevant_failure(event)]
-    causes: dict[Cause, None] = {}
+    closed = {event.connection for event in events if isinstance(event, Closed)}
+    reached = _reached(events)
+    causes: dict[str, Cause] = {}
     for index in failed[-MAX_FAILED_REQUESTS:]:
         event = events[index]
         following = {
@@ -100,35 +130,36 @@ def analyse(logs: Sequence[Log]) -> Analysis:
             for subject in _subjects(event)
             for at in islice((at for at in related[subject] if at > index), MAX_FOLLOWING_EVENTS)
         }
-        causes.update(dict.fromkeys(_causes(event, [events[at] for at in sorted(following)])))
+        topic, group = getattr(event, "topic", ""), getattr(event, "group", "")
+        later = [events[at] for at in sorted(following)]
+        for cause in _causes(event, later, events[:index], end_ms, event.connection in closed):
+            causes[cause.fact] = cause._replace(
+                request=index,
+                client_id=event.client_id,
+                topic=topic,
+                group=group,
+                records=reached[topic, None],
+                has_backlog=reached[topic, group] < reached[topic, None],
+            )
     return {
-        "causes": [cause._asdict() for cause in causes],
+        "causes": [{**cause._asdict(), "text": f"{cause.fact} {cause.fix}"} for cause in causes.values()],
         "dropped_events": sum(log["dropped"] for log in logs) + len(failed[:-MAX_FAILED_REQUESTS]),
     }
 
 
-def explain(analysis: Analysis, failure: str = "") -> list[str]:
-    """Return the first lines of a chaos report. `failure` is the message of the test's exception, if it is known."""
-    letters = re.sub(r"[^a-z]", "", failure.lower())
-    causes = [Cause(**cause) for cause in analysis["causes"]]
-    named = {cause for cause in causes if cause.symptom and re.search(cause.symptom, letters)}
-    causes.sort(key=lambda cause: (cause not in named, RANKING.index(cause.kind)))
-    first_of_kind: dict[CauseKind, Cause] = {}
-    for cause in causes:
-        first_of_kind.setdefault(cause.kind, cause)
-    shown = list(first_of_kind.values())[:MAX_SHOWN]
-    label = "Possible cause" if shown and shown[0].kind in _OFTEN_HARMLESS and not named else "Likely cause"
-    lines = [f"{'Also observed' if index else label}: {cause.text}" for index, cause in enumerate(shown)]
-    if len(causes) > len(shown):
-        lines.append(f"{len(causes) - len(shown)} more observation(s) are not shown.")
-    if not causes:
-        lines.append(
-            "The evidence does not explain this failure: the brokers saw no duplicate, redelivery, reordering or "
-            "missing retry. Check whether the test also fails without chaos, or allows too little time for a retry."
-        )
-    if dropped := analysis["dropped_events"]:
-        lines.append(f"The evidence is incomplete: {dropped} event(s) exceeded a limit and were dropped.")
-    return lines
+def _reached(events: Iterable[Event]) -> Counter[tuple[str, str | None]]:
+    """Return the sum of each topic's end offsets (for the group None), and of the offsets that each group committed."""
+    highest: Counter[tuple[str, str | None, int]] = Counter()
+    for event in events:
+        if isinstance(event, Commit):
+            highest[event.topic, event.group, event.partition] = event.offset
+        elif isinstance(event, Read | Write) and event.offset >= 0:
+            key = event.topic, None, event.partition
+            highest[key] = max(highest[key], event.end if isinstance(event, Read) else event.offset + event.count)
+    sums: Counter[tuple[str, str | None]] = Counter()
+    for (topic, group, _), offset in highest.items():
+        sums[topic, group] += offset
+    return sums
 
 
 def _subjects(event: Event) -> Iterator[tuple[object, ...]]:
@@ -151,14 +182,18 @@ def _is_relevant_failure(event: Event) -> bool:
     return error == NO_RESPONSE or (ErrorCode[error].retriable and not error.startswith("UNKNOWN_TOPIC"))
 
 
-def _causes(failed: Event, later: Sequence[Event]) -> Iterator[Cause]:
+def _causes(
+    failed: Event, later: Sequence[Event], earlier: Sequence[Event], end_ms: int, is_closed: bool
+) -> Iterator[Cause]:
     match failed:
         case Write():
             yield from _explain_write(failed, later)
         case Read():
             yield from _explain_read(failed, later)
         case Commit():
-            yield from _explain_commit(failed, later)
+            has_stopped = _has_stopped(failed, later, end_ms, is_closed)
+            for cause in _explain_commit(failed, later, earlier):
+                yield cause._replace(has_stopped=has_stopped and bool(cause.symptom))
         case End():
             yield from _explain_end(failed, later)
 
@@ -194,8 +229,8 @@ def _explain_write(failed: Write, later: Sequence[Event]) -> Iterator[Cause]:
     writes = _by_client(later, Write, failed)
     retries = [write for write in writes if first in write.digests]
     written = next((write for write in retries if write.offset >= 0), None)
-    equivalent = "" if library(failed) else " or its equivalent"
-    fix = f"Set {setting(failed, 'idempotence')}{equivalent}. {_OWN_PRODUCER}"
+    fix = f"Set {setting(failed, 'idempotence')}. {_OWN_PRODUCER}"
+    records: dict[str, Any] = {"digests": failed.digests, "keys": failed.keys}
     if not retries:
         fate = "The records were written all the same" if failed.offset >= 0 else "The records were not written"
         is_closed = failed.error == NO_RESPONSE
@@ -203,9 +238,11 @@ def _explain_write(failed: Write, later: Sequence[Event]) -> Iterator[Cause]:
             fate += ", and any writes queued behind them on the closed connection were lost"
         text = (
             f"A write to {where} by {producer} failed with {_outcome(failed)}, which is retriable, and no retry "
-            f"arrived. {fate}. Raise `{setting(failed, 'retries')}`, and wait for each delivery result."
+            f"arrived. {fate}."
         )
-        yield Cause("write not retried" if failed.offset < 0 or is_closed else "no retry", text, _symptom(failed))
+        fix = f"Raise {setting(failed, 'retries')}, and wait for each delivery result."
+        kind: CauseKind = "write not retried" if failed.offset < 0 or is_closed else "no retry"
+        yield Cause(kind, text, fix, _symptom(failed), **records)
     elif written is not None and failed.offset >= 0:
         copy = written.offset + written.digests.index(first)
         if copy != failed.offset and not (failed.idempotent and _has_offset(retries, failed.offset)):
@@ -214,11 +251,10 @@ def _explain_write(failed: Write, later: Sequence[Event]) -> Iterator[Cause]:
             text = f"Offsets {failed.offset} and {copy} of {where} are the same record, "
             text += f"resent after {_outcome(failed)} by {producer}"
             if failed.idempotent:
-                text += ". Idempotence covers only the client's own retries. Do not resend from the application."
-            else:
-                text += f", which is not idempotent. {fix}"
+                fix = "Idempotence covers only the client's own retries. Do not resend from the application."
+            text += "." if failed.idempotent else ", which is not idempotent."
             text += "" if is_read else " No consumer fetched the second copy."
-            yield Cause("duplicate" if is_read else "unread duplicate", text)
+            yield Cause("duplicate" if is_read else "unread duplicate", text, fix, repeated=failed.count, **records)
     elif written is not None and not failed.idempotent:
         # A write on another connection to the same broker is another producer's, whose order does not matter.
         overtaking = (write for write in writes if write.connection in (failed.connection, written.connection))
@@ -226,9 +262,9 @@ def _explain_write(failed: Write, later: Sequence[Event]) -> Iterator[Cause]:
         if ahead is not None:
             text = (
                 f"Records in {where} are out of order: {producer} retried a write after {_outcome(failed)}, and it was "
-                f"stored at offset {written.offset}, behind a later write at offset {ahead.offset}. {fix}"
+                f"stored at offset {written.offset}, behind a later write at offset {ahead.offset}."
             )
-            yield Cause("reordering", text)
+            yield Cause("reordering", text, fix, **records)
 
 
 def _has_offset(writes: Iterable[Write], offset: int) -> bool:
@@ -239,32 +275,46 @@ def _explain_read(failed: Read, later: Sequence[Event]) -> Iterator[Cause]:
     if not _by_client(later, Position, failed):
         text = (
             f"A fetch from {partition(failed)} by consumer {client(failed)} failed with {failed.error}, which is "
-            "retriable, and no retry arrived. Keep polling until the expected records arrive."
+            "retriable, and no retry arrived."
         )
-        yield Cause("no retry", text, _symptom(failed))
+        yield Cause("no retry", text, "Keep polling until the expected records arrive.", _symptom(failed))
 
 
-def _explain_commit(failed: Commit, later: Sequence[Event]) -> Iterator[Cause]:
+def _has_stopped(failed: Commit, later: Sequence[Event], end_ms: int, is_closed: bool) -> bool:
+    """Return whether a group did no more work after a commit, although the test went on."""
+    group = [event for event in later if isinstance(event, GroupEvent) and event.group == failed.group]
+    group = [event for event in group if not event.own]
+    advances = (event for event in group if isinstance(event, Commit) and event.offset > failed.offset)
+    if any(not commit.error for commit in advances) or _in_group(group, Committed, failed):
+        return False
+    last = group[-1] if group else failed
+    if isinstance(last, Leave):
+        return end_ms - last.at_ms >= STOPPED_AFTER_MS
+    is_active = any(not isinstance(event, Commit) for event in group)
+    return not is_active and end_ms - last.at_ms >= (STOPPED_AFTER_MS if is_closed else SILENT_AFTER_MS)
+
+
+def _explain_commit(failed: Commit, later: Sequence[Event], earlier: Sequence[Event]) -> Iterator[Cause]:
     commits = _in_group(_in_partition(later, Commit, failed), Commit, failed)
     subject = f"commit of client {client(failed)} for group `{printable(failed.group)}`"
     if failed.error in _REBALANCE_ERRORS:
-        yield _explain_rebalance(failed, later, f"A rebalance rejected a {subject} with {failed.error}")
+        start = f"A rebalance rejected a {subject} with {failed.error}."
+        yield from _explain_restart(failed, later, earlier, start)
+        yield _explain_rebalance(failed, later, start)
     elif not commits:
-        text = (
-            f"A {subject} failed with {_outcome(failed)}, which is retriable, and no retry arrived. Retry the commit, "
-            "and wait for its result before closing the consumer."
-        )
-        yield Cause("no retry", text, _symptom(failed))
+        text = f"A {subject} failed with {_outcome(failed)}, which is retriable, and no retry arrived."
+        fix = "Retry the commit, and wait for its result before closing the consumer."
+        yield Cause("no retry", text, fix, _symptom(failed), uncommitted=failed.offset)
     elif failed.error == "COORDINATOR_LOAD_IN_PROGRESS" and not failed.transactional_id:
         version = _librdkafka_version(failed)
         if (2, 4) <= version < (2, 12) and not commits[0].error:
             text = (
                 f"A {subject} succeeded on its retry, but librdkafka {'.'.join(map(str, version))} may still return "
-                f"{failed.error} from a synchronous commit. This is a defect of the client. "
-                "Upgrade librdkafka to 2.12 or later."
+                f"{failed.error} from a synchronous commit."
             )
+            fix = "This is a defect of the client. Upgrade librdkafka to 2.12 or later."
             is_last = all(commit.offset == failed.offset for commit in commits)
-            yield Cause("client defect" if is_last else "possible client defect", text, _symptom(failed))
+            yield Cause("client defect" if is_last else "possible client defect", text, fix, _symptom(failed))
 
 
 def _librdkafka_version(event: Event) -> tuple[int, ...]:
@@ -273,43 +323,60 @@ def _librdkafka_version(event: Event) -> tuple[int, ...]:
     return tuple(map(int, found[-1])) if found and library(event) == "librdkafka" else ()
 
 
-def _explain_rebalance(failed: Commit, later: Sequence[Event], start: str) -> Cause:
+def _explain_restart(failed: Commit, later: Sequence[Event], earlier: Sequence[Event], start: str) -> Iterator[Cause]:
+    """Yield the records that a group received again or skipped when it resumed after a rejected commit."""
     positions = {id(event): index for index, event in enumerate(later)}
     # A fetch names no group, so the group's next consumer is the client that asks for the committed offset.
     for resumed in _in_group(_in_partition(later, Committed, failed), Committed, failed):
         after = [event for event in later[positions[id(resumed)] + 1 :] if not event.error]
         for read in _by_client(after, Read, resumed):
             if resumed.offset <= read.offset < failed.offset and not resumed.own:
-                again = f"{offsets(read.offset, min(read.end, failed.offset))} of {partition(failed)}"
+                again = range(read.offset, min(read.end, failed.offset))
                 fix = "Make the processing idempotent, for example by skipping IDs that it has seen."
                 if failed.transactional_id:
                     fix = "Abort the transaction, and keep all effects of the processing inside it."
-                text = f"{start}, and consumer {client(read)} then received {again} again. {fix} {_OWN_CONSUMER}"
-                return Cause("redelivery", text, _REBALANCE_SYMPTOMS)
+                writes = _in_partition(earlier[-MAX_FOLLOWING_EVENTS:], Write, failed)
+                writes = [write for write in writes if 0 <= write.offset < again.stop]
+                yield Cause(
+                    "redelivery",
+                    f"{start[:-1]}, and consumer {client(read)} then received {offsets(again.start, again.stop)} of "
+                    f"{partition(failed)} again.",
+                    f"{fix} {_OWN_CONSUMER}",
+                    repeated=len(again),
+                    digests=[d for w in writes for at, d in enumerate(w.digests, w.offset) if at in again][
+                        :MAX_RECORDS
+                    ],
+                    keys=[key for write in writes if write.offset + write.count > again.start for key in write.keys][
+                        :MAX_RECORDS
+                    ],
+                )
+                return
         for reset in _by_client(after, Latest, resumed):
             reads = _by_client(after, Read, resumed)
             is_skipped = not any(read.offset < reset.offset for read in reads)
             if resumed.offset < 0 and reset.offset > failed.offset and is_skipped:
                 text = (
-                    f"{start}. The group had no committed offset, so the consumer restarted at the end of "
-                    f"{partition(failed)}, past {offsets(failed.offset, reset.offset)}. "
-                    f"Set {setting(reset, 'earliest')}."
+                    f"{start} The group had no committed offset, so the consumer restarted at the end of "
+                    f"{partition(failed)}, past {offsets(failed.offset, reset.offset)}."
                 )
-                return Cause("skipped records", text, _REBALANCE_SYMPTOMS)
+                yield Cause("skipped records", text, f"Set {setting(reset, 'earliest')}.")
+                return
+
+
+def _explain_rebalance(failed: Commit, later: Sequence[Event], start: str) -> Cause:
+    fix = (
+        "Catch the commit's error and keep polling. If the application exits by design, or the test expects every "
+        "commit to succeed, exempt the test from rebalances."
+    )
     if any(not commit.error for commit in _in_group(later, Commit, failed)):
-        text = f"{start}. The group recovered without a redelivery. Expect failed commits and revoked partitions."
-        return Cause("rebalance", text, _REBALANCE_SYMPTOMS)
+        return Cause("rebalance", f"{start} The group committed again later.", fix, _REBALANCE_SYMPTOMS)
     if _in_group(later, Leave, failed):
         fate = "The consumer then closed without another successful commit"
     elif any(event.is_join for event in _in_group(later, Member, failed)):
         fate = "The consumer began to rejoin, but had committed nothing more when the test ended"
     else:
         fate = "The consumer never rejoined the group, so it crashed, closed or stopped polling"
-    text = (
-        f"{start}. {fate}. Catch the commit's error and keep polling. If the application exits by design, or the test "
-        "expects every commit to succeed, exempt the test from rebalances."
-    )
-    return Cause("consumer stopped", text, _REBALANCE_SYMPTOMS)
+    return Cause("consumer stopped", f"{start} {fate}.", fix, _REBALANCE_SYMPTOMS, uncommitted=failed.offset)
 
 
 def _explain_end(failed: End, later: Sequence[Event]) -> Iterator[Cause]:
@@ -323,8 +390,7 @@ def _explain_end(failed: End, later: Sequence[Event]) -> Iterator[Cause]:
     )
     defect = "kafkajs 2.2.4 does not retry EndTxn, and can then neither commit nor abort"
     if library(failed) == "kafkajs":
-        text += f" This is a defect of the client: {defect}. Replace the producer after this error."
-        yield Cause("client defect", text, _symptom(failed))
+        fix = f"This is a defect of the client: {defect}. Replace the producer after this error."
+        yield Cause("client defect", text, fix, _symptom(failed))
     else:
-        hint = "" if library(failed) else f" If the client is kafkajs, this is a known defect: {defect}."
-        yield Cause("no retry", f"{text} Repeat the call after a retriable error.{hint}", _symptom(failed))
+        yield Cause("no retry", text, "Repeat the call after a retriable error.", _symptom(failed))

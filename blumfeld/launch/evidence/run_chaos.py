@@ -11,18 +11,26 @@ import re
 import shlex
 import sys
 import tempfile
+import textwrap
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 import click
 
 from blumfeld.control.evidence.chaos_plan import ChaosPlan
 from blumfeld.launch.evidence import chaos, chaos_shrink
 
+if TYPE_CHECKING:
+    from blumfeld.launch.evidence.explanations import Analysis
+
 VARIABLES: Final = (chaos.SEED_VARIABLE, chaos.RUN_VARIABLE)
 """The variables that the command must not inherit from an enclosing `blumfeld run --chaos`."""
+_NO_CAUSE: Final = (
+    "No cause is named, because these faults may belong to tests that passed. Add --chaos-shrink to find the faults "
+    "that the failure needs, or name each test with POST $BLUMFELD_CLUSTER_CONTROL/tests/start and /tests/end."
+)
 _SECRET: Final = re.compile(r"(--user=|(?:password|secret|token|jaas)[\w.-]*=).*", re.IGNORECASE | re.DOTALL)
 
 
@@ -98,6 +106,8 @@ class RunChaos:
     _log: str = ""
     _started_s: float = 0.0
     _faults: list[dict[str, Any]] = field(default_factory=list)
+    _from_pytest: list[dict[str, Any]] = field(default_factory=list)
+    """The faults of the tests that the pytest plugin has reported."""
 
     def start(self, control_url: str, temp_dir: str) -> dict[str, str]:
         """Start chaos mode, and return the variables that pass its settings to the command."""
@@ -125,7 +135,8 @@ class RunChaos:
         seed = self.plan.seed
         try:
             report = Control(control_url, "the cluster").call("chaos/stop")
-            chaos.append_to_log(self._log, [] if report is None else report["faults"])
+            self._from_pytest = [fault for fault in chaos.read_log(self._log) if "test_failed" in fault]
+            chaos.append_to_log(self._log, [] if report is None else _with_results(report))
             self._faults = chaos.read_log(self._log)
         except (ControlError, OSError, ValueError) as error:
             click.echo(f"Cannot list the faults of chaos seed {seed}: {error}", err=True)
@@ -144,16 +155,28 @@ class RunChaos:
         click.echo(self._failure_text(report) if has_failed else _summary(report, seed), err=True)
 
     def _failure_text(self, report: Mapping[str, Any]) -> str:
-        others = [fault for fault in self._faults if "test" not in fault]
-        in_tests = len(self._faults) - len(others)
-        lines = []
-        if in_tests:
-            lines += [_summary(report, self.plan.seed), "pytest has listed the faults of each failed test."]
-        if others or not in_tests:
-            if in_tests:
-                lines.append("Outside pytest's tests:")
-                report = {**report, "count": report["count"] - in_tests, "faults": others, "unfired": []}
-            lines.append(chaos.format_report(report, self.plan.seed))
+        from blumfeld.launch.evidence.events import printable
+        from blumfeld.launch.evidence.verdict import summarise
+
+        seed, failed, lines = self.plan.seed, report["failed_tests"], []
+        if self._from_pytest or failed:
+            lines.append(_summary(report, seed))
+            report = {**report, "unfired": []}
+        if self._from_pytest:
+            lines.append("pytest has listed the faults of each failed test.")
+        for test in failed:
+            lines.append(f"Failed test {printable(test['name'])}:")
+            if test["explanation"] is None:
+                lines.append("  Other tests ran at the same time, so no cause is named. Run one test at a time.")
+                continue
+            own = [fault for fault in self._faults if fault.get("test") == test["name"]]
+            text = chaos.format_report({**report, "count": len(own), "faults": own}, seed, test["explanation"])
+            lines.append(textwrap.indent(text, "  "))
+        in_pytest = {fault["test"] for fault in self._from_pytest}
+        others = [fault for fault in self._faults if fault.get("test") not in in_pytest]
+        if not (failed and all(test["explanation"] for test in failed)) and (others or not in_pytest):
+            report = {**report, "count": report["count"] - len(self._from_pytest), "faults": others}
+            lines.append(chaos.format_report(report, seed, [_NO_CAUSE, *summarise(cast("Analysis", report))]))
         if self.given_log or len(self._faults) > chaos.MAX_LISTED_FAULTS:
             lines.append(f"All faults are in {self.given_log or self._keep_log()}")
         return "\n".join([*lines, f"To repeat the run, use {chaos.format_options(self.plan, '--chaos')}"])
@@ -169,13 +192,13 @@ class RunChaos:
         if not self.should_shrink:
             return
         duration_s = time.monotonic() - self._started_s
-        tests = list(dict.fromkeys(fault["test"] for fault in self._faults if fault.get("test_failed")))
+        tests = list(dict.fromkeys(fault["test"] for fault in self._from_pytest if fault["test_failed"]))
         for number, test in enumerate(tests or [None]):
             if number >= chaos_shrink.MAX_TESTS:
                 click.echo(f"Not shrunk, because the limit is {chaos_shrink.MAX_TESTS} tests: {test}", err=True)
                 continue
             click.echo(f"Shrinking {test or 'the failure'} in at most {chaos_shrink.MAX_RERUNS} reruns", err=True)
-            faults = [fault for fault in self._faults if fault.get("test") == test]
+            faults = [fault for fault in self._faults if test is None or fault.get("test") == test]
             rerun = chaos_shrink.ProcessRerun(self.plan, self._rerun_command, code, duration_s, test)
             result = chaos_shrink.shrink(faults, rerun)
             only = f"{chaos.TEST_VARIABLE}={shlex.quote(test)} " if test else ""
@@ -188,6 +211,14 @@ class RunChaos:
 
     def _rerun_command(self, plan: ChaosPlan) -> list[str]:
         return [sys.executable, "-m", *self._command(plan)]
+
+
+def _with_results(report: Mapping[str, Any]) -> list[dict[str, Any]]:
+    """Return a report's faults, and add `test_failed` to those that belong to a test."""
+    failed = {test["name"] for test in report["failed_tests"]}
+    return [
+        fault | {"test_failed": fault["test"] in failed} if "test" in fault else fault for fault in report["faults"]
+    ]
 
 
 def _summary(report: Mapping[str, Any], seed: int) -> str:

@@ -16,7 +16,7 @@ import sys
 from collections.abc import Generator, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 from zlib import crc32
 
 import pytest
@@ -28,8 +28,10 @@ from blumfeld.testing.faults import broker_events
 from blumfeld.testing.pytest_support import chaos_options, mocks, options
 
 if TYPE_CHECKING:
+    from blumfeld.launch.evidence.explanations import Analysis
     from blumfeld.testing.cluster import BrokerHandle
 
+MAX_COMPARED_ITEMS: Final = 200
 _REPORT: Final = pytest.StashKey[dict[str, Any]]()
 _SHARED_WARNING: Final = (
     "Warning: the pytest-xdist workers share the cluster of `blumfeld run`, so its faults cannot be attributed to "
@@ -95,6 +97,8 @@ class _ChaosPlugin:
             vars(config.option).update(blumfeld_keep=False, usepdb=False, numprocesses=0, dist="no", tx=[])
             vars(config.option).update(xmlpath=None, blumfeld_audit_json=None)
         self._has_failed_test = False
+        self._comparison = ""
+        """The last failed comparison of the current test, which pytest's own message shortens."""
         self._is_shared = bool(run_url and (self._is_worker or getattr(config.option, "numprocesses", None)))
         self._must_resume = False
         given_log = None if self._only_test else config.option.blumfeld_chaos_log
@@ -159,7 +163,14 @@ class _ChaosPlugin:
         if self._only_test:
             items[:] = [item for item in items if item.nodeid == self._only_test]
 
+    def pytest_assertrepr_compare(self, op: str, left: object, right: object) -> None:
+        self._comparison = ""
+        with suppress(Exception):  # a test's `__repr__` can raise anything
+            if all(isinstance(side, list | tuple) and len(side) <= MAX_COMPARED_ITEMS for side in (left, right)):
+                self._comparison = f"assert {left!r} {op} {right!r}\n"
+
     def pytest_runtest_setup(self, item: pytest.Item) -> None:
+        self._comparison = ""
         try:
             chaos_options.plan_for_test(self._plan, item)
         except ValueError as error:
@@ -185,16 +196,18 @@ class _ChaosPlugin:
             item.stash[_REPORT] = report
 
     @pytest.hookimpl(hookwrapper=True)
-    def pytest_runtest_makereport(self, item: pytest.Item) -> Generator[None, Any, None]:
+    def pytest_runtest_makereport(self, item: pytest.Item, call: pytest.CallInfo[None]) -> Generator[None, Any, None]:
         outcome = yield
         injected = item.stash.get(_REPORT, None)
         if injected is None or outcome.excinfo is not None:
             return
         report = outcome.get_result()
         with mocks.reporting(report, "Kafka chaos"):
-            self._add_to_report(item, report, injected)
+            self._add_to_report(item, call, report, injected)
 
-    def _add_to_report(self, item: pytest.Item, report: Any, injected: Mapping[str, Any]) -> None:
+    def _add_to_report(
+        self, item: pytest.Item, call: pytest.CallInfo[None], report: Any, injected: Mapping[str, Any]
+    ) -> None:
         test = _command_line_id(item)
         if report.when == "call":
             faults = [{**fault, "test": item.nodeid, "test_failed": report.failed} for fault in injected["faults"]]
@@ -206,14 +219,30 @@ class _ChaosPlugin:
             }
             self._log(faults)
         if report.failed:
-            failure = getattr(getattr(report.longrepr, "reprcrash", None), "message", "")
+            failure = self._failure(report, call.excinfo)
             report.sections.append(("Kafka chaos", self._failure_section(injected, test, failure)))
 
-    def _failure_section(self, injected: Mapping[str, Any], test: str, failure: str) -> str:
+    def _failure(self, report: Any, raised: pytest.ExceptionInfo[BaseException] | None) -> tuple[str, str, str]:
+        """Return the messages of a test's exception and its causes, the test's log, and the failed statement."""
+        crashes = [crash for _, crash, _ in reversed(getattr(report.longrepr, "chain", ()))]
+        message = "\n".join(crash.message for crash in crashes if crash) or (raised.exconly() if raised else "")
+        if "..." in message and message.startswith(("assert ", "AssertionError: assert ")):
+            message = self._comparison + message
+        frames = [frame for frame in raised.traceback if "__unittest" not in frame.frame.f_globals] if raised else []
+        code = ""
+        with suppress(Exception):  # the source file may be missing or have changed
+            code = str(frames[-1].statement)
+        return message, report.caplog + report.capstderr, code
+
+    def _failure_section(self, injected: Mapping[str, Any], test: str, failure: tuple[str, str, str]) -> str:
+        from blumfeld.launch.evidence.verdict import explain, summarise
+
         if self._is_shared and not injected["count"]:
             return _SHARED_WARNING
+        analysis = cast("Analysis", injected)
+        explanation = summarise(analysis) if self._is_shared else explain(analysis, *failure)
         lines = [
-            chaos.format_report(injected, self._plan.seed, failure),
+            chaos.format_report(injected, self._plan.seed, explanation),
             f"To repeat: {self._command(self._plan, test)}",
         ]
         return "\n".join([*lines, _SHARED_WARNING] if self._is_shared else lines)

@@ -196,3 +196,61 @@ def test_invalid_chaos_options_are_usage_errors(options: list[str], message: str
     done = blumfeld("run", *options, "--", "true")
     assert done.returncode == 2
     assert message in done.stderr
+
+
+NAMED_TESTS = """
+from confluent_kafka import Producer
+
+def write(topic):
+    with Kafka(servers) as kafka:
+        kafka.topic(topic)
+        producer = Producer({"bootstrap.servers": servers, "client.id": "till", "log_level": 0})
+        producer.produce(topic, "tea")
+        assert producer.flush(60) == 0
+        return [record.value for record in kafka.consume(topic)]
+
+def test(name, result):
+    port.call("tests/start", name=name)
+    actual = result()
+    port.call("tests/end", name=name, failed=name != "tolerant", message=f"got {actual}, want {[b'tea']}")
+
+if sys.argv[1] == "unnamed":
+    write("harmless")
+else:
+    test("tolerant", lambda: write("harmless"))
+    test("unrelated", lambda: 3)
+    test("strict", lambda: write("orders"))
+    test("outer", lambda: test("inner", lambda: write("shared")))
+sys.exit(1)
+"""
+
+
+def run_named(argument: str, *options: str) -> str:
+    replay = "--chaos-replay=timeout-after-write:PRODUCE:*:1"
+    return blumfeld("run", replay, *options, "--", sys.executable, "-c", PRELUDE + NAMED_TESTS, argument).stderr
+
+
+@pytest.mark.slow
+def test_any_runner_can_name_its_tests(tmp_path: Path) -> None:
+    log, audit = tmp_path / "faults.jsonl", tmp_path / "audit.json"
+    output = run_named("named", f"--chaos-log={log}", f"--audit-json={audit}")
+    assert "Failed test unrelated:\n  No fault was injected" in output, output
+    assert "Failed test strict:\n  Likely cause: Offsets 0 and 1 of orders-0" in output
+    assert "Failed test inner:\n  Other tests ran at the same time" in output
+    assert "Failed test outer:\n  Other tests ran at the same time" in output
+    assert output.count("Likely cause") == 1
+    faults = [json.loads(line) for line in log.read_text().splitlines()]
+    assert [(fault["resource"], fault.get("test"), fault.get("test_failed")) for fault in faults] == [
+        ("harmless", "tolerant", False),
+        ("orders", "strict", True),
+        ("shared", None, None),
+    ]
+    assert "tolerant" in {finding["test"] for finding in json.loads(audit.read_text())["findings"]}
+
+
+@pytest.mark.full
+def test_no_cause_is_named_if_the_tests_are_unknown() -> None:
+    output = run_named("unnamed")
+    assert "Observed: Offsets 0 and 1 of harmless-0" in output
+    assert "--chaos-shrink" in output
+    assert "Likely cause" not in output

@@ -136,3 +136,10 @@ def test_a_secured_cluster_requires_the_secret_and_the_port_closes_with_it() -> 
         assert get(f"{url.rpartition('/')[0]}/brokers")[0] == 403
     with pytest.raises(ConnectionRefusedError):
         get(f"{url}/brokers")
+
+
+def test_tests_can_be_named_without_chaos_mode_or_an_audit(port: Control) -> None:
+    port.call("tests/start", name="checkout")
+    port.call("tests/end", name="checkout", failed=True, message=None)
+    with pytest.raises(ControlError, match="'checkout' is not running: start it with POST /tests/start"):
+        port.call("tests/end", name="checkout")

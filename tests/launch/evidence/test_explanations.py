@@ -10,9 +10,11 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from blumfeld.control.evidence.chaos_plan import ChaosPlan
 from blumfeld.control.evidence.observer import MAX_EVENTS, MAX_ITEMS
 from blumfeld.launch.evidence.chaos import ChaosRun, format_report
-from blumfeld.launch.evidence.explanations import analyse, explain
+from blumfeld.launch.evidence.explanations import analyse
+from blumfeld.launch.evidence.verdict import explain
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.testing import Cluster
+from tests.launch.evidence.scenes import COMMIT, LOADING, WRITE, lines
 from tests.waiting import wait_until
 
 
@@ -45,9 +47,9 @@ def produce(cluster, topic, *values, **config):
 def test_a_resent_write_is_a_duplicate(cluster, first_line):
     fail_once(cluster, error="REQUEST_TIMED_OUT", applied=True)
     produce(cluster, "orders", "two coffees")
-    assert first_line().startswith(
-        "Possible cause: Offsets 0 and 1 of orders-0 are the same record, resent after REQUEST_TIMED_OUT by producer "
-        "`till`, which is not idempotent. Set enable.idempotence=true and acks=all"
+    assert first_line("assert 2 == 1").startswith(
+        "Likely cause: Offsets 0 and 1 of orders-0 are the same record, resent after REQUEST_TIMED_OUT by producer "
+        "`till`, which is not idempotent. No consumer fetched the second copy. Set enable.idempotence=true and acks=all"
     )
 
 
@@ -59,19 +61,20 @@ async def test_a_lost_response(cluster, first_line, is_idempotent, expected):
     async with AIOKafkaProducer(bootstrap_servers=cluster.bootstrap_servers, **options) as producer:
         await asyncio.to_thread(fail_once, cluster, close="reply")
         await producer.send_and_wait("payments", b"12.50")
-    assert expected in first_line()
+    assert expected in first_line("assert 1 == 0")
 
 
 def test_a_retry_behind_a_later_write_is_a_reordering(cluster, first_line):
     fail_once(cluster, error="NOT_ENOUGH_REPLICAS", delay=0.1)
     produce(cluster, "stock", "5 left", "4 left")
-    assert "stock-0 are out of order" in first_line()
+    assert "stock-0 are out of order" in first_line("assert b'5 left' == b'4 left'")
 
 
 def test_a_write_without_a_retry(cluster, first_line):
     fail_once(cluster, error="NOT_ENOUGH_REPLICAS")
     produce(cluster, "refunds", "3.20", retries=0)
-    assert "NOT_ENOUGH_REPLICAS, which is retriable, and no retry arrived. The records were not written" in first_line()
+    line = first_line("assert [] == [b'3.20']")
+    assert "NOT_ENOUGH_REPLICAS, which is retriable, and no retry arrived. The records were not written" in line
 
 
 @pytest.mark.parametrize(
@@ -86,11 +89,11 @@ def test_a_rejected_commit(cluster, first_line, keeps_polling, expected):
         consumer.subscribe([topic])
         message = wait_until(lambda: consumer.poll(0.05))
         fail_once(cluster, ApiKey.OFFSET_COMMIT, error="ILLEGAL_GENERATION")
-        with pytest.raises(KafkaException):
+        with pytest.raises(KafkaException) as raised:
             consumer.commit(message, asynchronous=False)
         if keeps_polling:
             wait_until(lambda: consumer.poll(0.05))
-    assert expected in first_line()
+    assert expected in first_line("assert 2 == 1" if keeps_polling else str(raised.value))
 
 
 def test_a_chaos_report_starts_with_the_explanation(cluster):
@@ -98,31 +101,21 @@ def test_a_chaos_report_starts_with_the_explanation(cluster):
     chaos.add(1, 1, cluster.control())
     produce(cluster, "invoices", "7.00")
     cluster.kafka.consume("invoices")
-    assert format_report(chaos.stop(), 0).startswith("Likely cause: Offsets 0 and 1 of invoices-0")
+    report = chaos.stop()
+    text = format_report(report, 0, explain(report, "assert [b'7.00', b'7.00'] == [b'7.00']"))
+    assert text.startswith("Likely cause: Offsets 0 and 1 of invoices-0")
+    assert report["causes"][0].keys() > {"kind", "text", "symptom"}
 
 
 def test_a_failure_without_faults_is_not_blamed_on_chaos_mode():
-    assert format_report(ChaosRun(ChaosPlan(0)).stop(), 0).startswith("No fault was injected")
+    assert format_report(ChaosRun(ChaosPlan(0)).stop(), 0, []).startswith("No fault was injected")
 
 
 def test_a_client_id_cannot_add_lines_to_a_report(cluster):
     chaos = ChaosRun(ChaosPlan.parse(0, None, None, ["leader-move:PRODUCE:receipts:1"]))
     chaos.add(1, 1, cluster.control())
     produce(cluster, "receipts", "7.00", **{"client.id": "till\n1"})
-    assert "from till\\n1: rejected" in format_report(chaos.stop(), 0)
-
-
-def lines(*events, failure="", dropped=0):
-    common = {"own": False, "error": "", "client_id": "app", "software": "", "version": "", "at_ms": 0}
-    numbered = [{**common, "connection": "1", "sequence": number, **event} for number, event in enumerate(events)]
-    return explain(analyse([{"cluster_id": "c", "log": "1", "dropped": dropped, "events": numbered}]), failure)
-
-
-COMMIT = {"kind": "commit", "group": "g", "topic": "t", "partition": 0, "offset": 1, "transactional_id": ""}
-COMMIT |= {"member": "m"}
-WRITE = {"kind": "write", "topic": "t", "partition": 0, "digests": [7], "idempotent": False}
-WRITE |= {"topic_id": "7", "partition_count": 1, "count": 1, "acks": -1, "transactional_id": ""}
-LOADING = {"error": "COORDINATOR_LOAD_IN_PROGRESS"}
+    assert "from till\\n1: rejected" in format_report(chaos.stop(), 0, [])
 
 
 @pytest.mark.parametrize(
@@ -130,26 +123,17 @@ LOADING = {"error": "COORDINATOR_LOAD_IN_PROGRESS"}
 )
 def test_the_stale_commit_error_of_librdkafka(version, is_affected):
     commit = {**COMMIT, "software": "confluent-kafka-python", "version": version}
-    assert ("Upgrade librdkafka" in lines(commit | LOADING, commit)[0]) is is_affected
+    assert ("Upgrade librdkafka" in lines(commit | LOADING, commit, failure=LOADING["error"])[0]) is is_affected
 
 
 def test_kafkajs_does_not_retry_end_txn():
     end = {"kind": "end", "api": "END_TXN", "transactional_id": "t", "committed": True, "client_id": "kafkajs"}
-    assert "defect of the client: kafkajs" in lines(end | LOADING)[0]
+    assert "defect of the client: kafkajs" in lines(end | LOADING, failure="The coordinator is loading")[0]
     assert "does not explain" in lines(end | LOADING, end)[0]
 
 
-def test_the_exception_of_the_test_ranks_the_causes():
-    read = {"kind": "read", "topic": "t", "partition": 0, "offset": 0, "end": 2}
-    read |= {"topic_id": "7", "read_committed": False}
-    events = WRITE | {"offset": 0, "error": "NO_RESPONSE"}, WRITE | {"offset": 1}, read
-    events += (COMMIT | {"error": "UNKNOWN_MEMBER_ID"},)
-    assert "are the same record" in lines(*events, failure="assert 2 == 1")[0]
-    assert "never rejoined" in lines(*events, failure="KafkaError{code=UNKNOWN_MEMBER_ID,val=25}")[0]
-
-
 def test_a_lost_response_without_a_retry_also_loses_queued_writes():
-    line = lines(WRITE | {"offset": 0, "error": "NO_RESPONSE"})[0]
+    line = lines(WRITE | {"offset": 0, "error": "NO_RESPONSE"}, failure="assert 1 == 3")[0]
     assert line.startswith("Likely cause")
     assert "writes queued behind them on the closed connection were lost" in line
 
@@ -161,7 +145,7 @@ def test_dropped_evidence_is_stated():
 def test_a_large_compressed_batch_is_recognised(cluster, first_line):
     fail_once(cluster, close="reply")
     produce(cluster, "scans", b"page" * 200_000, **{"compression.type": "zstd"})
-    assert "Offsets 0 and 1 of scans-0 are the same record" in first_line()
+    assert "Offsets 0 and 1 of scans-0 are the same record" in first_line("assert 2 == 1")
 
 
 @pytest.mark.slow

@@ -1,0 +1,114 @@
+"""Read what a test's failure message says about the result: too much, too little, or another order.
+
+The messages of pytest, unittest, mock, JUnit, AssertJ, Jest, Node.js, Go and testify are recognised. A message that
+cannot be read says nothing, so that it supports no cause. This module does no I/O.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from dataclasses import dataclass, field
+from typing import Final
+
+MAX_CHARACTERS: Final = 12_000
+MAX_SIDE: Final = 4_000
+"""The maximum length of the actual or the expected value in a message."""
+
+_ACTUAL, _EXPECTED = (rf"(?P<{name}>\S.{{0,{MAX_SIDE}}}?)" for name in ("actual", "expected"))
+_COMPARISONS: Final = (
+    rf"^(?:\w+: )?assert {_ACTUAL} (?:==|is) {_EXPECTED}$",
+    rf"^(?:\w+: ){{0,2}}(?:\w+ differ: )?(?!assert ){_ACTUAL} !==? {_EXPECTED}(?: : .*)?$",
+    r"(?:called|awaited) (?P<expected>once|\d+)(?: times)?\. \w+ (?P<actual>\d+) times",
+    rf"\bexpected[a-z ]{{0,20}}:\s+{_EXPECTED}\s+(?:but was|actual|received)[a-z ]{{0,20}}:\s+{_ACTUAL}(?: in:)?$",
+    rf"\b(?:expected|want) {_EXPECTED},? (?:but )?got {_ACTUAL}$",
+    rf"\bgot:? {_ACTUAL}[,;]? (?:want|expected):? {_EXPECTED}$",
+)
+_ITEM: Final = r"""'([^'\n]*)'|"([^"\n]*)"|(-?\w+(?:[-.]\w+)*)"""
+_EXTRA_ITEMS: Final = r"(?:Left|First \w+) contains (one|\d{1,9}) (?:more item|additional element)"
+_TOO_LITTLE: Final = (
+    r"TimeoutE|[Tt]imed out|Timeout >|[Ee]xceeded timeout|deadline exceeded|Right contains|Second \w+ contains"
+    r"|assert (?:False|None|0|\[\])(?: is not None)?$(?!\n.*empty)"
+    r"|unexpectedly None|not (?:called|awaited)|been (?:called|awaited)\.$"
+)
+_ABOUT_RECORDS: Final = r"(?i)poll|consum|receiv|message|msg|record|offset|call_count|queue"
+
+
+@dataclass(slots=True)
+class Failure:
+    """The evidence in one failure."""
+
+    message: str
+    is_short: bool = False
+    """Whether the test timed out, or got less than it expected."""
+    is_repeated: bool = False
+    """Whether the result differs from the expected one only by repeated items."""
+    is_reordered: bool = False
+    is_about_records: bool = False
+    """Whether an assertion about received records failed, but the message does not show what it compared."""
+    excess: int = 0
+    """The amount by which a number or the length of a list exceeds the expected one."""
+    numbers: tuple[int, int] | None = None
+    """The actual and the expected number, if the results differ only in numbers."""
+    unexpected: list[str] = field(default_factory=list)
+    """The values that the result contains more often than expected."""
+    missing: list[str] = field(default_factory=list)
+
+    def names(self, name: str) -> bool:
+        """Return whether the message contains the name of a topic or group as a whole word."""
+        return bool(name and re.search(rf"(?<![\w.-]){re.escape(name)}(?![\w-]|\.\w)", self.message))
+
+
+def read_failure(message: str, statement: str = "") -> Failure:
+    """Return the evidence in the message of a test's exception, and in the source code that raised it."""
+    message = re.sub(r"\x1b\[[\d;]*m", "", message[:MAX_CHARACTERS])
+    failure = Failure(message)
+    if found := re.search(_EXTRA_ITEMS, message):
+        failure.excess = 1 if found[1] == "one" else int(found[1])
+    if sides := _sides(message):
+        _compare(failure, *map(_tokens, sides))
+    if not (failure.excess or failure.is_repeated or failure.is_reordered):
+        failure.is_short |= bool(re.search(_TOO_LITTLE, message, re.MULTILINE))
+    if message.startswith(("assert ", "AssertionError")) and not (sides or failure.is_short):
+        failure.is_about_records = bool(re.search(_ABOUT_RECORDS, statement)) and "commit" not in statement
+    return failure
+
+
+def _sides(message: str) -> tuple[str, str] | None:
+    """Return the actual and the expected value of a comparison, unless the message has shortened them."""
+    if diff := re.search(r"^\+ Received.*\n\n((?:[-+ ] .*\n?)+)", message, re.MULTILINE):  # Jest
+        actual, expected = (" ".join(re.findall(rf"^[{sign} ] (.*)", diff[1], re.MULTILINE)) for sign in "+-")
+        return actual, expected
+    matches = (re.search(pattern, message, re.MULTILINE | re.IGNORECASE) for pattern in _COMPARISONS)
+    found = next(filter(None, matches), None)
+    if found is None or re.search(r"\.\.\.|\d chars\]", found[0]):
+        return None
+    actual, expected = found["actual"], found["expected"].replace("once", "1")
+    is_reversed = f"where {expected} = " in message and f"where {actual} = " not in message  # assert 3 == len(records)
+    return (expected, actual) if is_reversed else (actual, expected)
+
+
+def _tokens(side: str) -> list[str]:
+    """Split a value into its strings, numbers and words, without the `b` of Python's bytes."""
+    return ["".join(groups) for groups in re.findall(_ITEM, re.sub(r"""(?<![\w'"])b(?=['"])""", "", side))]
+
+
+def _compare(failure: Failure, actual: list[str], expected: list[str]) -> None:
+    differing = [pair for pair in zip(actual, expected, strict=False) if pair[0] != pair[1]]
+    pairs = [(_number(first), _number(second)) for first, second in differing]
+    numbers = [(first, second) for first, second in pairs if first is not None and second is not None]
+    if len(actual) == len(expected) and len(numbers) == len(pairs) and len({a - b for a, b in numbers}) == 1:
+        failure.numbers = first, second = numbers[0]
+        failure.excess, failure.is_short = (max(first - second, 0) if second >= 0 else 0), first < second
+        if len(actual) == 1:  # a count that equals a record's value is a coincidence
+            return
+    unexpected, missing = Counter(actual) - Counter(expected), Counter(expected) - Counter(actual)
+    failure.unexpected, failure.missing = list(unexpected), list(missing)
+    failure.is_repeated = bool(unexpected) and not missing and unexpected.keys() <= set(expected)
+    failure.is_reordered = bool(differing) and not unexpected and not missing
+    failure.is_short |= bool(missing) and unexpected.keys() <= {"set", "None", "nil", "null", "undefined"}
+
+
+def _number(text: str) -> int | None:
+    """Return text as a number. `None` is how clients report that a group has no committed offset."""
+    return -1 if text == "None" else int(text) if re.fullmatch(r"-?[0-9]{1,18}", text) else None
