@@ -79,6 +79,7 @@ class Latest(Event):
     topic: str
     partition: int
     offset: int
+    log_start_offset: int = 0
 
 
 @dataclass(slots=True, kw_only=True)
@@ -111,6 +112,9 @@ class Member(Event):
     member: str
     static: bool
     is_join: bool
+    protocol_type: str = ""
+    protocol: str = ""
+    """The protocol, such as an assignor, that the group chose. Both names are known only for a classic join."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -119,6 +123,8 @@ class Leave(Event):
 
     group: str
     member: str
+    reason: str = ""
+    """The client's own explanation (KIP-800)."""
 
 
 @dataclass(slots=True, kw_only=True)

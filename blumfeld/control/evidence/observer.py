@@ -54,7 +54,7 @@ from blumfeld.control.node import BadRequest
 from blumfeld.protocol.batch import CorruptBatch, RecordBatch, iterate_batches
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.frame import EncodedResponse
-from blumfeld.protocol.keys import ApiKey
+from blumfeld.protocol.keys import ApiKey, response_class
 from blumfeld.protocol.records import read_records
 
 if TYPE_CHECKING:
@@ -408,9 +408,12 @@ class Observer(Middleware):
         def on_response(response: Any) -> None:
             for topic, result in self._partitions(self._fields(response, "topics")):
                 if (topic, result.partition_index) in latest and not result.error_code:
-                    self._add(
-                        Latest(**exchange.common, topic=topic, partition=result.partition_index, offset=result.offset)
+                    found = self._broker.replicas.partitions_of(topic).get(result.partition_index)
+                    event = Latest(
+                        **exchange.common, topic=topic, partition=result.partition_index, offset=result.offset
                     )
+                    event.log_start_offset = found.log_start_offset if found else result.offset
+                    self._add(event)
 
         return on_response
 
@@ -460,10 +463,14 @@ class Observer(Middleware):
         group, connection = request.group_id[:MAX_NAME_LENGTH], exchange.connection
         if request.KEY is ApiKey.LEAVE_GROUP or getattr(request, "member_epoch", 0) < 0:
             for leaving in self._limited(getattr(request, "members", None) or [request]):
-                self._add(Leave(**exchange.common, group=group, member=leaving.member_id[:MAX_NAME_LENGTH]))
+                member, reason = leaving.member_id[:MAX_NAME_LENGTH], getattr(leaving, "reason", None) or ""
+                self._add(Leave(**exchange.common, group=group, member=member, reason=reason[:MAX_NAME_LENGTH]))
             return None
 
         def on_response(response: Any) -> None:
+            if isinstance(response, EncodedResponse):  # a cached Heartbeat response of a few bytes
+                version = exchange.context.api_version
+                response = response_class(response.KEY).decode(b"".join(response.encode_parts(version)), version)
             error = _error(response)
             if request.KEY is ApiKey.JOIN_GROUP and error in ("", "MEMBER_ID_REQUIRED", NO_RESPONSE):
                 self._add(
@@ -474,9 +481,12 @@ class Observer(Middleware):
             if error or is_join or connection.member != (group, member):
                 connection.member = None if error else (group, member)
                 static = bool(getattr(request, "group_instance_id", None) or getattr(request, "instance_id", None))
-                self._add(
-                    Member(**exchange.common, error=error, group=group, member=member, static=static, is_join=is_join)
+                event = Member(
+                    **exchange.common, error=error, group=group, member=member, static=static, is_join=is_join
                 )
+                event.protocol_type = getattr(request, "protocol_type", "")[:MAX_NAME_LENGTH]
+                event.protocol = (getattr(response, "protocol_name", None) or "")[:MAX_NAME_LENGTH]
+                self._add(event)
 
         return on_response
 
