@@ -6,8 +6,9 @@ A broker keeps its evidence in memory, so the evidence is collected before the b
 from __future__ import annotations
 
 import json
+import re
 import threading
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -19,7 +20,7 @@ from blumfeld.launch.evidence.events import printable
 from blumfeld.launch.evidence.findings import MAX_FACTS, NAMES, Audit, Finding, incomplete
 
 MAX_LISTED: Final = 5
-"""The number of findings of one name that the summary lists."""
+"""The number of facts with the same name and fix that the summary lists."""
 
 
 @dataclass(slots=True)
@@ -146,17 +147,36 @@ class AuditReport:
         path.write_text(json.dumps({"findings": self.findings, "ignored": self._ignored}, indent=2) + "\n")
 
     def summary(self) -> str:
-        """Return the findings as text, grouped by name."""
+        """Return the findings as text. Each fact appears once, with its count and its first finding as the example."""
         count = f"{len(self.findings)} finding(s)" if self.findings else "no findings"
         lines = [f"Kafka audit: {count}" + (f", {self._ignored} ignored" if self._ignored else "")]
-        for name in NAMES:
-            group = [finding for finding in self.findings if finding["name"] == name]
-            if group:
-                lines.append(f"{name} ({len(group)})")
-            for finding in group[:MAX_LISTED]:
-                lines.append(f"  {printable(finding['test'])}: " if finding["test"] else "  ")
-                lines[-1] += finding["evidence"]
-            if len(group) > MAX_LISTED:
-                lines.append(f"  ... and {len(group) - MAX_LISTED} more, which the JSON report lists")
-            lines += [f"  Fix: {fix}" for fix in dict.fromkeys(finding["fix"] for finding in group[:MAX_LISTED])]
+        for name, named in _grouped(self.findings, lambda finding: finding["name"]).items():
+            lines.append(f"{name} ({len(named)})")
+            for fix, fixed in _grouped(named, lambda finding: finding["fix"]).items():
+                facts = list(_grouped(fixed, _subject).values())
+                lines += map(_describe, facts[:MAX_LISTED])
+                if rest := sum(map(len, facts[MAX_LISTED:])):
+                    lines.append(f"  ... and {rest} more, which the JSON report lists")
+                lines.append(f"  Fix: {printable(fix)}")
         return "\n".join(lines)
+
+
+def _grouped(findings: Iterable[Finding], key: Callable[[Finding], str]) -> dict[str, list[Finding]]:
+    groups: dict[str, list[Finding]] = {}
+    for finding in findings:
+        groups.setdefault(key(finding), []).append(finding)
+    return groups
+
+
+def _subject(finding: Finding) -> str:
+    """Return what a finding is about, without the numbers and UUIDs by which the instances of one client differ."""
+    subject = finding["evidence"] if finding["client_id"] is None else finding["client_id"]
+    return re.sub(r"[0-9a-f-]{16,}|[0-9a-f]{8,}|[0-9]+", "#", subject)
+
+
+def _describe(repeats: Sequence[Finding]) -> str:
+    example, tests = repeats[0], {finding["test"] for finding in repeats} - {None}
+    line = f"{example['test']}: {example['evidence']}" if example["test"] else example["evidence"]
+    if len(repeats) > 1:
+        line += f" ({len(repeats)} times" + (f" in {len(tests)} tests)" if len(tests) > 1 else ")")
+    return f"  {printable(line)}"
