@@ -7,6 +7,7 @@ as `987654321098765.43` or `1e400`, is read as a `LongNumber`. Use `to_decimal` 
 from __future__ import annotations
 
 import json
+import sys
 from collections.abc import Callable
 from decimal import Decimal, InvalidOperation
 from hashlib import sha256
@@ -44,9 +45,23 @@ _DECODER: Final = json.JSONDecoder(parse_float=read_number)
 
 def loads(text: str | bytes, **options: Any) -> Any:
     """Parse JSON like `json.loads`, but keep every digit. Raises ValueError or RecursionError."""
-    if isinstance(text, str) and not options:
-        return _DECODER.decode(text)  # creating a decoder takes longer than parsing a small record
-    return json.loads(text, parse_float=read_number, **options)
+    try:
+        if isinstance(text, str) and not options:
+            return _DECODER.decode(text)  # creating a decoder takes longer than parsing a small record
+        return json.loads(text, parse_float=read_number, **options)
+    except json.JSONDecodeError as error:
+        if error.doc.startswith(("//", "/*", "#"), error.pos):
+            raise json.JSONDecodeError("JSON does not allow comments; remove this one", error.doc, error.pos) from None
+        raise
+    except ValueError as error:
+        raise without_python_advice(error) from None
+
+
+def without_python_advice(error: ValueError) -> ValueError:
+    """Return `error`, or a replacement if it advises raising Python's limit on the digits of an integer."""
+    if "set_int_max_str_digits" not in str(error):
+        return error
+    return ValueError(f"an integer exceeds the limit of {sys.get_int_max_str_digits():,} digits; use a shorter one")
 
 
 def dumps(value: Any, *, default: Callable[[Any], Any] | None = None, **options: Any) -> str:

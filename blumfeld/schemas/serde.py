@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import threading
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -210,7 +211,8 @@ def guess_schema_type(text: str, file_name: str = "") -> str:
     """
     if file_name.endswith(".avsc"):
         return "AVRO"
-    if file_name.endswith(".proto") or not text.lstrip().startswith(("{", "[", '"')):
+    text = re.sub(r"(?s)\A(?:\s|(?://|#)[^\n]*|/\*.*?\*/)*+", "", text)  # a comment is no evidence of Protobuf
+    if file_name.endswith(".proto") or not text.startswith(("{", "[", '"')):
         return "PROTOBUF"
     with suppress(ValueError, RecursionError):
         document = json.loads(text)

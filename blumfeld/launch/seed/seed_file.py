@@ -109,7 +109,12 @@ def read_seed(given: SeedSource) -> Seed:
             f"{path}: the file is larger than {MAX_FILE_BYTES >> 20} MB. Use `blumfeld produce --json` to load "
             "more records"
         )
-    return _seed(_parsed(path), path, os.path.dirname(path))
+    try:
+        return _seed(_parsed(path), path, os.path.dirname(path))
+    except ValueError as error:
+        if isinstance(error, SeedError):
+            raise
+        raise SeedError(f"{path}: {exact_json.without_python_advice(error)}") from error
 
 
 # File parsing.
@@ -128,11 +133,12 @@ def _parsed(path: str) -> Any:
             raise SeedError(f"{path}: invalid TOML: {error}") from None
         except RecursionError:
             raise SeedError(f"{path}: the data is nested too deeply") from None
-    if text.lstrip()[:1] == "{":
+    has_comment = text.lstrip().startswith(("//", "/*"))  # not a comment in YAML either
+    if has_comment or text.lstrip()[:1] == "{":
         try:
             return exact_json.loads(text, object_pairs_hook=partial(_without_duplicates, location=path))
         except json.JSONDecodeError as error:
-            if path.lower().endswith(".json"):
+            if path.lower().endswith(".json") or (has_comment and "{" in text):
                 raise SeedError(f"{path}, line {error.lineno}: invalid JSON: {error.msg}") from None
         except RecursionError:
             raise SeedError(f"{path}: the data is nested too deeply") from None
@@ -384,6 +390,7 @@ def superuser_properties(security: ClusterSecurity | None, lifetime_s: float = 6
 
     path = security.client_files["java"]
     properties = parse_properties(Path(path).read_bytes(), path)
+    properties.pop("bootstrap.servers", None)  # the callers have the current address
     mechanism = properties.get("sasl.mechanism")
     if mechanism == "OAUTHBEARER":
         from blumfeld.launch.security.token_issuer import KEY_FILE, sign
