@@ -49,6 +49,7 @@ class Services(NamedTuple):
             StartError: If the registry does not start or the seed cannot be loaded.
         """
         if self.security is not None:
+            self.security.save_client_files(ready.bootstrap_servers)
             ready = replace(ready, clients=self.security.client_files)
         if self.registry is not None:
             from blumfeld.launch.processes.registry import POLL_S

@@ -140,17 +140,22 @@ class ClusterSecurity:
         write_privately(self.path(NODE_FILE), json.dumps(self.node_properties, indent=2))
         for name, text in self.files.items():
             write_privately(self.path(name), text)
+        self.save_client_files()
+
+    def save_client_files(self, bootstrap_servers: str = "") -> None:
+        """Write the client configuration files, with the brokers' addresses once they are known. Raises OSError."""
+        address = {"bootstrap.servers": bootstrap_servers} if bootstrap_servers else {}
         common = {"security.protocol": self.protocol}
         if self.mechanisms:
             common["sasl.mechanism"] = self.mechanisms[0]
-        write_privately(self.path(JAVA), _lines({**common, **self.java}))
-        write_privately(self.path(LIBRDKAFKA), _lines({**common, **self.librdkafka}))
+        write_privately(self.path(JAVA), _lines({**address, **common, **self.java}))
+        write_privately(self.path(LIBRDKAFKA), _lines({**address, **common, **self.librdkafka}))
         python = {name.replace(".", "_"): repr(value) for name, value in common.items()} | self.python
         settings = "".join(f"    {name!r}: {expression},\n" for name, expression in python.items())
-        header = (
-            '"""Security settings for kafka-python: KafkaConsumer("topic", bootstrap_servers="…", **SETTINGS)."""\n'
-        )
-        write_privately(self.path(PYTHON), f"{header}{self.python_code}\nSETTINGS = {{\n{settings}}}\n")
+        header = '"""For kafka-python: KafkaConsumer("topic", bootstrap_servers=BOOTSTRAP_SERVERS, **SETTINGS)."""\n'
+        # The address is not in SETTINGS, because a call that also passes it by name would raise TypeError.
+        constants = f"BOOTSTRAP_SERVERS = {bootstrap_servers!r}\nSETTINGS = {{\n{settings}}}\n"
+        write_privately(self.path(PYTHON), f"{header}{self.python_code}\n{constants}")
 
 
 def _lines(properties: Mapping[str, str]) -> str:

@@ -189,3 +189,17 @@ def test_a_security_setting_that_cannot_be_applied_is_rejected(lines: list[str],
     with pytest.raises(ValueError, match=named) as error:
         build_client_security(read_client_config(file), file)
     assert "hunter2" not in str(error.value)
+
+
+@pytest.mark.slow
+def test_generated_client_files_contain_the_address() -> None:
+    script = """if True:
+        import os, runpy
+        servers = os.environ["KAFKA_BOOTSTRAP_SERVERS"]
+        for kind in ("JAVA", "LIBRDKAFKA"):
+            assert f"bootstrap.servers={servers}\\n" in open(os.environ[f"BLUMFELD_CLIENT_{kind}"]).readlines()
+        python = runpy.run_path(os.environ["BLUMFELD_CLIENT_PYTHON"])
+        assert python["BOOTSTRAP_SERVERS"] == servers and "bootstrap_servers" not in python["SETTINGS"]
+    """
+    command = [sys.executable, "-m", "blumfeld", "run", "--user", "a:b", "--", sys.executable, "-c", script]
+    subprocess.run(command, check=True, timeout=60)
