@@ -33,6 +33,15 @@ def _parse_numbers(context: click.Context, parameter: click.Parameter, text: str
     return numbers
 
 
+def _convert_units(context: click.Context, parameter: click.Parameter, settings: tuple[str, ...]) -> tuple[str, ...]:
+    if not any(text.rstrip()[-1:].isalpha() for text in settings):
+        return settings
+    from blumfeld.cli.config_units import without_unit
+
+    parts = (text.partition("=") for text in settings)
+    return tuple(name + equals + without_unit(name.strip(), value) for name, equals, value in parts)
+
+
 def complete_properties(context: click.Context, parameter: click.Parameter, incomplete: str) -> list[str]:
     """Complete a broker property name in the shell: return the names that start with `incomplete`."""
     from blumfeld.config.options import BROKER_OPTIONS
@@ -53,7 +62,8 @@ settings = click.option(
     multiple=True,
     metavar="NAME=VALUE",
     shell_complete=complete_properties,
-    help="Set a broker property; repeatable.",
+    callback=_convert_units,
+    help="Set a broker property; repeatable. Times and sizes can have a unit, such as 7d or 1GiB.",
 )
 _START = (
     click.option(

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
+from blumfeld.cli.config_units import without_unit
 from blumfeld.cli.session import parse_pair
 from blumfeld.client.admin.configs import ConfigEntry, ConfigResourceType, Configs, ConfigSource
 from blumfeld.client.errors import RequestFailed
@@ -24,6 +25,12 @@ PROPAGATION_TIMEOUT_S = 2.0
 """The maximum time to wait for a broker to apply a config change from the controller."""
 
 
+def parse_config(text: str) -> tuple[str, str]:
+    """Parse a `NAME=VALUE` option, and convert a value with a unit to a plain number."""
+    name, value = parse_pair(text)
+    return name, without_unit(name, value)
+
+
 def change_options(function: F) -> F:
     """Add --config and --delete-config to a command."""
     function = click.option(
@@ -35,9 +42,9 @@ def change_options(function: F) -> F:
         "--set",
         "configs",
         multiple=True,
-        type=parse_pair,
+        type=parse_config,
         metavar="NAME=VALUE",
-        help="Set a config; repeatable.",
+        help="Set a config; repeatable. Times and sizes can have a unit, such as 7d or 1GiB.",
     )(function)
 
 

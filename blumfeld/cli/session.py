@@ -39,6 +39,7 @@ UNKNOWN_TOPIC_TIMEOUT_S = 1.0
 """The time to wait for an unknown topic, because the metadata of a new topic may not have reached every broker."""
 EMPTY_CELL = "-"
 _COLUMN_GAP = 3
+_QUANTITY = rf"{EMPTY_CELL}|unknown|[0-9.]+ [A-Za-z]+"
 _CLIENT_FILES = "blumfeld.client_files"
 _CONFLICT = "blumfeld.bootstrap_conflict"
 _ESCAPES = {b"t": b"\t", b"n": b"\n", b"r": b"\r", b"0": b"\0", b"\\": b"\\"}
@@ -313,7 +314,7 @@ def _show_table(rows: Sequence[Sequence[Any]], titles: Sequence[str]) -> None:
         titles = [title.replace(" ", "\n", 1) for title in titles]
     table = Table(box=SIMPLE_HEAD, show_edge=False, pad_edge=False)
     for column, title in enumerate(titles):
-        is_numeric = all(isinstance(row[column], int) or row[column] == EMPTY_CELL for row in rows)
+        is_numeric = all(isinstance(row[column], int) or re.fullmatch(_QUANTITY, str(row[column])) for row in rows)
         table.add_column(title, justify="right" if is_numeric else "left", overflow="fold")
     for cells in texts:
         table.add_row(*map(Text, cells))  # Text keeps rich from parsing brackets as markup

@@ -138,7 +138,7 @@ async def alter(
 
     \b
     Example:
-      blumfeld brokers alter --all --config log.retention.ms=86400000
+      blumfeld brokers alter --all --config log.retention.ms=1d
     """
     changes = parse_changes(configs, deleted)
     if not changes:

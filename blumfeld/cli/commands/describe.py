@@ -10,6 +10,7 @@ import click
 
 from blumfeld.cli.commands.completion import complete_topics
 from blumfeld.cli.session import client_command, json_option, show
+from blumfeld.cli.topic_usage import TopicUsage
 from blumfeld.client.admin.backlog import topic_offsets
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import check
@@ -31,7 +32,8 @@ DYNAMIC_TOPIC_CONFIG = 1
 async def command(cluster: ClusterClient, topic: str, as_json: bool, all_configs: bool, verbose: bool) -> None:
     """Show the ID and configs of TOPIC, and the leader, replicas, ISR and offsets of each partition.
 
-    The end offset is the high watermark. Offsets that no leader reports are shown as unknown, or as null in JSON.
+    The end offset is the high watermark. Offsets that no leader reports are shown as unknown, or as null in JSON. A
+    terminal also shows the number of records, which is the end offset minus the start offset, and the leader's size.
 
     \b
     Example:
@@ -69,6 +71,9 @@ async def command(cluster: ClusterClient, topic: str, as_json: bool, all_configs
     for name, value in sorted(configs.items()):
         click.echo(f"  {name}={value}")
     headings = {"epoch": "leader epoch", "isr": "ISR", "start": "start offset", "end": "end offset"}
+    if sys.stdout.isatty():
+        usage = await TopicUsage().read(cluster, [found])
+        rows, titles = [(*row, *usage.cells(topic, [row[0]])) for row in rows], (*titles, "records", "size")
     show([[_cell(value) for value in row] for row in rows], titles, as_json=False, headings=headings)
     check(result.error_code, f"configs of {topic}", result.error_message)
 

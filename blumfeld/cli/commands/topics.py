@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import sys
 from collections.abc import Awaitable, Callable, Sequence
 
 import click
@@ -13,6 +14,7 @@ from blumfeld.cli.config_changes import (
     apply_changes,
     change_options,
     parse_changes,
+    parse_config,
     print_changes,
     warn_of_unknown_names,
 )
@@ -23,11 +25,11 @@ from blumfeld.cli.session import (
     command_config_option,
     explain_client_error,
     json_option,
-    parse_pair,
     parse_timestamp,
     show,
 )
 from blumfeld.cli.topic_deletion import confirm_deletion
+from blumfeld.cli.topic_usage import TopicUsage
 from blumfeld.client.admin.configs import ConfigResourceType, Configs
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import RequestFailed
@@ -69,22 +71,26 @@ def command(context: click.Context, as_json: bool, internal: bool, bootstrap: st
 async def list_topics(cluster: ClusterClient, as_json: bool, internal: bool) -> None:
     """List topics with their partition count and replication factor.
 
+    A terminal also shows the number of records and the size of one replica. The number includes transaction markers
+    and records that compaction removed.
+
     \b
     Example:
       blumfeld topics list --internal
     """
-    found = await cluster.metadata()
+    topics = [topic for topic in (await cluster.metadata()).topics if internal or not topic.is_internal]
+    usage = await TopicUsage().read(cluster, topics) if sys.stdout.isatty() and not as_json else None
     show(
         [
             (
                 topic.name,
                 len(topic.partitions),
                 max((len(p.replica_nodes) for p in topic.partitions), default=0),
+                *(usage.cells(topic.name or "", range(len(topic.partitions))) if usage else ()),
             )
-            for topic in sorted(found.topics, key=lambda topic: topic.name or "")
-            if internal or not topic.is_internal
+            for topic in sorted(topics, key=lambda topic: topic.name or "")
         ],
-        ("topic", "partitions", "replicas"),
+        ("topic", "partitions", "replicas", *(("records", "size") if usage else ())),
         as_json=as_json,
         headings={"replicas": "replication factor"},
         empty_message="No topics found. Create one with `blumfeld topics create NAME`, or by producing to it.",
@@ -105,9 +111,9 @@ async def list_topics(cluster: ClusterClient, as_json: bool, internal: bool) -> 
     "--config",
     "configs",
     multiple=True,
-    type=parse_pair,
+    type=parse_config,
     metavar="NAME=VALUE",
-    help="Set a topic config; repeatable.",
+    help="Set a topic config; repeatable. Times and sizes can have a unit, such as 7d or 1GiB.",
 )
 @json_option
 @client_command
@@ -123,7 +129,7 @@ async def create(
 
     \b
     Example:
-      blumfeld topics create orders --partitions 3 --config retention.ms=86400000
+      blumfeld topics create orders --partitions 3 --config retention.ms=7d
     """
     if len(name) > 1 and name[-1].isdecimal():
         raise click.UsageError(f"Use --partitions {name[-1]}, or create a topic with a number as its name separately.")
@@ -168,7 +174,7 @@ async def alter(
 
     \b
     Example:
-      blumfeld topics alter orders --partitions 6 --config retention.ms=3600000
+      blumfeld topics alter orders --partitions 6 --config segment.bytes=1GiB
     """
     if replication_factor is not None:
         command = f"blumfeld reassign --topic {name} --replication-factor {replication_factor} --execute"
