@@ -7,11 +7,11 @@ Queues without a leader or with too few in-sync replicas are left to the replica
 from __future__ import annotations
 
 import re
-import shlex
 from collections import defaultdict
 from collections.abc import AsyncIterator, Iterator, Mapping
 from typing import TYPE_CHECKING, Final
 
+from blumfeld.cli.advice import advice, quote
 from blumfeld.cli.replication_checks import MAX_NAMED, Problem
 from blumfeld.client.admin.configs import ConfigResourceType, Configs
 from blumfeld.client.admin.features import describe_features
@@ -69,15 +69,16 @@ async def _find_problems(cluster: ClusterClient, options: str) -> AsyncIterator[
         prefix = broker.get(PREFIX) or ""
         if (reason := queue_name_error(queue, prefix)) is not None:
             queue = (prefix + re.sub(r"[^\w.-]", "-", queue.removeprefix(prefix), flags=re.ASCII))[:249]
-            change = f"--group {shlex.quote(group)} --set {shlex.quote(f'{DEAD_LETTER_TOPIC}={queue}')}"
+            change = f"--group {quote(group)} --set {quote(f'{DEAD_LETTER_TOPIC}={queue}')}"
             yield group, _loss(reason, f"use another topic: `blumfeld config {change} {options}`")
         if (await cluster.metadata([queue])).topics[0].error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
             if not _is_true(broker, AUTO_CREATE):
-                create = f"topics create {queue} --config {TOPIC_ENABLE}=true --config cleanup.policy=delete"
-                yield group, _loss(f"topic {queue} does not exist", f"create it: `blumfeld {create} {options}`")
+                create = f"--config {TOPIC_ENABLE}=true --config cleanup.policy=delete"
+                fix = f"create it: {advice('topics create', queue, create, options)}"
+                yield group, _loss(f"topic {queue} does not exist", fix)
         elif topic := (await configs.describe_many(ConfigResourceType.TOPIC, [queue], _TOPIC_KEYS)).get(queue):
             for cause, config, caveat in _topic_faults(topic, group, copies=_is_true(groups[group], COPY_RECORDS)):
-                fix = f"change the topic: `blumfeld topics alter {queue} --config {config} {options}`"
+                fix = f"change the topic: {advice('topics alter', queue, f'--config {config}', options)}"
                 yield group, _loss(f"topic {queue} {cause}", fix, caveat)
         else:
             yield group, _not_checked(f"the client may not describe the configs of topic {queue!r}")

@@ -1,4 +1,4 @@
-"""The options of `blumfeld groups` that reset offsets, delete offsets or groups, and remove members.
+"""The options of `blumfeld groups` that export, reset or delete offsets, delete groups, and remove members.
 
 They follow `kafka-consumer-groups.sh`: an offset reset is a dry run unless `--execute` is given.
 """
@@ -17,6 +17,7 @@ from blumfeld.client.admin.group_members import group as found_group
 from blumfeld.client.admin.group_members import remove_member
 from blumfeld.client.admin.group_offsets import (
     AsCommitted,
+    AsSaved,
     AtOffset,
     AtTime,
     GroupOffsets,
@@ -24,6 +25,7 @@ from blumfeld.client.admin.group_offsets import (
     ShiftedBy,
     parse_topic_partitions,
 )
+from blumfeld.client.admin.offset_files import format_offsets, read_offsets
 from blumfeld.client.admin.streams_groups import topics_of
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST
 from blumfeld.client.groups import STREAMS
@@ -86,14 +88,25 @@ _OPTIONS = (
         help="Keep each committed offset, and reset partitions without one to the latest offset.",
     ),
     click.option(
+        "--from-file",
+        type=click.File("rb"),
+        metavar="FILE",
+        help="Reset to the offsets that --export saved, from this or another group. Use - for standard input.",
+    ),
+    click.option(
+        "--export",
+        is_flag=True,
+        help="Print the committed offsets, or the new offsets of a reset, as CSV lines: TOPIC,PARTITION,OFFSET.",
+    ),
+    click.option(
         "--topic",
         "topics",
         type=_option_type(parse_topic_partitions),
         multiple=True,
         metavar="TOPIC[:0,2]",
         help=(
-            "Apply only to this topic or these partitions; repeatable.  [default: all partitions with committed "
-            "offsets]"
+            "Apply only to this topic or these partitions; repeatable. Without GROUP, list the groups that read "
+            "TOPIC.  [default: all partitions with committed offsets]"
         ),
     ),
     click.option(
@@ -131,6 +144,7 @@ _DESTINATIONS: dict[str, Callable[[Any, int], ResetTarget]] = {
     "to_offset": lambda offset, now_ms: AtOffset(offset),
     "shift_by": lambda records, now_ms: ShiftedBy(records),
     "to_current": lambda _, now_ms: AsCommitted(),
+    "from_file": lambda offsets, now_ms: AsSaved(offsets),
 }
 
 
@@ -159,7 +173,7 @@ def check_options(changes: dict[str, Any]) -> None:
             raise click.UsageError(
                 "--delete-internal-topics applies to the whole group and cannot be combined with --topic"
             )
-    elif len(targets) != 1:
+    elif len(targets) != 1 and not _only_exports(changes):
         choice = (
             f"{' or '.join(targets)}, not both" if targets else f"one of {', '.join(map(_option_flag, _DESTINATIONS))}"
         )
@@ -170,8 +184,12 @@ def check_options(changes: dict[str, Any]) -> None:
         raise click.UsageError("--topic names the same topic twice. List its partitions together, as in TOPIC:0,2")
 
 
+def _only_exports(changes: dict[str, Any]) -> bool:
+    return set(given_options(changes)) - {"topics"} == {"export"}
+
+
 def _option_flag(name: str) -> str:
-    return f"--{name.replace('_', '-')}"
+    return "--topic" if name == "topics" else f"--{name.replace('_', '-')}"
 
 
 async def change_group(
@@ -203,24 +221,50 @@ async def change_group(
                 else f"Deleted the offsets of group {group} for {', '.join(topics)}"
             )
         return
+    if _only_exports(changes):  # not a reset to the current offsets, which would move those outside the log
+        current = {at: offset for at, offset in (await offsets.current_offsets()).items() if offset >= 0}
+        if topics is not None:
+            current = {(t, p): offset for (t, p), offset in current.items() if t in topics and p in (topics[t] or [p])}
+        if not current:
+            raise click.ClickException(f"Group {group} has no committed offsets{' there' if topics else ''} to export.")
+        click.echo(format_offsets(current), nl=False)
+        return
+    saved = read_offsets(changes["from_file"], group) if changes["from_file"] else {}
     await offsets.check_empty()
     (target,) = (name for name in given_options(changes) if name in _DESTINATIONS)
-    moves = await offsets.plan(_DESTINATIONS[target](changes[target], cluster.env.clock.time_ms()), topics)
+    moves = await offsets.plan(_DESTINATIONS[target](saved or changes[target], cluster.env.clock.time_ms()), topics)
+    for move in moves:
+        if (wanted := saved.get((move.topic, move.partition), move.offset)) != move.offset:
+            limit = "log start offset" if wanted < move.offset else "end offset"
+            click.echo(
+                f"Warning: {move.topic}-{move.partition} has no offset {wanted}, so its {limit} {move.offset} is used.",
+                err=True,
+            )
     if changes["execute"]:
         await offsets.reset(moves)
         await _delete_topics(cluster, internal)
-    show(
-        [
-            (move.topic, move.partition, move.committed if move.committed >= 0 else EMPTY_CELL, move.offset, move.lag)
-            for move in moves
-        ],
-        ("topic", "partition", "committed", "new offset", "lag"),
-        headings={"committed": "committed offset"},
-        as_json=as_json,
-        empty_message=f"Group {group} has no committed offsets. Select a topic with --topic.",
-    )
+    if changes["export"]:
+        click.echo(format_offsets({(move.topic, move.partition): move.offset for move in moves}), nl=False)
+    else:
+        show(
+            [
+                (
+                    move.topic,
+                    move.partition,
+                    move.committed if move.committed >= 0 else EMPTY_CELL,
+                    move.offset,
+                    move.lag,
+                )
+                for move in moves
+            ],
+            ("topic", "partition", "committed", "new offset", "lag"),
+            headings={"committed": "committed offset"},
+            as_json=as_json,
+            empty_message=f"Group {group} has no committed offsets. Select a topic with --topic.",
+        )
     if moves and not changes["execute"]:
-        click.echo("Nothing was changed. Add --execute to reset the offsets.", err=True)
+        action = "reset the offsets" if kind else f"create the new group {group} with these offsets"
+        click.echo(f"Nothing was changed. Add --execute to {action}.", err=True)
     elif moves:
         click.echo(f"Committed the new offsets of group {group}.", err=True)
 

@@ -7,21 +7,28 @@ additional columns, because scripts add up the lag column.
 from __future__ import annotations
 
 import sys
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
+from contextlib import aclosing, suppress
+from dataclasses import replace
+from functools import partial
 from itertools import groupby
 from typing import TYPE_CHECKING, Any
 
 import click
 
+from blumfeld.cli.advice import advice
 from blumfeld.cli.session import EMPTY_CELL, show
 from blumfeld.client.admin import group_members
-from blumfeld.client.admin.backlog import Backlog, Backlogs
+from blumfeld.client.admin.backlog import TIMEOUT_MS, Backlog, Backlogs
 from blumfeld.client.admin.dead_letters import visible_queue_topic
 from blumfeld.client.admin.group_members import Member, Partition
+from blumfeld.client.admin.lag import PartitionLag, partition_lags
 from blumfeld.client.admin.share_groups import positions
 from blumfeld.client.admin.streams_groups import NO_TASK, tasks
-from blumfeld.client.errors import RequestFailed
+from blumfeld.client.consumer.consumer import Consumer
+from blumfeld.client.errors import ClientError, NodeConnectionError, RequestFailed
 from blumfeld.client.groups import SHARE, STREAMS, Groups
+from blumfeld.console import texts
 from blumfeld.env.printable import printable
 from blumfeld.protocol.errors import ErrorCode
 
@@ -30,7 +37,10 @@ if TYPE_CHECKING:
     from blumfeld.protocol.messages.list_groups import ListGroupsResponse
 
 UNKNOWN = "unknown"
+OLD_RECORD_MS = 60_000
+"""The age from which `groups GROUP` explains how to print and skip the oldest unread record."""
 _HEADINGS = {
+    "oldest_unread_ms": "oldest unread",
     "protocol": "protocol type",
     "kind": "group type",
     "committed": "committed offset",
@@ -47,18 +57,35 @@ def _is_for_people(as_json: bool) -> bool:
     return sys.stdout.isatty() and not as_json
 
 
-async def show_groups(cluster: ClusterClient, *, as_json: bool, verbose: bool) -> None:
-    """Print one row for each group."""
+async def show_groups(cluster: ClusterClient, *, as_json: bool, verbose: bool, topics: Collection[str] = ()) -> None:
+    """Print one row for each group or, with `topics`, for each group that has offsets or partitions of one of them.
+
+    The lag and the backlog then cover only these topics.
+    """
+    for topic in topics:
+        await cluster.topic(topic, leading=())  # a misspelled topic must not look unused
     groups = Groups(cluster)
     summaries = sorted(await groups.summaries(), key=lambda group: group.group_id)
+    has_backlog = verbose or _is_for_people(as_json)
+    assigned = {
+        g.group_id: _assigned(await _members(cluster, g.group_id) if g.members and (topics or has_backlog) else ())
+        for g in summaries
+    }
+    if topics:
+        summaries = [
+            replace(g, lag=sum(g.lags.get(topic, 0) for topic in topics))
+            for g in summaries
+            if {*g.lags, *(topic for topic, _ in assigned[g.group_id])}.intersection(topics)
+        ]
     rows: list[list[Any]] = [[g.group_id, g.state, g.protocol, g.kind, g.members, g.lag] for g in summaries]
     columns = ["group", "state", "protocol", "kind", "members", "lag"]
-    if verbose or _is_for_people(as_json):
+    if has_backlog:
         backlogs, committed = Backlogs(cluster), await groups.all_committed()
         totals = []
         for group in summaries:
-            members = await _members(cluster, group.group_id) if group.members and group.kind != SHARE else ()
-            totals.append(_total(await backlogs.of(_assigned(members), committed.get(group.group_id, ()))))
+            partitions = () if group.kind == SHARE else assigned[group.group_id]
+            found = await backlogs.of(partitions, committed.get(group.group_id, ()))
+            totals.append(_total({at: backlog for at, backlog in found.items() if not topics or at[0] in topics}))
         if verbose or any(totals):
             rows, columns = [[*row, total] for row, total in zip(rows, totals, strict=True)], [*columns, "backlog"]
     show(rows, columns, as_json=as_json, headings=_HEADINGS, empty_message="No groups found.")
@@ -71,25 +98,76 @@ async def show_group(cluster: ClusterClient, group: ListGroupsResponse.Group, *,
     if is_for_people:
         queue = await visible_queue_topic(cluster, name) if group.group_type == SHARE else ""
         click.echo(f"{name}  {group.group_state}{queue and f'  dead letter queue: {queue!r}'}\n")
+    unread = None
+    if is_for_people or (as_json and verbose):
+        unread = {}
+        with suppress(ClientError, NodeConnectionError):  # the ages are then unknown
+            lags = await partition_lags(cluster.patient(0, TIMEOUT_MS), name, group.group_type)
+            unread = {(lag.topic, lag.partition): lag for lag in lags}
+    show_rows = partial(_show_with_ages, unread=unread, now_ms=cluster.env.clock.time_ms(), as_json=as_json)
     if group.group_type == SHARE:
-        show(
+        show_rows(
             [[EMPTY_CELL if part == -1 else part for part in position] for position in await positions(cluster, name)],
-            ("topic", "partition", "start", "lag", "delivering"),
-            headings=_HEADINGS,
-            as_json=as_json,
-            empty_message="The share group has not consumed any partition yet.",
+            ["topic", "partition", "start", "lag", "delivering"],
+            "The share group has not consumed any partition yet.",
         )
     else:
-        await _show_offsets(cluster, group, members, as_json=as_json, verbose=verbose)
+        await _show_offsets(cluster, group, members, show_rows, as_json=as_json, verbose=verbose)
     if is_for_people and members:
         click.echo()
         _show_members(members, as_json=False)
+    waiting = [lag for lag in (unread or {}).values() if lag.next_ms is not None]
+    if is_for_people and waiting and group.group_type != SHARE:
+        await _explain_oldest(cluster, name, min(waiting, key=lambda lag: lag.next_ms or 0), bool(members))
+
+
+def _show_with_ages(
+    rows: list[list[Any]],
+    columns: list[str],
+    empty_message: str,
+    *,
+    unread: Mapping[Partition, PartitionLag] | None,
+    now_ms: int,
+    as_json: bool,
+) -> None:
+    """Print a row for each partition and, unless `unread` is None, the age of its oldest unread record."""
+    if unread is not None:
+        for row in rows:
+            cells = dict(zip(columns, row, strict=True))
+            lag = unread.get((cells["topic"], cells["partition"]))
+            if lag is None or lag.next_ms is None:
+                has_none = cells["lag"] in (0, EMPTY_CELL) or (lag is not None and lag.has_only_markers)
+                row.append(None if as_json else EMPTY_CELL if has_none else UNKNOWN)
+            else:
+                age_ms = max(now_ms - lag.next_ms, 0)
+                row.append(age_ms if as_json else texts.duration(age_ms / 1000))
+        columns = [*columns, "oldest_unread_ms"]
+    show(rows, columns, headings=_HEADINGS, as_json=as_json, empty_message=empty_message)
+
+
+async def _explain_oldest(cluster: ClusterClient, group: str, lag: PartitionLag, is_active: bool) -> None:
+    """Print the commands that show and skip the next record of a partition, if it has waited for long."""
+    topic, index = lag.topic, lag.partition
+    if lag.next is None or lag.end is None or cluster.env.clock.time_ms() - (lag.next_ms or 0) < OLD_RECORD_MS:
+        return
+    # The record is read because compaction or a transaction marker can put it after the committed offset.
+    reader = Consumer(cluster.patient(0, TIMEOUT_MS)).records(topic, {index: lag.next}, stop_at={index: lag.end})
+    with suppress(ClientError, NodeConnectionError, StopAsyncIteration):
+        async with aclosing(reader):
+            offset = (await anext(reader)).offset
+        skip = advice("groups", group, f"--reset --topic {topic}:{index} --to-offset {offset + 1}")
+        click.echo(
+            f"\nThe oldest unread record is at offset {offset} of {topic}-{index}. If it blocks the consumer:\n"
+            f"  Print it: {advice('consume', topic, f'--partition {index} --offset {offset} --count 1')}\n"
+            f"  {'Stop the consumers, then preview' if is_active else 'Preview'} skipping it: {skip}"
+        )
 
 
 async def _show_offsets(
     cluster: ClusterClient,
     group: ListGroupsResponse.Group,
     members: Collection[Member],
+    show_rows: Callable[[list[list[Any]], list[str], str], None],
     *,
     as_json: bool,
     verbose: bool,
@@ -126,12 +204,10 @@ async def _show_offsets(
         task = task_by_partition.get(partition, NO_TASK)
         return [*(part or EMPTY_CELL for part in task[:2]), task.standbys] if is_streams else []
 
-    show(
+    show_rows(
         [[*task_cells(partition), *partition, *rows[partition]] for partition in sorted(rows)],
         ["task", "thread", "standbys", *columns] if is_streams else columns,
-        headings=_HEADINGS,
-        as_json=as_json,
-        empty_message="The group has no committed offsets or assigned partitions.",
+        "The group has no committed offsets or assigned partitions.",
     )
     for lag in lags if _is_for_people(as_json) else ():
         if 0 <= lag.committed < (start := lookup.start_of(lag.topic, lag.partition) or 0):

@@ -35,7 +35,7 @@ COMMAND_GROUPS = {
         "produce": ("blumfeld.cli.commands.produce", "Produce records from arguments or standard input."),
         "consume": ("blumfeld.cli.commands.consume", "Print the records of topics."),
         "schemas": ("blumfeld.cli.commands.schemas", "List, show, register, check and delete schemas."),
-        "groups": ("blumfeld.cli.commands.groups", "List groups, show their lag and members, and reset offsets."),
+        "groups": ("blumfeld.cli.commands.groups", "Show lag, find stuck consumers, and save or reset offsets."),
         "transactions": ("blumfeld.cli.commands.transactions", "List, describe and abort transactions."),
     },
     "Cluster administration": {

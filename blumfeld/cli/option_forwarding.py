@@ -6,6 +6,8 @@ after the subcommand wins. An option that the subcommand does not accept is repo
 
 from __future__ import annotations
 
+import re
+from itertools import takewhile
 from typing import Any
 
 import click
@@ -22,6 +24,7 @@ _KCAT_HINTS = {
     ("produce", "-t"): "Give the topic as a positional argument.",
 }
 """The replacement for each of kcat's common options, by command and option."""
+_ARGUMENTS = "blumfeld.arguments"
 _HYPHEN_HINT = "If a name or value starts with a hyphen, put it last, after `--`."
 
 
@@ -37,6 +40,7 @@ class ForwardingGroup(click.Group):
         self._unknown_command_hint = unknown_command_hint
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        ctx.meta.setdefault(_ARGUMENTS, list(args))
         try:
             return super().parse_args(ctx, args)
         except click.NoSuchOption as error:
@@ -58,6 +62,11 @@ class ForwardingGroup(click.Group):
                 error.ctx.fail(f"No such option {error.option_name!r}. Give the {name} as a positional argument.")
             if error.ctx is not None and positional and not error.possibilities:
                 error.ctx.fail(f"No such option {error.option_name!r}. {_HYPHEN_HINT}")
+            raise
+        except click.BadParameter as error:  # `-payments` is parsed as `-p ayments`
+            words = takewhile("--".__ne__, ctx.meta.get(_ARGUMENTS, ()))
+            if any(re.match(r"-[A-Za-z][A-Za-z_.-]", word) for word in words):
+                raise click.UsageError(f"{error.format_message()} {_HYPHEN_HINT}", error.ctx) from error
             raise
 
     def resolve_command(

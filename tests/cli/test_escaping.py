@@ -101,3 +101,5 @@ def test_the_log_of_a_broker_is_escaped(tmp_path):
 def test_the_usage_error_for_a_name_with_a_hyphen_mentions_the_separator(shell):
     for command in (["topics", "delete"], ["describe"], ["consume"], ["groups"]):
         assert "after `--`" in shell.fails(*command, "-orders")
+    for name in ("-payments", "-billing"):  # these start with the options -p and -b
+        assert "after `--`" in shell.fails("topics", "create", name)

@@ -35,12 +35,13 @@ def has_end_offset(kafka: Kafka, topic: str, count: int) -> bool:
 
 def test_topics_table_has_a_header_rule_and_right_aligned_numbers(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic(partitions=3)
+    kafka.produce(topic, b"a", b"b", partition=1)
     lines = terminal_lines(shell, "topics")
-    assert re.fullmatch(r"topic +partitions +replication factor", lines[0])
+    assert re.fullmatch(r"topic +partitions +replication factor +records +size", lines[0])
     assert set(lines[1]) == {"─"}
     (row,) = [line for line in lines if line.startswith(topic)]
-    assert row.split() == [topic, "3", "1"]
-    assert row.endswith("1")
+    assert re.fullmatch(rf"{topic} +3 +1 +2 +[1-9]\d+ B", row)
+    assert shell("topics").startswith("topic\tpartitions\treplicas\n")
     assert len(row) == len(lines[0])
 
 
@@ -48,13 +49,14 @@ def test_a_topic_and_a_group_are_described_in_tables(shell: Shell, kafka: Kafka)
     topic = kafka.topic(partitions=2)
     lines = terminal_lines(shell, "describe", topic)
     assert lines[0].startswith(f"{topic}  id ")
-    assert [line.split() for line in lines[-2:]] == [[p, "1", "0", "1", "1", "0", "0"] for p in "01"]
+    assert [line.split() for line in lines[-2:]] == [[p, "1", "0", "1", "1", "0", "0", "0", "0", "B"] for p in "01"]
     group = f"group-of-{topic}"
     kafka.produce(topic, b"1", partition=0)
     commit(shell.servers, group, topic, 0)
     lines = terminal_lines(shell, "groups", group)
     assert lines[0] == f"{group}  Empty"
-    assert [line.split() for line in lines[-2:]] == [[topic, "0", "0", "1", "1", "-"], [topic, "1", "-", "0", "-", "0"]]
+    assert re.fullmatch(rf"{topic} +0 +0 +1 +1 +- +\d+ s", lines[-2])
+    assert lines[-1].split() == [topic, "1", "-", "0", "-", "0", "-"]
 
 
 def test_a_property_is_explained(shell: Shell) -> None:

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import shlex
 from collections import deque
 from difflib import get_close_matches
 from typing import Any
 
 import click
 
+from blumfeld.cli.advice import advice
 from blumfeld.cli.commands.completion import complete_groups as groups_like
 from blumfeld.cli.group_changes import change_group, change_options, check_options, given_options
 from blumfeld.cli.group_details import show_group, show_groups, show_members
@@ -22,10 +22,10 @@ MAX_DEAD_LETTERS = 10_000
 _GUESSED_SUBCOMMANDS = {
     "describe": "",
     "show": "",
-    "members": " --members",
-    "delete": " --delete",
-    "reset": " --reset",
-    "seek": " --reset",
+    "members": "--members",
+    "delete": "--delete",
+    "reset": "--reset --to-earliest",
+    "seek": "--reset --to-earliest",
 }
 """Subcommands of other tools, and the option that replaces each."""
 
@@ -43,7 +43,8 @@ _GUESSED_SUBCOMMANDS = {
     "-v",
     "--verbose",
     is_flag=True,
-    help="Include partitions without a committed offset, and their backlog, in redirected output and JSON too.",
+    help="Include partitions without a committed offset, and their backlog, in redirected output and JSON too. "
+    "JSON also gets the age of the oldest unread record.",
 )
 @change_options
 @json_option
@@ -64,19 +65,33 @@ async def command(
 
     With --reset, reset the offsets of an inactive group. The reset is a dry run unless --execute is given.
 
+    A stuck consumer is blocked by the record at its committed offset. A terminal shows the age of that record as
+    "oldest unread". To skip the record, stop the consumers and reset the partition to the next offset.
+
     \b
     Examples:
       blumfeld groups
+      blumfeld groups --topic orders
       blumfeld groups billing
       blumfeld groups billing --members
       blumfeld groups billing --reset --to-earliest --execute
       blumfeld groups workers --dead-letters
+
+    \b
+    Print and skip the record at offset 129 of partition 2:
+      blumfeld consume orders --partition 2 --offset 129 --count 1
+      blumfeld groups billing --reset --topic orders:2 --to-offset 130 --execute
+
+    \b
+    Save offsets, and restore them to the same or another group:
+      blumfeld groups billing --export > offsets.csv
+      blumfeld groups billing-v2 --reset --from-file offsets.csv --execute
     """
     if extra := click.get_current_context().args:
         if group not in _GUESSED_SUBCOMMANDS:
             raise click.UsageError(f"Got unexpected extra arguments ({' '.join(extra)}). Give one GROUP.")
-        suggestion = f"blumfeld groups {shlex.quote(extra[0])}{_GUESSED_SUBCOMMANDS[group]}"
-        raise click.UsageError(f"`groups` has no subcommand {group!r}. Use `{suggestion}`.")
+        suggestion = advice("groups", extra[0], _GUESSED_SUBCOMMANDS[group])
+        raise click.UsageError(f"`groups` has no subcommand {group!r}. Use {suggestion}.")
     if members and (group is None or lists_dead_letters or given_options(changes)):
         raise click.UsageError("--members needs a GROUP and cannot be combined with --dead-letters or with changes.")
     if lists_dead_letters:
@@ -84,7 +99,15 @@ async def command(
             raise click.UsageError("--dead-letters needs a GROUP and cannot be combined with options that change it.")
         await _show_dead_letters(cluster, group, as_json=as_json)
         return
-    if names := given_options(changes):
+    names = given_options(changes)
+    if changes["export"] and as_json:
+        raise click.UsageError("--export prints CSV and cannot be combined with --json.")
+    if names == ["topics"] and group in (None, "list"):
+        if any(partitions for _, partitions in changes["topics"]):
+            raise click.UsageError("To list the groups that read a topic, give --topic without partitions.")
+        await show_groups(cluster, as_json=as_json, verbose=verbose, topics=dict(changes["topics"]).keys())
+        return
+    if names:
         if group is None:
             raise click.UsageError("Missing GROUP: specify the group to change.")
         check_options(changes)
@@ -92,7 +115,8 @@ async def command(
     if group is None or (group == "list" and not (group in listed or names or members)):
         await show_groups(cluster, as_json=as_json, verbose=verbose)
         return
-    if names and (group in listed or (changes["topics"] and not changes["delete"])):
+    may_create = changes["from_file"] or (changes["topics"] and not changes["delete"])
+    if names and (group in listed or may_create):
         kind = (listed[group].group_type or CLASSIC) if group in listed else ""
         await change_group(cluster, group, kind, changes, as_json=as_json)
         return
@@ -126,5 +150,5 @@ async def _show_dead_letters(cluster: ClusterClient, group: str, *, as_json: boo
     headings = {name: name.replace("_", " ") for name in columns}
     show(rows, columns, as_json=as_json, headings=headings, empty_message=f"{queue} has no records of this group.")
     if total > len(rows):
-        hint = f"To see all, use `blumfeld consume {queue} --from-start --headers`."
+        hint = f"To see all, use {advice('consume', queue, '--from-start --headers')}."
         click.echo(f"Only the last {len(rows):,} of {total:,} records are listed. {hint}", err=True)

@@ -65,7 +65,24 @@ class AsCommitted:
     """
 
 
-ResetTarget: TypeAlias = AtTime | AtOffset | ShiftedBy | AsCommitted
+@dataclass(frozen=True, slots=True)
+class AsSaved:
+    """An offset reset strategy that gives each (topic, partition) its own offset, and leaves out other partitions."""
+
+    offsets: Mapping[tuple[str, int], int]
+
+    def partitions(self, selection: PartitionSelection | None) -> PartitionSelection:
+        """Return the saved partitions within `selection`. Raise ValueError if it names one that is not saved."""
+        saved: dict[str, list[int]] = {}
+        for topic, partition in sorted(self.offsets):
+            saved.setdefault(topic, []).append(partition)
+        for topic, partitions in (selection or {}).items():
+            if topic not in saved or not set(partitions or ()) <= set(saved[topic]):
+                raise ValueError(f"the file lacks offsets for the selected partitions of {topic}: change --topic")
+        return saved if selection is None else {topic: chosen or saved[topic] for topic, chosen in selection.items()}
+
+
+ResetTarget: TypeAlias = AtTime | AtOffset | ShiftedBy | AsCommitted | AsSaved
 PartitionSelection: TypeAlias = Mapping[str, Sequence[int] | None]
 """Partition indexes by topic. None selects all partitions of the topic."""
 
@@ -129,7 +146,9 @@ class GroupOffsets:
             ValueError: A partition does not exist, a topic is not an input of the streams group, or `target` is
                 `ShiftedBy` and a partition has no committed offset.
         """
-        current_offsets = await self._current_offsets()
+        current_offsets = await self.current_offsets()
+        if isinstance(target, AsSaved):
+            selection = target.partitions(selection)
         if selection is None:
             topics = sorted({topic for topic, _ in current_offsets})
             selection = {topic: sorted(p for t, p in current_offsets if t == topic) for topic in topics}
@@ -159,10 +178,13 @@ class GroupOffsets:
                         offset = committed + records
                     case AsCommitted():
                         offset = committed if committed >= 0 else end
+                    case AsSaved(saved):
+                        offset = saved[topic, partition]
                 resets.append(OffsetReset(topic, partition, committed, min(max(offset, starts[partition]), end), end))
         return resets
 
-    async def _current_offsets(self) -> dict[tuple[str, int], int]:
+    async def current_offsets(self) -> dict[tuple[str, int], int]:
+        """Return the offsets that a reset covers by default. A share group has -1 where it has not started."""
         if self._kind == SHARE:
             return {(p.topic, p.partition): p.start for p in await positions(self._cluster, self._group_id)}
         committed = await Groups(self._cluster).committed(self._group_id)

@@ -49,6 +49,8 @@ class PartitionLag(NamedTuple):
     """The timestamp of the next record to consume (Unix ms), if there is such a record."""
     delivering: int | None
     """The number of records that members of a share group have currently acquired."""
+    has_only_markers: bool = False
+    """Whether the lag consists of transaction markers, so that there is no record to consume."""
 
     @property
     def is_held(self) -> bool:
@@ -104,6 +106,7 @@ async def partition_lags(
             delivering=share_positions[topic_partition].delivering
             if topic_partition in share_positions and share_positions[topic_partition].delivering >= 0
             else None,
+            has_only_markers=timestamps.get(topic_partition, 0) is None,
         )
         for topic_partition, offset in sorted(group_offsets.items())
     ]
@@ -153,12 +156,12 @@ async def _end_offsets(
 
 async def _record_timestamps(
     cluster: ClusterClient, leaders: Mapping[int, _Leader], fetch_offsets: Mapping[_Partition, int]
-) -> dict[_Partition, int]:
-    """Return the estimated timestamps of the records at the given offsets.
+) -> dict[_Partition, int | None]:
+    """Return the estimated timestamps of the records at the given offsets, or None if only transaction markers follow.
 
     Fetching from a leader stops after about MAX_FETCH_BYTES, so some partitions may be missing from the result.
     """
-    timestamps: dict[_Partition, int] = {}
+    timestamps: dict[_Partition, int | None] = {}
 
     async def fetch_from(node: int, leader: _Leader) -> None:
         names = {topic_id: name for name, topic_id in leader.ids.items()}
@@ -177,19 +180,34 @@ async def _record_timestamps(
                 for partition_data in topic.partitions:
                     topic_partition = topic.topic or names.get(topic.topic_id, ""), partition_data.partition_index
                     size += len(partition_data.records or b"")
-                    batch = next(iterate_batches(partition_data.records or b"", torn_tail=True), None)
+                    batch = _first_data_batch(partition_data.records or b"")
                     if topic_partition not in missing or (
                         batch is None and partition_data.error_code == ErrorCode.NONE
                     ):
                         continue  # The batch did not fit in this response; request it again.
                     offset = missing.pop(topic_partition)
-                    if batch is not None and (timestamp := _estimate_timestamp(batch, offset)) >= 0:
+                    if (
+                        batch is not None
+                        and batch.is_control
+                        and batch.last_offset + 1 >= partition_data.high_watermark
+                    ):
+                        timestamps[topic_partition] = None
+                    elif batch is not None and (timestamp := _estimate_timestamp(batch, offset)) >= 0:
                         timestamps[topic_partition] = timestamp
             if len(missing) == count:
                 break
 
     await asyncio.gather(*(fetch_from(node, leader) for node, leader in leaders.items()))
     return timestamps
+
+
+def _first_data_batch(records: bytes | bytearray | memoryview) -> RecordBatch | None:
+    """Return the first batch that is not a transaction marker, or else the last batch."""
+    batch = None
+    for batch in iterate_batches(records, torn_tail=True):
+        if not batch.is_control:
+            break
+    return batch
 
 
 def _request(ids: Mapping[str, bytes], fetch_offsets: Mapping[_Partition, int]) -> FetchRequest:
