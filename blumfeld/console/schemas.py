@@ -30,7 +30,7 @@ from blumfeld.schemas.errors import MissingDependencyError as MissingDependency
 from blumfeld.schemas.limits import MAX_REFERENCES, MAX_SCHEMA_CHARS
 from blumfeld.schemas.registry_client import RegistryError
 from blumfeld.schemas.serde import MAX_CACHED_SCHEMAS, LoadedSchema, Serde
-from blumfeld.schemas.wire_format import Frame, Headers, read_frame, read_indexes
+from blumfeld.schemas.wire_format import PARTS, Frame, Headers, read_frame, read_indexes
 
 if TYPE_CHECKING:
     from blumfeld.schemas.codecs.avro import AvroCodec
@@ -44,6 +44,8 @@ MAX_UNKNOWN_IDS: Final = 20
 
 The limit is needed because any binary data can look like a schema ID.
 """
+SUBJECT_TIMEOUT_S: Final = 1.0
+"""How long a page of plain records waits for the registry, which it needs only to mark them."""
 _NAME: Final = r"-(key|value)(?:\.([0-9]{1,10}))?(?:\.([A-Za-z_][A-Za-z0-9_.]*))?\.(avsc|proto)"
 _MESSAGE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_.]*")
 
@@ -244,6 +246,20 @@ class Schemas:
                 del self._texts[name]
             else:
                 (self._directory / name).unlink(missing_ok=True)
+
+    async def registered_parts(self, topic: str) -> list[str] | None:
+        """Return which of "key" and "value" have a subject for the topic, or None if the registry fails."""
+        if self.serde is None:
+            return []
+        client, parts = self.serde.client.with_timeout(SUBJECT_TIMEOUT_S), []
+        for part in PARTS:
+            try:
+                await run_in_daemon_thread(partial(client.versions, f"{topic}-{part}"), "registry")
+                parts.append(part)
+            except RegistryError as error:
+                if not error.is_not_found:
+                    return None
+        return parts
 
     async def decoder(self, topic: str) -> Decoder:
         """Return a decoder for the topic's current schemas."""

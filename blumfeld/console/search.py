@@ -17,6 +17,7 @@ from blumfeld.client.consumer.filters import Content, Field, Filter
 from blumfeld.client.consumer.ranges import format_ranges, interleave
 from blumfeld.client.consumer.scan import Extent, Scan, Scanned, ScanPage, Topic, describe_topic, positions_at
 from blumfeld.client.consumer.transaction_outcomes import Outcome
+from blumfeld.client.dead_letter_source import SHARE_GROUP, Source, source_of
 from blumfeld.client.errors import no_such_partition
 from blumfeld.client.record_json import text
 from blumfeld.client.start_times import parse_time
@@ -28,6 +29,7 @@ from blumfeld.console.internal_records import INTERNAL_TOPICS, decode_internal
 from blumfeld.console.templating import url
 from blumfeld.env.clock import SystemClock
 from blumfeld.protocol.dead_letters import Origin
+from blumfeld.schemas.wire_format import read_frame
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
@@ -238,7 +240,11 @@ class Row(NamedTuple):
     cells: Sequence[str | None]
     """The text of each additional column that shows a record field, such as `.customer.name`."""
     origin: Origin | None
-    """The source of a record in a share group's dead letter queue."""
+    """The group and the cause, for a record in a share group's dead letter queue."""
+    source: Source | None
+    """The position of the original, for any dead letter."""
+    plain_parts: Mapping[str, bool]
+    """The undecoded parts ("key", "value") that have no schema ID, each with whether a local schema rejected it."""
 
 
 class TruncatedRecord(NamedTuple):
@@ -277,6 +283,13 @@ class TruncatedRecord(NamedTuple):
             for name, data in record.headers[:MAX_HEADERS]
         ]
         columns = self.cells if content is None else cells(fields, content)
+        source = letter_source(record)
+        plain_parts = {
+            part: result is not None
+            for part, data in (("key", record.key), ("value", record.value))
+            if data is not None and not read_frame(data, part, record.headers)
+            if (result := decoded[part]) is None or result.problem
+        }
         return Row(
             record.partition,
             record.offset,
@@ -287,8 +300,16 @@ class TruncatedRecord(NamedTuple):
             self.size,
             record.outcome,
             columns,
-            Origin.from_headers(record.headers),
+            Origin.from_headers(record.headers) if source and source.writer == SHARE_GROUP else None,
+            source,
+            plain_parts,
         )
+
+
+def letter_source(record: Consumed) -> Source | None:
+    """Return the source of a dead letter, or None for other records, such as one that is back in its source topic."""
+    source = source_of(record.headers)
+    return source if source and source.topic != record.topic else None
 
 
 def size_of(record: Consumed) -> int:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 import pytest_asyncio
 
-from blumfeld.console import active_faults, control, overview, search, visit
+from blumfeld.console import active_faults, control, overview, schemas, search, visit
 from blumfeld.testing import Cluster, Kafka
 from tests.console.surfer import Surfer, site_of
 
@@ -37,6 +37,7 @@ def _long_waits(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch)
     monkeypatch.setattr(overview, "BATCH_TIMEOUT_MS", WAIT_S * 1000)
     monkeypatch.setattr(visit, "READ_TIMEOUT_MS", WAIT_S * 1000)
     monkeypatch.setattr(active_faults, "REFRESH_WAIT_S", WAIT_S)
+    monkeypatch.setattr(schemas, "SUBJECT_TIMEOUT_S", WAIT_S)
     monkeypatch.setattr(control, "SHORT_TIMEOUT_S", WAIT_S)
 
 

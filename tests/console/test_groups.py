@@ -49,6 +49,8 @@ async def test_share_group_links_to_its_dead_letters_and_they_link_to_the_origin
         assert origin.get_text() == f"rejected {topic} 0/1"
     assert "tombstone" not in page.main
     assert "poison" in (await surfer.get(origin.a["href"])).main
+    await surfer.send(await surfer.get(page.soup.find("a", string="Replay …")["href"]), "Replay")
+    assert [record.value for record in kafka.consume(topic)] == [b"fine", b"poison", b"poison"]
 
 
 @pytest.mark.slow

@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 
 import pytest
 
-from blumfeld.console.schemas import Schemas
+from blumfeld.console.schemas import Schema, Schemas
 from blumfeld.schemas.registry_client import RegistryClient
 from blumfeld.schemas.serde import Serde
 from blumfeld.testing import Kafka, unique_name
@@ -59,6 +59,40 @@ async def test_records_are_decoded_searched_and_produced(kafka: Kafka, registry:
     assert serde.decode(edited.value, "value", edited.headers).value["amount"] == 301
 
 
+def marked(page) -> list[str]:
+    """Return the offset and column of each `no schema` label in a list of records."""
+    cells = (label.find_parent("td") for label in page.soup.find_all(class_="badge", string="no schema"))
+    return [f"{cell.parent.select('td')[2].get_text()} {cell['data-title']}" for cell in cells]
+
+
+async def test_plain_records_are_marked_in_a_topic_with_a_schema(kafka: Kafka, registry: RegistryClient) -> None:
+    topic, other = kafka.topic(), kafka.topic()
+    order = Serde(registry).encoder(SAMPLES["AVRO"].register(registry, topic, count=1)[0])
+    data, header = order.encode_with_header(ORDERS[0])
+    kafka.produce(topic, order.encode(ORDERS[0]), FIRST, None, key="the keys have no schema")
+    kafka.produce(topic, data, headers=[header])
+    kafka.produce(other, b"\6tea", key=b"tea")
+    async with console(kafka, registry) as surfer:
+        assert marked(await surfer.get(url(topic))) == ["1 value"]
+        pages = [await surfer.get(f"/topics/{topic}/messages/0/{offset}") for offset in range(2)]
+        assert ["Value no schema" in page.main for page in pages] == [False, True]
+        assert marked(await surfer.get(url(other))) == []
+        for part in "key", "value":
+            await surfer.console.schemas.put(other, Schema(part, "avsc", '"string"'))
+        assert marked(await surfer.get(url(other))) == ["0 key"]
+
+
+@pytest.mark.asyncio(loop_scope="session")
+async def test_a_plain_record_stands_out_in_a_browser(browser: Browser, kafka: Kafka, registry: RegistryClient) -> None:
+    topic = kafka.topic()
+    order = Serde(registry).encoder(SAMPLES["AVRO"].register(registry, topic, count=1)[0])
+    kafka.produce(topic, order.encode(ORDERS[0]), FIRST, order.encode(ORDERS[0]), key="table 4")
+    async with site_of(kafka.bootstrap_servers, schemas=Schemas(registry=registry)) as site:
+        page = await browser.open(site + url(topic))
+        assert await page.locator("#records tbody tr").nth(1).get_by_text("no schema").is_visible()
+        await browser.close()
+
+
 async def test_the_form_keeps_exact_numbers_and_union_branches(kafka: Kafka, registry: RegistryClient) -> None:
     def record(name: str, **types: object) -> dict[str, object]:
         return {"type": "record", "name": name, "fields": [{"name": n, "type": kind} for n, kind in types.items()]}
@@ -90,6 +124,7 @@ async def test_an_unreachable_registry_does_not_hide_records(kafka: Kafka, refus
     async with console(kafka, RegistryClient(f"http://ada:s3cret@{refusing_address}")) as surfer:
         pages = [await surfer.get(path) for path in (url(topic), "/schemas", f"/topics/{topic}/messages/new")]
     assert values(pages[0]) == ["plain", "00 00 00 00 07 02", '{"a": 1}']
+    assert "records that lack the topic's schema are not marked" in pages[0].main
     assert [page.status for page in pages] == [200, 502, 200]
     assert all("Cannot reach the schema registry" in page.main and "s3cret" not in page.html for page in pages)
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from http import HTTPStatus
 
 from starlette.responses import Response, StreamingResponse
 
-from blumfeld.client.consumer.scan import Scan, Topic, describe_topic
+from blumfeld.client.consumer.scan import Scan, Scanned, Topic, describe_topic
 from blumfeld.concurrency.time_slicing import yield_to_loop
 from blumfeld.console.commands import command
 from blumfeld.console.contents import VIEWS
@@ -18,6 +18,7 @@ from blumfeld.console.search import (
     OUTCOMES,
     START_MODES,
     Result,
+    Row,
     Search,
     TruncatedRecord,
     build_matcher,
@@ -67,6 +68,7 @@ async def messages(visit: Visit) -> Response:
         search=search,
         params=query,
         result=result,
+        registered=await _registered_parts(visit, name, result.rows if result else ()),
         command_line=command_line,
         no_command=no_command,
         outcomes=OUTCOMES,
@@ -83,13 +85,30 @@ async def message(visit: Visit) -> Response:
     view = visit.query.get("as", "")
     if view not in VIEWS:
         raise ValueError(f"Unknown view: expected one of {', '.join(filter(None, VIEWS))}.")
-    record = await fetch_record(visit, name, partition, offset)
-    whole, decoder = TruncatedRecord(record, size_of(record)), await visit.console.schemas.decoder(name)
+    row = await record_row(visit, await fetch_record(visit, name, partition, offset), view)
+    return visit.render(
+        "message.html",
+        topic=name,
+        row=row,
+        view=view,
+        views=VIEWS,
+        registered=await _registered_parts(visit, name, [row]),
+        command_line=command(visit, "consume", name, "-p", partition, "--offset", offset, "-n", 1, "--json"),
+    )
+
+
+async def record_row(visit: Visit, record: Scanned, view: str = "") -> Row:
+    """Decode a whole record for a page of its own."""
+    whole, decoder = TruncatedRecord(record, size_of(record)), await visit.console.schemas.decoder(record.topic)
     row = whole.row(decoder, view, MAX_VALUE_CHARS)
-    if await decoder.load_missing():
-        row = whole.row(decoder, view, MAX_VALUE_CHARS)
-    consume = command(visit, "consume", name, "-p", partition, "--offset", offset, "-n", 1, "--json")
-    return visit.render("message.html", topic=name, row=row, view=view, views=VIEWS, command_line=consume)
+    return whole.row(decoder, view, MAX_VALUE_CHARS) if await decoder.load_missing() else row
+
+
+async def _registered_parts(visit: Visit, topic: str, rows: Sequence[Row]) -> Sequence[str] | None:
+    """Return which of "key" and "value" have a subject, or None if the registry fails. Only plain rows need this."""
+    if not any(row.plain_parts for row in rows):
+        return ()
+    return await visit.cached(("subjects of", topic), lambda: visit.console.schemas.registered_parts(topic))
 
 
 @page.get("/topics/{topic}/messages/{partition:int}/{offset:int}/value")

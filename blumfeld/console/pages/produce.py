@@ -77,10 +77,7 @@ async def send(visit: Visit) -> Response:
     form = visit.form
     name = form["topic"].strip() or visit.path["topic"]
     record = await _source_record(visit)
-    count = len((await visit.cluster.topic(name, leading=())).partitions)
-    partition = form.number("partition", default=-1) if form["partition"].strip() else None
-    if partition is not None and partition >= count:
-        raise ValueError(f"Partition {partition} does not exist: {name} has partitions 0 to {count - 1}.")
+    partition = await chosen_partition(visit, name)
     headers = _headers(form["headers"])
     if record is not None and form["same_headers"]:
         headers = (*record.headers, *headers)
@@ -91,14 +88,27 @@ async def send(visit: Visit) -> Response:
     value, headers = await _encode(visit, name, "value", record, headers, warnings)
     if record is not None and partition is None and (name, key) == (record.topic, record.key):
         partition = record.partition  # the original's producer may have used another partitioner
+    return await produce(visit, name, Message(value, key, headers, None, partition), warnings)
+
+
+async def chosen_partition(visit: Visit, topic: str) -> int | None:
+    """Return the form's partition, or None if the field is empty. The topic and the partition must exist."""
+    count = len((await visit.cluster.topic(topic, leading=())).partitions)
+    partition = visit.form.number("partition") if visit.form["partition"].strip() else None
+    if partition is not None and partition >= count:
+        raise ValueError(f"Partition {partition} does not exist: {topic} has partitions 0 to {count - 1}.")
+    return partition
+
+
+async def produce(visit: Visit, topic: str, message: Message, warnings: Sequence[str] = ()) -> Response:
+    """Produce a record and redirect to its page."""
     producer = IdempotentProducer(visit.cluster, delivery_timeout_s=WRITE_RETRY_S)
     try:
-        outcome = await (await producer.post(name, Message(value, key, headers, None, partition)))
-        position = outcome.partition_and_offset()
+        position = (await (await producer.post(topic, message))).partition_and_offset()
     finally:
         await producer.close()
-    message = f"Produced to partition {position[0]} at offset {position[1]:,}."
-    return visit.redirect(url("topics", name, "messages", *position), message + "".join(f" {w}." for w in warnings))
+    result = f"Produced to partition {position[0]} at offset {position[1]:,}."
+    return visit.redirect(url("topics", topic, "messages", *position), result + "".join(f" {w}." for w in warnings))
 
 
 async def _encode(
