@@ -293,7 +293,7 @@ async def test_avro_and_protobuf_are_decoded_with_uploaded_schemas(
     read = await surfer.send(page, "Add schema", schema=AVRO)
     assert "Records are now decoded as Avro." in read.main
     decoded = '{"dish": "coffee", "price": "3.50"}'
-    assert values(read) == ["null", "no Avro", decoded, decoded]
+    assert values(read) == ["null", "no schema no Avro", decoded, decoded]
     assert "The data does not match the schema (Avro)" in read.main
     assert values(await surfer.get(url(name, q=".price>3"))) == [decoded, decoded]
     assert values(await surfer.get(url(name, q="3.50 -null"))) == [decoded, decoded]
