@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.client.producer.partitioner import partition_for
+from blumfeld.client.producer.partitioner import PARTITIONERS
 from blumfeld.client.producer.sender import NO_ACKS, Outcome, Sender
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.records import Header, Record
@@ -64,12 +64,13 @@ def _as_bytes(data: bytes | bytearray | memoryview | None) -> bytes | None:
 class Producer:
     """A producer that sends the messages of each `send` call as one batch per partition.
 
-    Keyed records are partitioned by murmur2. Within one call, all records without a key go to the same partition.
-    Successive calls choose that partition round-robin. The default sender is not idempotent, so a retry can write
-    duplicates; use `IdempotentProducer` to avoid that.
+    Keyed records are placed by `partitioner`, a name in `PARTITIONERS`. Within one call, all records without a key go
+    to the same partition. Successive calls choose that partition round-robin. The default sender is not idempotent, so
+    a retry can write duplicates; use `IdempotentProducer` to avoid that.
     """
 
-    def __init__(self, cluster: ClusterClient, delivery: Sender | None = None) -> None:
+    def __init__(self, cluster: ClusterClient, delivery: Sender | None = None, *, partitioner: str = "murmur2") -> None:
+        self._partition_for = PARTITIONERS[partitioner].partition_for
         self._cluster = cluster
         self._sender = delivery or Sender(cluster)
         self._round_robin_index = 0
@@ -114,7 +115,8 @@ class Producer:
     def _partition_of(self, message: Message, count: int) -> int:
         if message.partition is not None:
             return message.partition
-        return self._round_robin_index % count if message.key is None else partition_for(message.key, count)
+        by_key = None if message.key is None else self._partition_for(message.key, count)
+        return self._round_robin_index % count if by_key is None else by_key
 
     async def append(
         self,
