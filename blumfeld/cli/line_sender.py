@@ -6,7 +6,7 @@ Any other error ends the command.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -92,8 +92,13 @@ class LineSender:
             self.unsent.difference_update(line.number for line in lines)
 
 
-async def send_all(source: AsyncIterator[Sequence[Line]], to_message: LineConverter, sender: LineSender) -> None:
-    """Send the input lines in order.
+async def send_all(
+    source: AsyncIterator[Sequence[Line]],
+    to_message: LineConverter,
+    sender: LineSender,
+    inspect: Callable[[Message], Awaitable[None]],
+) -> None:
+    """Send the input lines in order. Each message is passed to `inspect` before it is sent.
 
     A line that cannot be converted to a message is reported as a failure.
     """
@@ -112,6 +117,7 @@ async def send_all(source: AsyncIterator[Sequence[Line]], to_message: LineConver
                 sender.on_failure(number, str(error))
                 continue
             if message is not None:
+                await inspect(message)
                 batch.append(NumberedMessage(number, message))
             if len(batch) == RECORDS_PER_BATCH:
                 await sender.send(batch)

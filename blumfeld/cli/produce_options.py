@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 import click
 
 from blumfeld.cli.registry_options import RegistryOptions
+
+SOURCE: Final = "source"
+"""The `--partitioner` that reads a dead letter's headers instead of hashing its key."""
 
 
 class ProduceOptions(NamedTuple):
@@ -18,7 +21,9 @@ class ProduceOptions(NamedTuple):
     key_separator: bytes | None
     headers: tuple[tuple[str, str], ...]
     partition: int | None
+    partitioner: str | None
     from_json: bool
+    now: bool
     tombstone: bool
     raw: bool
     delimiter: bytes | None
@@ -46,6 +51,10 @@ class ProduceOptions(NamedTuple):
 
     def check(self) -> None:
         """Raise UsageError if options contradict each other."""
+        if self.partitioner is not None and self.partition is not None:
+            raise click.UsageError("--partitioner chooses the partition, so it cannot be combined with --partition.")
+        if self.partitioner == SOURCE and not self.from_json:
+            raise click.UsageError("--partitioner source needs --json, with the output of `blumfeld consume --json`.")
         if self.from_json and (self.key is not None or self.key_separator or self.headers or self.raw):
             raise click.UsageError(
                 "--json cannot be combined with --key, --key-separator, --header or --raw, because each line "

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from blumfeld.cli.input_lines import is_legacy_text
-from blumfeld.cli.schema_hint import SchemaHint
+from blumfeld.cli.record_replay import Replay, read_retention_ms
 from blumfeld.client import record_json
 from blumfeld.client.producing import Message
 
@@ -29,7 +29,9 @@ async def create_converter(
     """Return the function that converts an input line into a message, or into None if the line is skipped."""
     if options.from_json:
         partitions = len((await cluster.topic(options.topic, create=True, leading=())).partitions)
-        return _from_json_line(options.partition, partitions, options.quiet, (encoder or record_json).from_fields)
+        retention_ms = None if options.now else await read_retention_ms(cluster, options.topic)
+        replay = Replay(options, partitions, retention_ms, cluster.env.clock.time_ms)
+        return _from_json_line(replay, (encoder or record_json).from_fields)
     has_warned = options.quiet or options.encoding is not None
     convert = _from_line(options.key, options.key_separator, options.headers, options.partition, has_warned=has_warned)
     if options.tombstone:
@@ -79,15 +81,6 @@ def _as_tombstone(to_message: LineConverter, *, skips_blank_lines: bool) -> Line
     return message
 
 
-def with_hint(to_message: LineConverter, hint: SchemaHint) -> LineConverter:
-    def message(line: bytes) -> Message | None:
-        if (converted := to_message(line)) is not None:
-            hint.observe(converted)
-        return converted
-
-    return message
-
-
 def _with_encoder(to_message: LineConverter, encoder: RecordEncoder, *, skips_blank_lines: bool) -> LineConverter:
     def message(line: bytes) -> Message | None:
         plain = None if skips_blank_lines and encoder.skips(line) else to_message(line)
@@ -96,33 +89,12 @@ def _with_encoder(to_message: LineConverter, encoder: RecordEncoder, *, skips_bl
     return message
 
 
-def _from_json_line(
-    partition: int | None, partitions: int, quiet: bool, from_fields: Callable[[dict[str, Any]], Message]
-) -> LineConverter:
-    """Return a function that converts a JSON line into a message.
-
-    The function returns None for a blank line. A record keeps the partition given in its line, so that a copied topic
-    has the same layout. If the topic has no such partition, the record is partitioned by key.
-    """
-    has_warned = quiet
-
+def _from_json_line(replay: Replay, from_fields: Callable[[dict[str, Any]], Message]) -> LineConverter:
     def message(line: bytes) -> Message | None:
-        nonlocal has_warned
         plain = line.removeprefix(codecs.BOM_UTF8)  # concatenated files can have a BOM on any line
         if not plain.strip():
             return None
-        found = from_fields(record_json.parse_line(plain))
-        if partition is not None:
-            found.partition = partition
-        elif found.partition is not None and found.partition >= partitions:
-            if not has_warned:
-                click.echo(
-                    f"Partition {found.partition} does not exist. Records that specify a nonexistent partition are "
-                    "partitioned by key instead.",
-                    err=True,
-                )
-                has_warned = True
-            found.partition = None
-        return found
+        fields = record_json.parse_line(plain)
+        return replay.adjust(from_fields(fields), fields.get("topic"))
 
     return message

@@ -1,9 +1,11 @@
-"""The hint that `blumfeld produce` prints if it sends plain data to a topic that has a schema."""
+"""Notice plain data in a topic that has a schema, for the hint of `blumfeld produce` and the mark of `consume`.
+
+Invariant: a lookup is bounded in time and never makes a command fail.
+"""
 
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -16,48 +18,67 @@ from blumfeld.protocol.errors import ProtocolError
 from blumfeld.schemas.wire_format import PARTS, read_frame
 
 if TYPE_CHECKING:
+    from blumfeld.cli.registry_options import RegistryOptions
     from blumfeld.client.cluster import ClusterClient
+    from blumfeld.client.consumer.consumer import Consumed
     from blumfeld.client.producing import Message
 
 WAIT_S: Final = 3.0
-"""How long the command waits for the lookup after it has sent all records."""
+"""The time limit of one lookup."""
+
+
+def plain_parts(record: Message | Consumed) -> list[str]:
+    """Return those of "key" and "value" that are not null and have no schema ID."""
+    data = {part: getattr(record, part) for part in PARTS}
+    return [part for part in PARTS if data[part] is not None and not read_frame(data[part], part, record.headers)]
+
+
+class Subjects:
+    """A cache of which subjects exist in `registry`, or else in the cluster's own registry."""
+
+    def __init__(self, cluster: ClusterClient, registry: RegistryOptions | None = None) -> None:
+        self._cluster = cluster
+        self._is_usable = True
+        self.registry = registry
+        self.known: dict[str, bool] = {}
+
+    async def has(self, subject: str) -> bool:
+        """Return whether a subject is known to exist. After one failed lookup, no further requests are sent."""
+        if subject not in self.known and self._is_usable:
+            try:
+                self.known[subject] = await asyncio.wait_for(self._look_up(subject), WAIT_S)
+            except (ClientError, NodeConnectionError, ProtocolError, click.ClickException, TimeoutError):
+                self._is_usable = False
+        return self.known.get(subject, False)
+
+    async def _look_up(self, subject: str) -> bool:
+        self.registry = self.registry or await find_registry(self._cluster)
+        if self.registry is None:
+            self._is_usable = False
+            return False
+        from blumfeld.schemas.registry_client import RegistryError
+
+        try:
+            await run_in_daemon_thread(partial(self.registry.create_client().versions, subject), "registry")
+        except RegistryError as error:
+            self._is_usable = error.is_not_found
+            return False
+        return True
 
 
 class SchemaHint:
-    """A lookup in the cluster's own registry. It runs while records are sent, and never makes the command fail."""
+    """The hint that `produce` prints before it sends the first plain key or value, if the topic has a schema for it."""
 
-    def __init__(self, cluster: ClusterClient, topic: str) -> None:
-        self._cluster = cluster
+    def __init__(self, cluster: ClusterClient, topic: str, *, enabled: bool) -> None:
+        self._subjects = Subjects(cluster)
         self._topic = topic
-        self._lookup: asyncio.Task[None] | None = None
+        self._is_pending = enabled
 
-    def observe(self, message: Message) -> None:
-        """Start the lookup at the first message that has a key or value without a schema ID."""
-        if self._lookup is None:
-            data = {part: getattr(message, part) for part in PARTS}
-            parts = [p for p in PARTS if data[p] is not None and not read_frame(data[p], p, message.headers)]
-            if parts:
-                self._lookup = asyncio.create_task(self._look_up(parts))
-
-    async def close(self, *, waits: bool) -> None:
-        """End the lookup. With `waits`, give it a short time to finish first."""
-        if self._lookup is not None:
-            try:
-                await asyncio.wait([self._lookup], timeout=WAIT_S if waits else 0)
-            finally:
-                self._lookup.cancel()
-
-    async def _look_up(self, parts: list[str]) -> None:
-        with suppress(ClientError, NodeConnectionError, ProtocolError, click.ClickException):
-            if (registry := await find_registry(self._cluster)) is None:
+    async def check(self, message: Message) -> None:
+        """Print the hint if it applies to `message`. Only the first message with plain data is looked up."""
+        for part in plain_parts(message) if self._is_pending else ():
+            self._is_pending, subject = False, f"{self._topic}-{part}"
+            if await self._subjects.has(subject) and self._subjects.registry:
+                fix = f"To encode them, add --registry {self._subjects.registry.url}"
+                click.echo(f"Hint: the subject {subject} exists, but {part}s are sent unencoded. {fix}", err=True)
                 return
-            from blumfeld.schemas.registry_client import RegistryError
-
-            client = registry.create_client()
-            for part in parts:
-                subject = f"{self._topic}-{part}"
-                with suppress(RegistryError):
-                    await run_in_daemon_thread(partial(client.versions, subject), "registry")
-                    fix = f"To encode them, add --registry {registry.url}"
-                    click.echo(f"Hint: the subject {subject} exists, but {part}s are sent unencoded. {fix}", err=True)
-                    return

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 
 def parse_timestamp_ms(text: str) -> int:
@@ -14,6 +14,14 @@ def parse_timestamp_ms(text: str) -> int:
             f"{text!r} is not a valid timestamp; use the form 2026-01-31T18:00 (UTC) or 2026-01-31T18:00+01:00"
         ) from None
     return max(int((parsed if parsed.tzinfo else parsed.replace(tzinfo=UTC)).timestamp() * 1000), 0)
+
+
+def iso_utc(time_ms: int) -> str:
+    """Format a Unix time in milliseconds as `2026-01-31T18:00:00.000Z`, or as the number after the year 9999."""
+    try:
+        return f"{datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=time_ms):%Y-%m-%dT%H:%M:%S.%f}"[:-3] + "Z"
+    except OverflowError:
+        return str(time_ms)
 
 
 def compact_utc(time_ms: int) -> str:

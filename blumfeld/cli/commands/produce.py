@@ -17,8 +17,8 @@ from blumfeld.cli.commands.completion import complete_topics
 from blumfeld.cli.input_lines import BYTES as AS_BYTES
 from blumfeld.cli.input_lines import InputLines
 from blumfeld.cli.line_sender import LineSender, Stopped, send_all
-from blumfeld.cli.produce_options import ProduceOptions
-from blumfeld.cli.record_conversion import create_converter, with_hint
+from blumfeld.cli.produce_options import SOURCE, ProduceOptions
+from blumfeld.cli.record_conversion import create_converter
 from blumfeld.cli.record_input import read_input
 from blumfeld.cli.registry_discovery import find_registry
 from blumfeld.cli.registry_options import is_registry_disabled, registry_options
@@ -26,6 +26,7 @@ from blumfeld.cli.schema_hint import SchemaHint
 from blumfeld.cli.session import client_command, parse_escapes, parse_pair
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError
+from blumfeld.client.producer.partitioner import PARTITIONERS
 from blumfeld.client.producing import Producer
 from blumfeld.env.clock import SystemClock
 from blumfeld.env.threads import run_in_daemon_thread
@@ -80,11 +81,25 @@ def parse_encoding(name: str) -> str:
     ),
 )
 @click.option(
+    "--partitioner",
+    type=click.Choice([*PARTITIONERS, SOURCE]),
+    help=(
+        "Partition by key with the default hash of Java (murmur2), librdkafka (crc32) or sarama (fnv1a), and ignore "
+        "the partitions in --json lines. With `source`, send each dead letter to the partition that it came from, "
+        "according to the headers of share groups, Spring Kafka or Kafka Connect.  [default: murmur2, unless a --json "
+        "line has a partition]"
+    ),
+)
+@click.option(
     "--json",
     "from_json",
     is_flag=True,
-    help="Read each line as a JSON object in the format that `blumfeld consume --json` prints.",
+    help=(
+        "Read each line as a JSON object in the format that `blumfeld consume --json` prints. A record keeps its "
+        "partition and timestamp; see --partitioner and --now."
+    ),
 )
+@click.option("--now", is_flag=True, help="Use the current time instead of the timestamps in --json lines.")
 @click.option(
     "--tombstone",
     is_flag=True,
@@ -175,24 +190,30 @@ async def command(cluster: ClusterClient, **given: Any) -> None:
       blumfeld produce orders --key customer-1 '{"amount": 10}'
       blumfeld produce customers --key customer-1 --tombstone
       blumfeld produce orders --value-schema order.avsc '{"amount": 10}'
+
+    To replay the dead letter at offset 5 of partition 0 to the partition that it came from, run the command below. If
+    the letter has no source headers, give the partitioner of the topic's producers instead, such as murmur2.
+
+    \b
+      blumfeld consume orders.DLT --ranges 0:5-5 --json |
+        blumfeld produce orders --json --now --partitioner source
     """
     options = ProduceOptions(**given)
     options.check()
     encoder = await _create_encoder(cluster, options)
     is_new_topic = sys.stderr.isatty() and not options.quiet and await _check_missing(cluster, options.topic)
     to_message = await create_converter(cluster, options, encoder)
-    hint = SchemaHint(cluster, options.topic)
-    if encoder is None and not (is_registry_disabled() or options.quiet or options.raw):
-        to_message = with_hint(to_message, hint)
+    needs_hint = encoder is None and not (is_registry_disabled() or options.quiet or options.raw)
+    hint = SchemaHint(cluster, options.topic, enabled=needs_hint)
     lines = InputLines(AS_BYTES, b"") if options.raw else InputLines(options.encoding, options.delimiter)
     report = _Report(options)
     acks, codec = -1 if options.acks == "all" else int(options.acks), Codec[options.codec.upper()]
-    sender = LineSender(Producer(cluster), options.topic, acks, codec, SystemClock().time_ms, report.on_failure)
+    producer = Producer(cluster, partitioner=options.partitioner if options.partitioner in PARTITIONERS else "murmur2")
+    sender = LineSender(producer, options.topic, acks, codec, SystemClock().time_ms, report.on_failure)
     try:
         with report.explain_early_end(sender):
-            await send_all(read_input(options, lines), to_message, sender)
+            await send_all(read_input(options, lines), to_message, sender, hint.check)
     finally:
-        await hint.close(waits=not sys.exc_info()[0])
         if is_new_topic and (sender.sent or options.from_json):
             click.echo(f"Created topic {options.topic} with the cluster's defaults", err=True)
         if not options.quiet and (sender.sent or not (report.failures or sys.exc_info()[0])):
