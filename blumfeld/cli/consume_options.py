@@ -32,6 +32,7 @@ class ConsumeOptions:
     where: Filter | None
     with_headers: bool
     template: Template | None
+    null: str | None
     as_json: bool
     raw: bool
     delimiter: bytes | None
@@ -59,6 +60,8 @@ class ConsumeOptions:
             raise click.UsageError(
                 "--raw prints only values and cannot be combined with --json, --format or --headers."
             )
+        if self.null is not None and (self.raw or self.as_json):
+            raise click.UsageError("--null applies to the default output and --format, not to --json or --raw.")
 
     def _check_positions(self) -> None:
         if self.group is not None and (self.partition or self.offset is not None or self.timestamp is not None):

@@ -17,9 +17,13 @@ from blumfeld.cli.session import EMPTY_CELL
 from blumfeld.client import exact_json
 from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.client.record_json import text, to_fields
+from blumfeld.env.printable import printable
+from blumfeld.env.times import iso_utc
 
-FIELDS = "{topic} {partition} {offset} {timestamp} {key} {value} {headers}"
+FIELDS = "{topic} {partition} {offset} {timestamp} {time} {key} {value} {headers}"
 LINE_END = b"\n"
+NO_SCHEMA = "(no schema) "
+"""The mark on a terminal for a plain key or value in a topic that has a schema for it."""
 _FORMAT_ERRORS = (LookupError, AttributeError, ValueError, TypeError, OverflowError, MemoryError)
 
 
@@ -30,13 +34,16 @@ class Template(NamedTuple):
     ends_line: bool
     """Whether the template ends with an escaped newline, which replaces the default delimiter."""
 
-    def render(self, record: Consumed) -> str:
-        """Format a record. Raises ClickException if the template cannot be applied to its fields."""
+    def render(self, record: Consumed, null: str | None = None) -> str:
+        """Format a record, with `null` for null fields. Raises ClickException if the template does not apply."""
         fields = to_fields(record)
-        with suppress(*_FORMAT_ERRORS):
-            return self.text.format(**fields)  # much faster than a Formatter
+        if "{time" in self.text:
+            fields["time"] = iso_utc(record.timestamp) if record.timestamp >= 0 else None
+        if null is None or None not in fields.values():
+            with suppress(*_FORMAT_ERRORS):
+                return self.text.format(**fields)  # much faster than a Formatter
         try:
-            return _NullFormatter().format(self.text, **fields)
+            return _NullFormatter("None" if null is None else null).format(self.text, **fields)
         except _FORMAT_ERRORS as error:
             raise click.ClickException(
                 f"--format cannot print {record.topic}-{record.partition} at offset {record.offset}: "
@@ -45,7 +52,10 @@ class Template(NamedTuple):
 
 
 class _NullFormatter(Formatter):
-    """A formatter that treats a null or missing part of a record as the text `None`, which a plain `{key}` prints."""
+    """A formatter that treats a null or missing part of a record as the given text."""
+
+    def __init__(self, null: str) -> None:
+        self._null = null
 
     def get_field(self, field_name: str, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
         try:
@@ -54,8 +64,11 @@ class _NullFormatter(Formatter):
             value, name = None, field_name
         return value, name
 
+    def convert_field(self, value: Any, conversion: str | None) -> Any:
+        return None if value is None else super().convert_field(value, conversion)
+
     def format_field(self, value: Any, format_spec: str) -> str:
-        return format("None" if value is None else value, format_spec)
+        return format(self._null if value is None else value, format_spec)
 
 
 def parse_template(given: str) -> Template:
@@ -70,7 +83,7 @@ def parse_template(given: str) -> Template:
 
     template = re.sub(r"(\\+)([tn])", unescape, given)
     try:
-        template.format(**to_fields(Consumed("topic", 0, 0, 0, b"key", b"value", ())))
+        template.format(time=iso_utc(0), **to_fields(Consumed("topic", 0, 0, 0, b"key", b"value", ())))
     except _FORMAT_ERRORS as error:
         raise click.BadParameter(
             f"{given!r} is not a valid format: {error}. The available fields are {FIELDS}."
@@ -87,6 +100,7 @@ class RecordPrinter:
         self._options = options
         self.selector = selector
         self.printed = 0
+        self._is_terminal = sys.stdout.isatty()
         default_end = b"" if options.raw or (options.template and options.template.ends_line) else LINE_END
         self._end = default_end if options.delimiter is None else options.delimiter
 
@@ -103,23 +117,28 @@ class RecordPrinter:
         if options.as_json:
             line = render_json(to_fields(record) | fields)
         elif options.template is not None:
-            line = options.template.render(decoded)
+            line = options.template.render(decoded, options.null)
         else:
-            line = _render(decoded, with_topic=len(options.topics) > 1, with_headers=options.with_headers)
+            marked = await self.selector.parts_without_schema(record, fields) if self._is_terminal else ()
+            line = self._render(decoded, marked)
         click.echo(line, nl=self._end == LINE_END)
         if self._end != LINE_END:
             click.echo(self._end, nl=False)
+
+    def _render(self, record: Consumed, marked: Sequence[str]) -> str:
+        """Format a record in the default way. On a terminal, a key or header cannot start a new column or line."""
+        options, cell = self._options, printable if self._is_terminal else str
+        null_value, null_header = ("(null)", "None") if options.null is None else (options.null, options.null)
+        columns = [record.topic] if len(options.topics) > 1 else []
+        if options.with_headers:
+            headers = (f"{name}={null_header if data is None else text(data)}" for name, data in record.headers)
+            columns.append(cell(" ".join(headers)) or EMPTY_CELL)
+        if (key := text(record.key)) is not None:
+            columns.append(NO_SCHEMA * ("key" in marked) + cell(key))
+        value = text(record.value)
+        return "\t".join((*columns, null_value if value is None else NO_SCHEMA * ("value" in marked) + value))
 
 
 def render_json(fields: Mapping[str, Any]) -> str:
     line = exact_json.dumps(fields, ensure_ascii=sys.stdout.encoding.lower() != "utf-8")
     return line.encode(errors="backslashreplace").decode()  # a decoded JSON value can contain a lone surrogate
-
-
-def _render(record: Consumed, *, with_topic: bool, with_headers: bool) -> str:
-    value = text(record.value) if record.value is not None else "(null)"
-    line = f"{value}" if record.key is None else f"{text(record.key)}\t{value}"
-    if with_headers:
-        headers = " ".join(f"{name}={text(content)}" for name, content in record.headers)
-        line = f"{headers or EMPTY_CELL}\t{line}"
-    return f"{record.topic}\t{line}" if with_topic else line

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import aclosing, contextmanager, suppress
@@ -10,6 +9,7 @@ from functools import partial
 
 import click
 
+from blumfeld.cli.advice import advice
 from blumfeld.cli.consume_options import ConsumeOptions
 from blumfeld.cli.progress import ProgressBar
 from blumfeld.cli.record_output import RecordPrinter
@@ -115,11 +115,11 @@ def explain_corruption(group: str | None = None) -> Iterator[None]:
         yield
     except CorruptRecords as error:
         topic, partition, offset = error.topic, error.partition, error.next_offset
-        skip = f"consume {topic} --partition {partition} --offset {offset}"
+        skip = advice("consume", topic, f"--partition {partition} --offset {offset}")
         if group is not None:
-            skip = f"groups {shlex.quote(group)} --reset --topic {topic}:{partition} --to-offset {offset} --execute"
+            skip = advice("groups", group, f"--reset --topic {topic}:{partition} --to-offset {offset} --execute")
         raise click.ClickException(
-            f"{error}\nTo skip the batch, run `blumfeld {skip}`."
+            f"{error}\nTo skip the batch, run {skip}."
             " Other replicas may have an intact copy: `blumfeld dump-log` verifies their log files."
         ) from error
 

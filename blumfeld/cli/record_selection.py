@@ -1,7 +1,7 @@
 """Decode and filter the records of `blumfeld consume`.
 
-Invariant: a schema registry that the user did not name never changes redirected output. It is looked up only when a
-record has a schema ID.
+Invariant: a schema registry that the user did not name never changes redirected output. For such output, it is looked
+up only when a record has a schema ID.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from blumfeld.cli.registry_options import RegistryOptions, is_registry_disabled
+from blumfeld.cli.schema_hint import Subjects, plain_parts
 from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.client.consumer.filters import Content, Filter
 from blumfeld.client.consumer.searchable import parsed
@@ -59,6 +60,7 @@ class RecordSelector:
         if registry is not None and (is_needed if registry.is_selected else not is_for_programs):
             self._decoder = _create_decoder(registry)
         self._may_discover = is_needed and self._decoder is None and not is_registry_disabled()
+        self._subjects = None if is_registry_disabled() else Subjects(cluster, registry)
 
     async def decode(self, record: Consumed) -> tuple[Consumed, dict[str, Any]]:
         """Return the decoded record and its additional fields for `--json`."""
@@ -66,6 +68,17 @@ class RecordSelector:
             self._may_discover = False
             await self._discover()
         return (record, {}) if self._decoder is None else await self._decoder.decode(record)
+
+    async def parts_without_schema(self, record: Consumed, fields: dict[str, Any]) -> list[str]:
+        """Return the parts of a record that are plain data although its topic has a schema for them.
+
+        A topic has a schema if its subject exists, or if an earlier record was decoded: not all subjects are named
+        after their topic. `fields` is the result of `decode`.
+        """
+        if self._subjects is None:
+            return []
+        self._subjects.known |= {f"{record.topic}-{part}": True for part in PARTS if part in fields}
+        return [part for part in plain_parts(record) if await self._subjects.has(f"{record.topic}-{part}")]
 
     async def _discover(self) -> None:
         from blumfeld.cli.registry_discovery import UnusableRegistry, find_registry

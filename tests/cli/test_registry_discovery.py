@@ -111,6 +111,15 @@ def test_commands_after_up_with_a_registry(tmp_path):
             f"sent unencoded. To encode them, add --registry {ready.registry}" in run("produce", "orders", "x").stderr
         )
         assert run("consume", "orders", "--tail", "2").stdout == "\0\0\0\0\1:\nx\n"
+        # In `orders`, only the subject reveals the schema. In `copy`, only the first record does.
+        run("produce", "orders", '{"amount": 1}')
+        run("produce", "copy", "--json", stdin=run("consume", "orders", "--tail", "3", "--json").stdout)
+        for arguments, expected in (
+            (("orders", "--tail", "1"), '(no schema) {"amount": 1}\n'),
+            (("copy", "--from-start"), '{"amount": 29}\n(no schema) x\n(no schema) {"amount": 1}\n'),
+        ):
+            with in_terminal("consume", *arguments, bootstrap=ready.bootstrap_servers) as terminal:
+                assert (terminal.wait(), terminal.text) == (0, expected)
         assert run("produce", "plain", "x").stderr == "Produced 1 record to plain\n"
     finally:
         process.stop()

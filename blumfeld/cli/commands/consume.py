@@ -101,7 +101,15 @@ def parse_offset_ranges(given: str) -> dict[int, range]:
     "template",
     type=parse_template,
     metavar="TEXT",
-    help=f"Python format string for each record, with the fields {FIELDS}. \\t is a tab and \\n a newline.",
+    help=(
+        f"Python format string for each record, with the fields {FIELDS}. {{time}} is the timestamp in ISO 8601 (UTC). "
+        "\\t is a tab and \\n a newline."
+    ),
+)
+@click.option(
+    "--null",
+    metavar="TEXT",
+    help="Print this text for null.  [default: None with --format; otherwise (null) for a value]",
 )
 @click.option(
     "--json",
@@ -126,15 +134,19 @@ async def command(cluster: ClusterClient, topic: tuple[str, ...], **given: Any) 
 
     Keys and values that have a schema are printed and filtered as JSON, with --registry or, on a terminal, with the
     registry of `blumfeld up --registry`. With several topics, each line of the default format starts with its topic.
+    On a terminal, `(no schema)` marks plain data in a topic that has a schema.
 
     \b
     Examples:
       blumfeld consume orders --from-start
+      blumfeld consume orders --partition 0 --offset 129 --count 1  # one record
       blumfeld consume orders refunds --tail 10 --follow
-      blumfeld consume orders --timestamp 15m --format '{offset}\\t{value}'
+      blumfeld consume orders --timestamp 15m --format '{time}\\t{value}'
       blumfeld consume orders --timestamp 2h --until 1h
       blumfeld consume orders --ranges 0:120-179
       blumfeld consume orders --group billing --from-start --no-follow
+
+    To find a dead letter, print its topic with `--from-start --json`. `blumfeld produce --help` shows how to replay it.
     """
     options = ConsumeOptions(tuple(dict.fromkeys(topic)), **given)
     if options.where and (hint := metadata_hint(options.where)):
