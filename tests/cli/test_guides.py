@@ -1,4 +1,4 @@
-"""Run the `console` blocks of the command-line, security and schema guides as printed, on their default ports."""
+"""Run the `console` blocks of the guides as printed, on their default ports."""
 
 from __future__ import annotations
 
@@ -27,7 +27,8 @@ blumfeld() {
 @pytest.mark.skipif(not has_network_namespaces(), reason="the examples use port 9092, so they need a network namespace")
 @pytest.mark.timeout(SHELL_TIMEOUT_S + 30)
 @pytest.mark.parametrize(
-    "page", [pytest.param("command-line.md", marks=pytest.mark.readme), "security.md", "schema-records.md"]
+    "page",
+    [pytest.param("command-line.md", marks=pytest.mark.readme), "security.md", "schema-records.md", "dead-letters.md"],
 )
 def test_shell_examples_run_as_printed(page: str, tmp_path: Path) -> None:
     steps = list(shell_steps((GUIDES / page).read_text()))
