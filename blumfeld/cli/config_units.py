@@ -39,6 +39,8 @@ def without_unit(name: str, text: str) -> str:
         total += Fraction(number) * units[unit] / base
     if total.denominator != 1:
         raise click.BadParameter(f"{name}={text} is not a whole number of {suffix}. Use {int(total) + 1}, for example.")
+    if total > (limit := 2**31 - 1 if option.type is Type.INT else 2**63 - 1):
+        raise click.BadParameter(f"{name}={text} is {total} {suffix}. Use at most {limit}.")
     return str(total)
 
 

@@ -7,7 +7,7 @@ as `987654321098765.43` or `1e400`, is read as a `LongNumber`. Use `to_decimal` 
 from __future__ import annotations
 
 import json
-import sys
+import re
 from collections.abc import Callable
 from decimal import Decimal, InvalidOperation
 from hashlib import sha256
@@ -59,9 +59,10 @@ def loads(text: str | bytes, **options: Any) -> Any:
 
 def without_python_advice(error: ValueError) -> ValueError:
     """Return `error`, or a replacement if it advises raising Python's limit on the digits of an integer."""
-    if "set_int_max_str_digits" not in str(error):
+    found = re.search(r"\((\d+)(?: digits)?\).*set_int_max_str_digits", str(error))
+    if found is None:
         return error
-    return ValueError(f"an integer exceeds the limit of {sys.get_int_max_str_digits():,} digits; use a shorter one")
+    return ValueError(f"an integer exceeds the limit of {int(found[1]):,} digits; use a shorter one")
 
 
 def dumps(value: Any, *, default: Callable[[Any], Any] | None = None, **options: Any) -> str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import csv
 import re
 from collections.abc import Mapping
 from typing import BinaryIO, Final
@@ -32,7 +31,10 @@ def read_offsets(file: BinaryIO, group_id: str) -> dict[tuple[str, int], int]:
         found = re.fullmatch(r'(?:(.+),)? *("?)([\w.-]{1,249})\2, *([0-9]{1,9}), *([0-9]{1,19}) *', line[:40_000])
         if found is None or len(line) > 40_000:
             raise ValueError(f"{file.name}, line {number}: expected TOPIC,PARTITION,OFFSET, but found {line[:80]!r}")
-        offsets = groups.setdefault(next(csv.reader([found[1]]))[0] if found[1] else group_id, {})
+        group = found[1] or group_id
+        if found[1] and found[1].startswith('"'):
+            group = group[1:-1].replace('""', '"')
+        offsets = groups.setdefault(group, {})
         if offsets.setdefault((found[3], int(found[4])), int(found[5])) != int(found[5]):
             raise ValueError(f"{file.name}, line {number}: {found[3]}-{found[4]} has a second offset. Remove one.")
     if not groups:
