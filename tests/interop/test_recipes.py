@@ -37,9 +37,9 @@ SPRING_POM = """<project>
 SPRING_APPLICATION = "package shop; @org.springframework.boot.autoconfigure.SpringBootApplication class Shop {}"
 
 
-def write_recipe(page: Path, language: str, file: Path) -> None:
-    """Write a page's only block in `language` to `file`."""
-    (recipe,) = re.findall(rf"^```{language}\n(.*?)^```$", page.read_text(), re.MULTILINE | re.DOTALL)
+def write_recipe(page: Path, language: str, file: Path, number: int = 0) -> None:
+    """Write one of a page's blocks in `language` to `file`."""
+    recipe = re.findall(rf"^```{language}\n(.*?)^```$", page.read_text(), re.MULTILINE | re.DOTALL)[number]
     file.parent.mkdir(parents=True, exist_ok=True)
     file.write_text(recipe)
 
@@ -118,3 +118,77 @@ def test_spring_boot_recipe(tmp_path: Path) -> None:
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
     assert "Tests run: 1, Failures: 0, Errors: 0, Skipped: 0" in done.stdout
+
+
+NAMED_GO_TEST = """package shop
+
+import (
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+)
+
+func TestOnce(parent *testing.T) {
+	t := named(parent)
+	output, _ := exec.Command("sh", "-c", os.Getenv("ORDER")).Output()
+	if orders := strings.Fields(string(output)); len(orders) != 1 {
+		t.Fatalf("got %v, want [tea]", orders)
+	}
+}
+
+func TestPasses(parent *testing.T) { named(parent) }
+"""
+NAMED_JUNIT_TEST = """package shop;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+
+import org.junit.jupiter.api.Test;
+
+@org.junit.jupiter.api.extension.ExtendWith(NamedTests.class)
+class OrderTest {
+    @Test
+    void once() throws Exception {
+        assertEquals(1, new ProcessBuilder("sh", "-c", System.getenv("ORDER")).start().inputReader().lines().count());
+    }
+
+    @Test
+    void passes() {}
+}
+"""
+ORDER = f"""{sys.executable} -c '
+import os
+from confluent_kafka import Producer
+producer = Producer({{"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]}})
+producer.produce("orders", "tea")
+producer.flush()' && {sys.executable} -m blumfeld consume orders --from-start"""
+
+
+def assert_explained(command: str, directory: Path, test: str) -> None:
+    """Run a suite whose one failed test gets a duplicate from `$ORDER`, and check the report."""
+    chaos = "--chaos-replay=timeout-after-write:PRODUCE:orders:1"
+    done = blumfeld("run", chaos, "--", "sh", "-c", f"cd {directory} && {command}", ORDER=ORDER)
+    assert f"Failed test {test}:\n  Likely cause: Offsets 0 and 1 of orders-0" in done.stderr, done.stdout + done.stderr
+    assert done.stderr.count("Failed test") == 1
+
+
+@pytest.mark.interop
+@pytest.mark.full
+def test_go_names_its_tests(tmp_path: Path) -> None:
+    if shutil.which("go") is None:
+        pytest.skip("needs Go: no `go` on the path")
+    write_recipe(RECIPES, "go", tmp_path / "named_test.go", 1)
+    (tmp_path / "order_test.go").write_text(NAMED_GO_TEST)
+    (tmp_path / "go.mod").write_text("module shop\ngo 1.21\n")
+    assert_explained("go test -p 1 ./...", tmp_path, "TestOnce")
+
+
+@pytest.mark.java
+@pytest.mark.full
+def test_junit_names_its_tests(tmp_path: Path) -> None:
+    if shutil.which("mvn") is None:
+        pytest.skip("needs Maven: no `mvn` on the path")
+    write_recipe(RECIPES, "java", tmp_path / "src/test/java/shop/NamedTests.java", 1)
+    (tmp_path / "src/test/java/shop/OrderTest.java").write_text(NAMED_JUNIT_TEST)
+    (tmp_path / "pom.xml").write_text(SPRING_POM)
+    assert_explained("mvn --batch-mode test", tmp_path, "OrderTest.once()")
