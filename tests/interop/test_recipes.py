@@ -167,7 +167,8 @@ producer.flush()' && {sys.executable} -m blumfeld consume orders --from-start"""
 def assert_explained(command: str, directory: Path, test: str) -> None:
     """Run a suite whose one failed test gets a duplicate from `$ORDER`, and check the report."""
     chaos = "--chaos-replay=timeout-after-write:PRODUCE:orders:1"
-    done = blumfeld("run", chaos, "--", "sh", "-c", f"cd {directory} && {command}", ORDER=ORDER)
+    words = [sys.executable, "-m", "blumfeld", "run", chaos, "--", *command.split()]
+    done = subprocess.run(words, cwd=directory, env=os.environ | {"ORDER": ORDER}, capture_output=True, text=True)
     assert f"Failed test {test}:\n  Likely cause: Offsets 0 and 1 of orders-0" in done.stderr, done.stdout + done.stderr
     assert done.stderr.count("Failed test") == 1
 

@@ -192,7 +192,7 @@ def _causes(
             yield from _explain_read(failed, later)
         case Commit():
             has_stopped = _has_stopped(failed, later, end_ms, is_closed)
-            for cause in _explain_commit(failed, later, earlier):
+            for cause in _explain_commit(failed, later, earlier, has_stopped):
                 yield cause._replace(has_stopped=has_stopped and bool(cause.symptom))
         case End():
             yield from _explain_end(failed, later)
@@ -283,24 +283,27 @@ def _explain_read(failed: Read, later: Sequence[Event]) -> Iterator[Cause]:
 def _has_stopped(failed: Commit, later: Sequence[Event], end_ms: int, is_closed: bool) -> bool:
     """Return whether a group did no more work after a commit, although the test went on."""
     group = [event for event in later if isinstance(event, GroupEvent) and event.group == failed.group]
-    group = [event for event in group if not event.own]
-    advances = (event for event in group if isinstance(event, Commit) and event.offset > failed.offset)
-    if any(not commit.error for commit in advances) or _in_group(group, Committed, failed):
+    # A client can send heartbeats from its own thread, and rejoin while it closes.
+    group = [event for event in group if not (event.own or (isinstance(event, Member) and not event.is_join))]
+    retried = -1 if failed.error in _REBALANCE_ERRORS else failed.offset
+    if any(isinstance(event, Commit) and not event.error and event.offset > retried for event in group):
         return False
     last = group[-1] if group else failed
     if isinstance(last, Leave):
-        return end_ms - last.at_ms >= STOPPED_AFTER_MS
+        return last.connection == failed.connection and end_ms - last.at_ms >= STOPPED_AFTER_MS
     is_active = any(not isinstance(event, Commit) for event in group)
     return not is_active and end_ms - last.at_ms >= (STOPPED_AFTER_MS if is_closed else SILENT_AFTER_MS)
 
 
-def _explain_commit(failed: Commit, later: Sequence[Event], earlier: Sequence[Event]) -> Iterator[Cause]:
+def _explain_commit(
+    failed: Commit, later: Sequence[Event], earlier: Sequence[Event], has_stopped: bool
+) -> Iterator[Cause]:
     commits = _in_group(_in_partition(later, Commit, failed), Commit, failed)
     subject = f"commit of client {client(failed)} for group `{printable(failed.group)}`"
     if failed.error in _REBALANCE_ERRORS:
         start = f"A rebalance rejected a {subject} with {failed.error}."
         yield from _explain_restart(failed, later, earlier, start)
-        yield _explain_rebalance(failed, later, start)
+        yield _explain_rebalance(failed, later, start, has_stopped)
     elif not commits:
         text = f"A {subject} failed with {_outcome(failed)}, which is retriable, and no retry arrived."
         fix = "Retry the commit, and wait for its result before closing the consumer."
@@ -363,19 +366,14 @@ def _explain_restart(failed: Commit, later: Sequence[Event], earlier: Sequence[E
                 return
 
 
-def _explain_rebalance(failed: Commit, later: Sequence[Event], start: str) -> Cause:
+def _explain_rebalance(failed: Commit, later: Sequence[Event], start: str, has_stopped: bool) -> Cause:
     fix = (
         "Catch the commit's error and keep polling. If the application exits by design, or the test expects every "
         "commit to succeed, exempt the test from rebalances."
     )
     if any(not commit.error for commit in _in_group(later, Commit, failed)):
         return Cause("rebalance", f"{start} The group committed again later.", fix, _REBALANCE_SYMPTOMS)
-    if _in_group(later, Leave, failed):
-        fate = "The consumer then closed without another successful commit"
-    elif any(event.is_join for event in _in_group(later, Member, failed)):
-        fate = "The consumer began to rejoin, but had committed nothing more when the test ended"
-    else:
-        fate = "The consumer never rejoined the group, so it crashed, closed or stopped polling"
+    fate = "The consumer then crashed, closed or stopped polling" if has_stopped else "No later commit succeeded"
     return Cause("consumer stopped", f"{start} {fate}.", fix, _REBALANCE_SYMPTOMS, uncommitted=failed.offset)
 
 

@@ -1,7 +1,7 @@
 """Read what a test's failure message says about the result: too much, too little, or another order.
 
-The messages of pytest, unittest, mock, JUnit, AssertJ, Jest, Node.js, Go and testify are recognised. A message that
-cannot be read says nothing, so that it supports no cause. This module does no I/O.
+The messages of pytest, unittest, mock, JUnit, AssertJ, Jest, Go, testify and the `kafka` fixture are recognised.
+A message that cannot be read supports no cause. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -20,6 +20,8 @@ _COMPARISONS: Final = (
     rf"^(?:\w+: )?assert {_ACTUAL} (?:==|is) {_EXPECTED}$",
     rf"^(?:\w+: ){{0,2}}(?:\w+ differ: )?(?!assert ){_ACTUAL} !==? {_EXPECTED}(?: : .*)?$",
     r"(?:called|awaited) (?P<expected>once|\d+)(?: times)?\. \w+ (?P<actual>\d+) times",
+    r" has (?P<actual>\d+|one) records? with .*? \(expected (?P<expected>\d+)\);",
+    r"to commit offset (?P<expected>\d+) of \S+, but found (?P<actual>\d+|no)",
     rf"\bexpected[a-z ]{{0,20}}:\s+{_EXPECTED}\s+(?:but was|actual|received)[a-z ]{{0,20}}:\s+{_ACTUAL}(?: in:)?$",
     rf"\b(?:expected|want) {_EXPECTED},? (?:but )?got {_ACTUAL}$",
     rf"\bgot:? {_ACTUAL}[,;]? (?:want|expected):? {_EXPECTED}$",
@@ -30,8 +32,14 @@ _TOO_LITTLE: Final = (
     r"TimeoutE|[Tt]imed out|Timeout >|[Ee]xceeded timeout|deadline exceeded|Right contains|Second \w+ contains"
     r"|assert (?:False|None|0|\[\])(?: is not None)?$(?!\n.*empty)"
     r"|unexpectedly None|not (?:called|awaited)|been (?:called|awaited)\.$"
+    r"| has no record with |expected group \S+ to consume "
 )
-_ABOUT_RECORDS: Final = r"(?i)poll|consum|receiv|message|msg|record|offset|call_count|queue"
+_NOT_RAISED: Final = r"DID NOT RAISE|not raised"
+_EXPECTED_END: Final = r"(?:DID NOT RAISE|Expected) [^\n]{0,80}\b(?:EndOfPartition|Empty|QueueEmpty)\b"
+_WITHOUT_VALUES: Final = r"AssertionError(?:: \d+)?$|(?:\w+: )?assert False\n.*empty\(\)"
+_ABOUT_RECORDS: Final = (
+    r"(?is)(?!.*commit)(?=.*(?:==| is None|empty\(\))).*(?:poll|receiv|message|msg|record|call_count|queue)"
+)
 
 
 @dataclass(slots=True)
@@ -66,11 +74,11 @@ def read_failure(message: str, statement: str = "") -> Failure:
     if found := re.search(_EXTRA_ITEMS, message):
         failure.excess = 1 if found[1] == "one" else int(found[1])
     if sides := _sides(message):
-        _compare(failure, *map(_tokens, sides))
-    if not (failure.excess or failure.is_repeated or failure.is_reordered):
+        _compare(failure, *sides)
+    if not (failure.excess or failure.is_repeated or failure.is_reordered or re.search(_NOT_RAISED, message)):
         failure.is_short |= bool(re.search(_TOO_LITTLE, message, re.MULTILINE))
-    if message.startswith(("assert ", "AssertionError")) and not (sides or failure.is_short):
-        failure.is_about_records = bool(re.search(_ABOUT_RECORDS, statement)) and "commit" not in statement
+    failure.is_about_records = bool(re.match(_WITHOUT_VALUES, message) and re.match(_ABOUT_RECORDS, statement))
+    failure.is_about_records |= bool(re.search(_EXPECTED_END, message))
     return failure
 
 
@@ -83,7 +91,7 @@ def _sides(message: str) -> tuple[str, str] | None:
     found = next(filter(None, matches), None)
     if found is None or re.search(r"\.\.\.|\d chars\]", found[0]):
         return None
-    actual, expected = found["actual"], found["expected"].replace("once", "1")
+    actual, expected = ("1" if side in ("one", "once") else side for side in found.group("actual", "expected"))
     is_reversed = f"where {expected} = " in message and f"where {actual} = " not in message  # assert 3 == len(records)
     return (expected, actual) if is_reversed else (actual, expected)
 
@@ -93,22 +101,29 @@ def _tokens(side: str) -> list[str]:
     return ["".join(groups) for groups in re.findall(_ITEM, re.sub(r"""(?<![\w'"])b(?=['"])""", "", side))]
 
 
-def _compare(failure: Failure, actual: list[str], expected: list[str]) -> None:
+def _compare(failure: Failure, *sides: str) -> None:
+    actual, expected = map(_tokens, sides)
+    is_text = len(actual) == 1 and bool(re.search("['\"]", sides[0]))
     differing = [pair for pair in zip(actual, expected, strict=False) if pair[0] != pair[1]]
     pairs = [(_number(first), _number(second)) for first, second in differing]
     numbers = [(first, second) for first, second in pairs if first is not None and second is not None]
-    if len(actual) == len(expected) and len(numbers) == len(pairs) and len({a - b for a, b in numbers}) == 1:
+    is_numeric = not is_text and len(actual) == len(expected) and len(numbers) == len(pairs)
+    if is_numeric and len({first - second for first, second in numbers}) == 1:
         failure.numbers = first, second = numbers[0]
         failure.excess, failure.is_short = (max(first - second, 0) if second >= 0 else 0), first < second
         if len(actual) == 1:  # a count that equals a record's value is a coincidence
             return
     unexpected, missing = Counter(actual) - Counter(expected), Counter(expected) - Counter(actual)
     failure.unexpected, failure.missing = list(unexpected), list(missing)
-    failure.is_repeated = bool(unexpected) and not missing and unexpected.keys() <= set(expected)
+    # If a test reads a fixed number of records, a repeat shifts the later ones and displaces the last.
+    distinct = list(dict.fromkeys(actual))
+    is_shifted = len(differing) > 1 and len(distinct) > 1 and distinct == list(dict.fromkeys(expected))[: len(distinct)]
+    failure.is_repeated = bool(unexpected) and unexpected.keys() <= set(expected) and (is_shifted or not missing)
     failure.is_reordered = bool(differing) and not unexpected and not missing
+    failure.is_short &= not failure.is_repeated
     failure.is_short |= bool(missing) and unexpected.keys() <= {"set", "None", "nil", "null", "undefined"}
 
 
 def _number(text: str) -> int | None:
-    """Return text as a number. `None` is how clients report that a group has no committed offset."""
-    return -1 if text == "None" else int(text) if re.fullmatch(r"-?[0-9]{1,18}", text) else None
+    """Return text as a number. A group without a committed offset has `None` or `no` commit."""
+    return -1 if text in ("None", "no") else int(text) if re.fullmatch(r"-?[0-9]{1,18}", text) else None

@@ -2,8 +2,8 @@
 
 Most observations are harmless, such as a duplicate that the application ignores.
 
-Invariant: a cause is stated only if something in the failure links it to the failure, and no other observation has an
-equally strong link.
+Invariant: a cause is stated only if something in the failure points to it. If only the kind of mismatch or a name does
+so, and it fits observations of several kinds or topics, none of them is stated unless the mismatch needs them all.
 """
 
 from __future__ import annotations
@@ -102,8 +102,10 @@ def _likely(causes: Sequence[Cause], failure: Failure, log: str) -> tuple[Cause,
     links = [(cause, link) for cause, link in links if link.strength == strongest]
     rivals = {(cause.kind, cause.topic) for cause, _ in links}
     # Repeats in several places are all causes if none of them is enough for the excess.
-    is_joint = all(0 < repeats[rival] < failure.excess for rival in rivals)
-    return links[0] if links and (len(rivals) == 1 or strongest >= _VALUE or is_joint) else None
+    if len(rivals) > 1 and all(0 < repeats[rival] < failure.excess for rival in rivals):
+        cause, link = max(links, key=lambda found: repeats[found[0].kind, found[0].topic])
+        return cause, link._replace(reason=f"{link.reason}, and this has the largest share of the repeated records")
+    return links[0] if links and (len(rivals) == 1 or strongest >= _VALUE) else None
 
 
 def _link(cause: Cause, failure: Failure, message: str, log: str, repeated: int) -> _Link | None:
@@ -117,10 +119,9 @@ def _link(cause: Cause, failure: Failure, message: str, log: str, repeated: int)
         return _Link(_VALUE, "the delayed record is not where the test expected it") if is_swapped else None
     if cause.repeated:
         return _link_repeat(cause, failure, repeated)
-    if cause.uncommitted and failure.numbers and failure.numbers[0] < failure.numbers[1] == cause.uncommitted:
-        is_unset = failure.numbers[0] < 0 or "commit" in message
-        if is_unset:
-            return _Link(_VALUE, "the test expected the offset that was not committed")
+    actual, expected = failure.numbers or (0, 0)
+    if actual < expected == cause.uncommitted > 0 and (actual < 0 or "commit" in message):
+        return _Link(_VALUE, "the test expected the offset that was not committed")
     if cause.has_stopped and (failure.is_short or not failure.message):
         if re.search(cause.symptom, log):
             return _Link(_VALUE, "the error was logged, and the consumer stopped while the test was still running")

@@ -16,6 +16,7 @@ import sys
 from collections.abc import Generator, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
+from traceback import format_exception_only
 from typing import TYPE_CHECKING, Any, Final, cast
 from zlib import crc32
 
@@ -31,7 +32,10 @@ if TYPE_CHECKING:
     from blumfeld.launch.evidence.explanations import Analysis
     from blumfeld.testing.cluster import BrokerHandle
 
-MAX_COMPARED_ITEMS: Final = 200
+MAX_EXCEPTIONS: Final = 10
+MAX_COMPARED_ITEMS: Final = 1_000
+MAX_COMPARISON_LENGTH: Final = 8_000
+"""A longer comparison loses its start and is ignored, which leaves room for pytest's own message."""
 _REPORT: Final = pytest.StashKey[dict[str, Any]]()
 _SHARED_WARNING: Final = (
     "Warning: the pytest-xdist workers share the cluster of `blumfeld run`, so its faults cannot be attributed to "
@@ -166,8 +170,11 @@ class _ChaosPlugin:
     def pytest_assertrepr_compare(self, op: str, left: object, right: object) -> None:
         self._comparison = ""
         with suppress(Exception):  # a test's `__repr__` can raise anything
-            if all(isinstance(side, list | tuple) and len(side) <= MAX_COMPARED_ITEMS for side in (left, right)):
-                self._comparison = f"assert {left!r} {op} {right!r}\n"
+            if all(
+                isinstance(side, str | bytes | list | tuple) and len(side) <= MAX_COMPARED_ITEMS
+                for side in (left, right)
+            ):
+                self._comparison = f"assert {left!r} {op} {right!r}\n"[-MAX_COMPARISON_LENGTH:]
 
     def pytest_runtest_setup(self, item: pytest.Item) -> None:
         self._comparison = ""
@@ -224,15 +231,12 @@ class _ChaosPlugin:
 
     def _failure(self, report: Any, raised: pytest.ExceptionInfo[BaseException] | None) -> tuple[str, str, str]:
         """Return the messages of a test's exception and its causes, the test's log, and the failed statement."""
-        crashes = [crash for _, crash, _ in reversed(getattr(report.longrepr, "chain", ()))]
-        message = "\n".join(crash.message for crash in crashes if crash) or (raised.exconly() if raised else "")
-        if "..." in message and message.startswith(("assert ", "AssertionError: assert ")):
+        message, statement = _messages(raised.value) if raised else str(report.longrepr), ""
+        if "..." in message and message.startswith("AssertionError: assert "):
             message = self._comparison + message
-        frames = [frame for frame in raised.traceback if "__unittest" not in frame.frame.f_globals] if raised else []
-        code = ""
-        with suppress(Exception):  # the source file may be missing or have changed
-            code = str(frames[-1].statement)
-        return message, report.caplog + report.capstderr, code
+        with suppress(Exception):  # there is no traceback, or its source cannot be read
+            statement = str(raised.traceback[-1].statement) if raised else ""
+        return message, report.caplog + report.capstderr, statement
 
     def _failure_section(self, injected: Mapping[str, Any], test: str, failure: tuple[str, str, str]) -> str:
         from blumfeld.launch.evidence.verdict import explain, summarise
@@ -315,6 +319,15 @@ class _ChaosPlugin:
                 "fetches or commits, and is not exempt.",
                 yellow=True,
             )
+
+
+def _messages(error: BaseException) -> str:
+    """Return the messages of an exception and of those that it wraps, because only they may name the client's error."""
+    errors = [error]
+    for found in errors:
+        inner = found.exceptions if isinstance(found, BaseExceptionGroup) else [found.__cause__ or found.__context__]
+        errors += [each for each in inner if each is not None][: MAX_EXCEPTIONS - len(errors)]
+    return "".join(line for each in errors for line in format_exception_only(each)).rstrip()
 
 
 def _merge(plan: ChaosPlan, first: Mapping[str, Any], second: Mapping[str, Any]) -> dict[str, Any]:

@@ -18,6 +18,8 @@ from tests.launch.evidence.scenes import (
 )
 
 TIMEOUT = "TimeoutError: Timed out after 10 s waiting until all orders are seen"
+UNCONSUMED = "AssertionError: expected group billing to consume orders up to offsets {0: 3}, but it has no commit"
+JOIN = {"kind": "member", "group": "billing", "member": "m", "static": False, "is_join": True}
 REDELIVERY = [READ, REJECTED, RESUMED, READ, COMMIT]
 
 
@@ -41,7 +43,10 @@ def cause(*events, **options):
         "assert [{'id': 1}, {'id': 1}, {'id': 2}] == [{'id': 1}, {'id': 2}]",
         "assert [Order(...), Order(...)] == [Order(...)]\n  \n  Left contains one more item: Order(id=2)",
         "AssertionError: assert b'A1' == b'A2'",
+        "assert [0, 0, 1, 2] == [0, 1, 2, 3]",
+        "AssertionError: orders has 2 records with JSON value {'id': 0} (expected 1); the matching records are",
         "AssertionError: 3 != 2",
+        "Failed: DID NOT RAISE <class 'errors.EndOfPartition'>",
         "AssertionError: Lists differ: ['A1', 'A1', 'A2'] != ['A1', 'A2']",
         "AssertionError: Expected 'mock' to have been called once. Called 2 times.",
         "org.opentest4j.AssertionFailedError: expected: <[A1, A2]> but was: <[A1, A1, A2]>",
@@ -66,6 +71,9 @@ def test_a_result_with_a_repeat_points_to_the_duplicate(failure):
         "AssertionError: 2 != 3",
         "assert (1 + 1) == 3",
         "assert 500 == 200",
+        "assert 3 > 10",
+        "assert b'total' in b'A1'",
+        "AssertionError: orders has no record with JSON value {'id': 7}; the topic contains (all 3):",
         "assert 201 == 200",
         "assert 'paid' == 'open'",
         "assert {b'A1'} == {b'A1', b'A2'}",
@@ -77,7 +85,7 @@ def test_a_result_with_a_repeat_points_to_the_duplicate(failure):
     ids=lambda failure: failure[:50],
 )
 def test_a_harmless_duplicate_is_only_an_observation(failure):
-    assert not cause(*duplicate(), failure=failure)
+    assert not cause(*duplicate(), failure=failure, statement="assert records[0] == order")
     assert lines(*duplicate(), failure=failure)[1].startswith("Observed: Offsets 0 and 1 of orders-0")
 
 
@@ -91,6 +99,12 @@ def test_an_assertion_that_shows_no_values_is_judged_by_its_source(failure):
 
 def test_a_count_is_not_taken_for_a_value():
     assert not cause(*duplicate(b"0"), failure="assert 0 == 2")
+    assert cause(*duplicate(b"0"), failure="AssertionError: b'0' != b'1'")
+
+
+def test_the_largest_share_of_an_excess_comes_first():
+    events = *duplicate(), REJECTED | {"offset": 3}, RESUMED, READ, COMMIT
+    assert "received offsets 0 to 2 of orders-0 again" in cause(*events, failure="assert 6 == 2")
 
 
 @pytest.mark.parametrize(("value", "key"), [(b"B1", b""), (b"B1", b"k\xff'"), (b'"B1"', b"")])
@@ -106,10 +120,10 @@ def test_equal_links_name_no_cause_unless_the_excess_needs_both():
     assert "orders-0" in cause(*events, failure="AssertionError: orders\nassert 3 == 2")
 
 
-@pytest.mark.parametrize("end", [CLOSED, LEAVE])
-@pytest.mark.parametrize("failure", [TIMEOUT, "assert 1 == 2", "assert ['A1'] == ['A1', 'A2']", ""])
+@pytest.mark.parametrize("end", [[CLOSED], [LEAVE], [JOIN, RESUMED, LEAVE], [JOIN | {"is_join": False}, CLOSED]])
+@pytest.mark.parametrize("failure", [TIMEOUT, "assert 1 == 2", "assert ['A1'] == ['A1', 'A2']", UNCONSUMED, ""])
 def test_a_consumer_that_stopped_comes_before_a_harmless_duplicate(end, failure):
-    assert "Catch the commit's error" in cause(*duplicate(), REJECTED, end, failure=failure, end_ms=5_000)
+    assert "Catch the commit's error" in cause(*duplicate(), REJECTED, *end, failure=failure, end_ms=5_000)
 
 
 @pytest.mark.parametrize(
@@ -117,8 +131,8 @@ def test_a_consumer_that_stopped_comes_before_a_harmless_duplicate(end, failure)
     [
         [LEAVE | {"at_ms": 4_900}],
         [],
-        [{"kind": "member", "group": "billing", "member": "m", "static": False, "is_join": True}, CLOSED],
-        [RESUMED | {"offset": 1}, LEAVE],
+        [JOIN, CLOSED],
+        [RESUMED, READ, COMMIT, LEAVE],
     ],
     ids=["closed by the test", "waits for its heartbeat", "rejoins", "resumed"],
 )
@@ -171,6 +185,7 @@ def test_a_lost_write_needs_a_result_that_lacks_something():
     lost = write(-1, b"A1", error="NOT_ENOUGH_REPLICAS")
     assert "no retry arrived" in cause(lost, failure="assert set() == {b'A1'}")
     assert not cause(lost, failure="assert 'paid' == 'open'")
+    assert not cause(lost, failure="AssertionError: InvalidSessionTimeoutError not raised")
 
 
 def test_a_summary_counts_by_kind_and_client():

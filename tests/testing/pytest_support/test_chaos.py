@@ -92,6 +92,44 @@ def test_a_failure_shows_the_faults_and_the_seed(tmp_path: Path, workers: str) -
     assert re.search(rf"injected \d+ fault\(s\) into 1 test\(s\) with --kafka-chaos={seed}", output)
 
 
+LINKED_SUITE = """
+    import pytest
+    from confluent_kafka import Producer
+
+    ORDERS = [f"order {number} of a customer with a long name".encode() for number in range(4)]
+
+    def read_back(kafka, **settings):
+        kafka.topic("orders")
+        producer = Producer({"bootstrap.servers": kafka.bootstrap_servers, **settings})
+        errors = []
+        for order in ORDERS:
+            producer.produce("orders", order, on_delivery=lambda error, _: errors.append(error))
+            assert producer.flush(60) == 0
+        if errors[0]:
+            raise ExceptionGroup("the service failed", [RuntimeError(errors[0])])
+        return [record.value for record in kafka.consume("orders")]
+
+    def test_shortened_by_pytest(kafka):
+        assert read_back(kafka)[:4] == ORDERS
+
+    def test_wrapped_error(kafka):
+        read_back(kafka, retries=0)
+
+    def test_unrelated(kafka):
+        assert len(read_back(kafka)) > 10
+"""
+
+
+@pytest.mark.slow
+def test_a_cause_needs_a_link_to_the_failure(tmp_path: Path) -> None:
+    (tmp_path / "test_suite.py").write_text(dedent(LINKED_SUITE))
+    output = run(tmp_path, "--kafka-chaos-replay=timeout-after-write:PRODUCE:orders:1")
+    shortened, wrapped, unrelated = re.findall(r"- Kafka chaos -+\n(.*)", output)
+    assert shortened.startswith("Likely cause: Offsets 0 and 1 of orders-0"), output
+    assert wrapped.startswith("Likely cause: A write to orders-0"), output
+    assert unrelated.startswith("No cause is named"), output
+
+
 SHRUNK_SUITE = """
     import pytest
     from confluent_kafka import Producer
