@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld.client.admin.transactions import ActiveProducer, Transactions
+from blumfeld.client.consumer.transaction_outcomes import Outcome
 from blumfeld.client.groups import SHARE
 from blumfeld.console.connections import RECENT_MS
 from blumfeld.console.failures import CLUSTER_ERRORS
 from blumfeld.console.pages.clients import ClientList, client_name, client_url, load_clients
+from blumfeld.console.progress import STALL_S, next_record
 from blumfeld.console.templating import url
 from blumfeld.console.texts import duration
 
@@ -27,22 +31,58 @@ MAX_LISTED: Final = 5
 class Diagnosis(NamedTuple):
     """A message that explains why a group is stalled or has rebalanced, with an optional link.
 
-    `severity` is "warn", or an empty string if the message is only informational.
+    `severity` is "bad", "warn", or an empty string if the message is only informational.
     """
 
     text: str
     link: str = ""
     severity: str = "warn"
+    record: str = ""
+    """The `record_url` of the record that the message is about."""
+
+
+def record_url(group_id: str, at: PartitionLag, offset: int) -> str:
+    """Return the URL that leads to the first record at or after an offset. With `&skip=1`, it offers to skip it."""
+    return url("groups", "record", id=group_id, topic=at.topic, partition=at.partition, offset=offset)
 
 
 async def diagnose_group(visit: Visit, group: Group, offsets: Sequence[PartitionLag]) -> list[Diagnosis]:
     """Return messages that explain why a group is stalled or has rebalanced, most severe first."""
-    blocked, client_problems, rebalanced = await asyncio.gather(
+    waiting, blocked, client_problems, rebalanced = await asyncio.gather(
+        _waiting_records(visit, group, offsets),
         _transactions(visit, [partition for partition in offsets if partition.is_held and group.members]),
         _clients(visit, group),
         _rebalances(visit, group),
     )
-    return [*_unassigned(group, offsets), *blocked, *client_problems, *rebalanced]
+    return [*waiting, *_unassigned(group, offsets), *blocked, *client_problems, *rebalanced]
+
+
+async def _waiting_records(visit: Visit, group: Group, offsets: Sequence[PartitionLag]) -> list[Diagnosis]:
+    """Report the stalled partitions or, if none is known, the oldest record at which the group may be stuck.
+
+    A console that was just opened has seen no stall yet. An old record shows where to look, but it proves no stall.
+    """
+    now_ms, progress, stalled, old = visit.cluster.env.clock.time_ms(), visit.overview.progress, [], []
+    for at in offsets:
+        if at.next is not None and at.lag and not at.is_held:
+            age_s = 0 if at.next_ms is None else (now_ms - at.next_ms) / 1000
+            if seconds := progress.stalled_s(group.id, (at.topic, at.partition), at.next):
+                text = f"{at.topic}-{at.partition} has made no progress for at least {duration(seconds)}"
+                text += f": its committed offset is still {at.next:,}."
+                text += f" The next record is {duration(age_s)} old." if age_s >= 1 else ""
+                stalled.append((seconds, Diagnosis(text, "", "bad", record_url(group.id, at, at.next))))
+            elif age_s >= STALL_S and not progress.has_moved(group.id, (at.topic, at.partition), at.next):
+                old.append((age_s, at, at.next))
+    if stalled:
+        return [diagnosis for _, diagnosis in sorted(stalled, key=lambda item: -item[0])[:MAX_LISTED]]
+    for age_s, at, start in sorted(old, key=lambda item: -item[0])[:MAX_LISTED]:
+        look_up = partial(next_record, visit.cluster, at.topic, at.partition, start, only=Outcome.COMMITTED)
+        with suppress(ValueError, *CLUSTER_ERRORS):
+            if await visit.cached(("next record", at.topic, at.partition, start), look_up) is not None:
+                text = f"The next record in {at.topic}-{at.partition} is {duration(age_s)} old."
+                text += f" If the committed offset stays at {start:,}, a consumer may be stuck on it."
+                return [Diagnosis(text, record=record_url(group.id, at, start))]
+    return []
 
 
 def _unassigned(group: Group, offsets: Sequence[PartitionLag]) -> list[Diagnosis]:

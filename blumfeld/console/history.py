@@ -10,7 +10,7 @@ from __future__ import annotations
 from array import array
 from collections import deque
 from collections.abc import Mapping, Sequence
-from itertools import pairwise
+from itertools import count, pairwise
 from typing import Final, NamedTuple, TypeAlias
 
 from blumfeld.console.texts import duration
@@ -47,8 +47,8 @@ class Curve(NamedTuple):
     @property
     def lag_ticks(self) -> list[tuple[float, int]]:
         """The labels of the chart's vertical axis, as (distance from the top in percent, lag) pairs."""
-        top = max(self.top, 1)
-        return [(100 - lag / top * 100, lag) for lag in dict.fromkeys((0, top // 2, top))]
+        labels = _axis(self.top)
+        return [(100 - lag / labels[-1] * 100, lag) for lag in labels]
 
     @property
     def time_ticks(self) -> list[tuple[float, str]]:
@@ -98,15 +98,22 @@ class LagHistory:
         return (lags[-1] - lags[first]) / max(self._times[-1] - self._times[first], 1e-9)
 
 
+def _axis(top: int) -> range:
+    """Return at most five round labels, from 0 to at least `top`."""
+    step = next(unit * 10**power for power in count() for unit in (1, 2, 5) if unit * 10**power * 4 >= top)
+    return range(0, max(top, 1) + step, step)
+
+
 def curve(points: Points) -> Curve | None:
     """Build the chart for a series of lag samples, or return None if there are fewer than two."""
     if len(points) < 2:
         return None
     first, last = points[0][0], points[-1][0]
     span, top = max(last - first, 1e-9), max(lag for _, lag in points)
+    ceiling = _axis(top)[-1]
 
     def coordinates(point: tuple[float, int]) -> str:
-        return f"{(point[0] - first) / span * WIDTH:.1f} {HEIGHT - point[1] / max(top, 1) * HEIGHT:.1f}"
+        return f"{(point[0] - first) / span * WIDTH:.1f} {HEIGHT - point[1] / ceiling * HEIGHT:.1f}"
 
     parts = [f"M{coordinates(points[0])}"]
     parts += [

@@ -29,6 +29,7 @@ from blumfeld.concurrency import budgets
 from blumfeld.concurrency.time_slicing import yield_to_loop
 from blumfeld.console.failures import CLUSTER_ERRORS
 from blumfeld.console.history import LagHistory
+from blumfeld.console.progress import Progress
 
 if TYPE_CHECKING:
     from blumfeld.env.clock import Clock
@@ -93,7 +94,13 @@ class Topic:
     """The previous measurement from which the produce rate is computed: its time and the sum of the end offsets."""
     lag: int | None = None
     """The largest lag of any group on this topic, or None if no group consumes it."""
-    groups: int = 0
+    readers: list[Summary] = field(default_factory=list)
+    """The groups that have a committed offset or an assignment in this topic."""
+
+    @property
+    def groups(self) -> int:
+        """The number of groups that read the topic."""
+        return len(self.readers)
 
     @property
     def partitions(self) -> int:
@@ -158,6 +165,7 @@ class Overview:
         self.groups: dict[str, Summary] | None = None
         """The groups by ID, or None until they have been fetched."""
         self.history = LagHistory()
+        self.progress = Progress()
         self.failure: Exception | None = None
         """The error of the last refresh, or None if it succeeded."""
         self.gaps: dict[str, str] = {}
@@ -372,13 +380,14 @@ class Overview:
         found = await Groups(self._batch_client).summaries(end)
         self.groups = {group.group_id: group for group in found}
         self.history.add(self._clock.monotonic(), {group.group_id: group.lag for group in found})
-        lags: dict[str, list[int]] = {}
+        await self.progress.refresh(self._batch_client, found, self.topics)
+        readers: dict[str, list[Summary]] = {}
         for group in found:
-            for name, lag in group.lags.items():
-                lags.setdefault(name, []).append(lag)
+            for name in {*group.lags, *self.progress.backlogs.get(group.group_id, ())}:
+                readers.setdefault(name, []).append(group)
         for name, topic in self.topics.items():
-            topic_lags = lags.get(name, ())
-            topic.lag, topic.groups = max(topic_lags, default=None), len(topic_lags)
+            topic.readers = readers.get(name, [])
+            topic.lag = max((group.lags[name] for group in topic.readers if name in group.lags), default=None)
 
 
 def _topic(found: MetadataResponse.Topic, before: Topic | None) -> Topic:
@@ -407,5 +416,5 @@ def _topic(found: MetadataResponse.Topic, before: Topic | None) -> Topic:
         topic.ends[: before.partitions] = before.ends[:count]
         topic.records, topic.size = before.records, before.size
         topic.rate, topic.last_end_sample = before.rate, before.last_end_sample
-        topic.lag, topic.groups = before.lag, before.groups
+        topic.lag, topic.readers = before.lag, before.readers
     return topic

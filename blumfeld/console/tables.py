@@ -31,7 +31,7 @@ class Column(Generic[Row]):
         show: Formats the value as the cell's text.
         link: Returns the URL that a row's cell links to.
         hint: A description for the header's tooltip and the table's legend.
-        state: Returns "bad" or "warn" to colour a row's cell, or an empty string.
+        state: Returns "bad", "warn" or "good" to colour a row's cell, or an empty string.
     """
 
     name: str
@@ -58,8 +58,8 @@ class ColumnHeader(NamedTuple):
 class Cell(NamedTuple):
     """A rendered table cell.
 
-    `exact` is the full number if `text` abbreviates it. `state` is the CSS class from the column's `state` function, or
-    "none" or "zero" for dimmed values.
+    `exact` is the full number if `text` abbreviates it. `state` is the CSS class from the column's `state` function or
+    from a `Status` value, or "none" or "zero" for dimmed values.
     """
 
     column: Column[Any]
@@ -168,9 +168,11 @@ class Table(Generic[Row]):
 def _cell(column: Column[Row], row: Row) -> Cell:
     value = column.value(row)
     text = texts.PLACEHOLDER if value is None else column.show(value)
-    exact = f"{value:,.0f}" if column.is_number and value is not None else ""
+    exact = f"{value:,.0f}" if column.show in (texts.count, texts.size, texts.rate) and value is not None else ""
     state = "none" if value is None else "zero" if column.is_number and not value else ""
-    if column.state is not None:
+    if isinstance(value, texts.Status) and column.state is None:
+        state = value.severity or "good"
+    elif column.state is not None:
         state = column.state(row) or state
     link = "" if column.link is None else column.link(row)
     return Cell(column, text, exact if exact != text else "", link, state)

@@ -35,6 +35,11 @@ def count(value: float | None) -> str:
     return f"{value:,.0f}" if abs(value) < 1_000_000 else _scaled(value)
 
 
+def offset(value: int | None) -> str:
+    """Format an offset with all of its digits, such as `1,234,567`."""
+    return PLACEHOLDER if value is None else f"{value:,}"
+
+
 def size(value: float | None) -> str:
     """Format a size in bytes, such as `1.23 MB`."""
     return PLACEHOLDER if value is None else f"{_scaled(value)}B" if value >= 1000 else f"{value:.0f} B"
@@ -86,7 +91,7 @@ def timestamp(time_ms: int | None) -> str:
 span = duration
 moment = timestamp
 
-NUMBERS: Final[frozenset[Callable[..., str]]] = frozenset({count, size, rate, growth})
+NUMBERS: Final[frozenset[Callable[..., str]]] = frozenset({count, offset, size, rate, growth, duration})
 """The formatters whose columns are numeric and right-aligned."""
 
 

@@ -129,7 +129,7 @@ async def test_lag_chart_has_axes(browser: Browser, kafka: Kafka, monkeypatch: p
     monkeypatch.setattr(LagHistory, "samples", lambda *_: [(15.0 * step, 600 * step) for step in range(41)])
     for width in (1440, 375):
         page = await browser.open(f"/groups/group?id={group}", width=width)
-        assert await page.locator(".chart .lag").all_text_contents() == ["0", "12,000", "24,000"]
+        assert await page.locator(".chart .lag").all_text_contents() == ["0", "10,000", "20,000", "30,000"]
         assert await page.locator(".chart .age").all_text_contents() == ["now", "-5 min", "-10 min"]
         assert await page.locator("#partitions td[data-title=state]").all_text_contents() == ["behind"]
         assert (await page.evaluate(LOOK))["beyond"] == 0

@@ -133,8 +133,8 @@ async def test_offsets_are_reset_as_previewed_and_the_group_is_deleted(surfer: S
     assert not page.soup.select("main b")
     row = next(row for row in page.rows("partitions") if row["topic"] == topic)
     assert (row["committed offset"], row["end offset"], row["lag"], row["time lag"]) == ("2", "5", "3", "1 h")
-    link = page.soup.select_one(f"td[data-title='committed offset'] a[href*='{topic}']")["href"]
-    form = await surfer.get(link)  # prefilled with the current offset
+    link = page.soup.select_one(f"td[data-title=action] a[href*='{topic}']")["href"]
+    form = await surfer.get(link)  # prefilled with the partition
     shown = await surfer.send(form, "Preview", value="4")
     assert [(row["current offset"], row["new offset"], row["new lag"]) for row in shown.rows("main")] == [
         ("2", "4", "1")
@@ -234,6 +234,8 @@ def test_lag_history_is_bounded_and_has_gaps_without_samples() -> None:
     assert curve([(0, 1)]) is None
     flat = curve([(0, 0), (10, 0)])
     assert flat is not None
+    assert [lag for _, lag in curve([(0, 0), (10, 8185)]).lag_ticks] == [0, 5000, 10_000]
+    assert curve([(0, 0), (10, 7500)]).path == "M0.0 60.0L600.0 3.8"  # the axis ends at 8,000
     assert flat.path == "M0.0 60.0L600.0 60.0"
 
 

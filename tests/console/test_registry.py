@@ -287,3 +287,13 @@ async def test_schema_pages_in_a_browser(browser: Browser, kafka: Kafka, registr
         await page.get_by_text("Soft-deleted version 2").wait_for()
         assert (registry.versions(subject), registry.compatibility_level(subject)) == ([1], "NONE")
         await browser.close()
+
+
+async def test_subjects_are_listed_with_format_and_latest_version(kafka: Kafka, registry: RegistryClient) -> None:
+    prefix = unique_name("listed")
+    registry.register(f"{prefix}-a", '"int"')
+    registry.register(f"{prefix}-a", '"long"')
+    registry.register(f"{prefix}-b", '{"type": "string"}', "JSON")
+    async with console(kafka, registry) as surfer:
+        rows = (await surfer.get(f"/schemas?q={prefix}")).rows()
+    assert [(row["format"], row["version"]) for row in rows] == [("Avro", "2"), ("JSON Schema", "1")]

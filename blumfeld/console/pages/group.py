@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 
 from starlette.responses import Response
 
+from blumfeld.client.admin.backlog import Backlog, Backlogs
 from blumfeld.client.admin.dead_letters import visible_queue_topic
 from blumfeld.client.admin.group_members import Group, Member, Partition, group, remove_member
 from blumfeld.client.admin.lag import PartitionLag, partition_lags
@@ -14,10 +15,12 @@ from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.groups import CLASSIC, SHARE
 from blumfeld.console import texts
 from blumfeld.console.commands import command
-from blumfeld.console.group_diagnosis import diagnose_group
+from blumfeld.console.forms import Form
+from blumfeld.console.group_diagnosis import diagnose_group, record_url
 from blumfeld.console.history import curve
 from blumfeld.console.page import Page
-from blumfeld.console.pages.groups import group_url
+from blumfeld.console.pages.groups import group_url, lag_column
+from blumfeld.console.progress import next_record, progress_status
 from blumfeld.console.tables import Column, Table
 from blumfeld.console.templating import url
 from blumfeld.console.visit import Visit
@@ -33,6 +36,15 @@ class PartitionRow(NamedTuple):
 
     offsets: PartitionLag
     assignee: Member | None
+    backlog: Backlog | None = None
+    """The offsets of the partition if the group has not committed in it."""
+
+    @property
+    def unread(self) -> int | None:
+        """The offset at which the unread records start, or None if there are none."""
+        if self.backlog and self.backlog.end and self.backlog.size:
+            return self.backlog.end - self.backlog.size
+        return self.offsets.next if self.offsets.lag and not self.offsets.has_only_markers else None
 
 
 class GroupDetails(NamedTuple):
@@ -56,9 +68,12 @@ async def load_group(visit: Visit, name: str) -> GroupDetails:
     async def load(cluster: ClusterClient) -> GroupDetails:
         found = await group(cluster, name)
         assignees = {row: member for member in found.members for row in member.has}
-        assigned = () if found.kind == SHARE else assignees
-        offsets = await partition_lags(cluster, name, found.kind, assigned)
-        return GroupDetails(found, [PartitionRow(at, assignees.get((at.topic, at.partition))) for at in offsets])
+        offsets = {(at.topic, at.partition): at for at in await partition_lags(cluster, name, found.kind)}
+        backlogs = {} if found.kind == SHARE else await Backlogs(cluster).of(assignees, offsets)
+        for key, backlog in backlogs.items():
+            offsets[key] = PartitionLag(*key, None, backlog.end, None, None, None, None)
+        rows = [PartitionRow(offsets[key], assignees.get(key), backlogs.get(key)) for key in sorted(offsets)]
+        return GroupDetails(found, rows)
 
     return await visit.cached(("group", name), lambda: load(visit.cluster))
 
@@ -81,14 +96,23 @@ def ranges(topic_partitions: Iterable[Partition]) -> str:
     return "; ".join(words) + (f" and {more} more topic{'' if more == 1 else 's'}" if more > 0 else "")
 
 
+def _reset_url(name: str, topic: str, partition: int, offset: int) -> str:
+    return url("groups", "reset", id=name, to="offset", value=offset, places=f"{topic}:{partition}")
+
+
 def _partition_table(visit: Visit, details: GroupDetails) -> Table[PartitionRow]:
     name, is_shared, now_ms = details.group.id, details.group.kind == SHARE, visit.cluster.env.clock.time_ms()
 
-    def reset(row: PartitionRow) -> str:
-        if visit.is_read_only or row.offsets.next is None:
-            return ""
-        topic_partition = f"{row.offsets.topic}:{row.offsets.partition}"
-        return url("groups", "reset", id=name, to="offset", value=row.offsets.next, places=topic_partition)
+    def record(row: PartitionRow) -> str:
+        return "" if row.unread is None else record_url(name, row.offsets, row.unread)
+
+    def can_skip(row: PartitionRow) -> bool:
+        return row.unread is not None and not is_shared and not row.offsets.is_held
+
+    def action(row: PartitionRow) -> str:
+        if can_skip(row):
+            return f"{record(row)}&skip=1"
+        return _reset_url(name, row.offsets.topic, row.offsets.partition, row.offsets.next or 0)
 
     def age(row: PartitionRow) -> float | None:
         return None if row.offsets.next_ms is None else max(now_ms - row.offsets.next_ms, 0) / 1000
@@ -96,10 +120,14 @@ def _partition_table(visit: Visit, details: GroupDetails) -> Table[PartitionRow]
     def is_blocked(row: PartitionRow) -> bool:
         return row.offsets.is_held and row.assignee is not None and not is_shared
 
-    def status(row: PartitionRow) -> str | None:
+    def status(row: PartitionRow) -> texts.Status | None:
+        at, backlog = row.offsets, row.backlog and row.backlog.size
         if is_blocked(row):
-            return "blocked by an open transaction"
-        return None if row.offsets.lag is None else "behind" if row.offsets.lag else "caught up"
+            return texts.Status(3, "blocked by an open transaction")
+        if at.has_only_markers:
+            return texts.Status(0, "only transaction markers")
+        stalled_s = visit.overview.progress.stalled_s(name, (at.topic, at.partition), at.next)
+        return progress_status(at.lag, backlog or 0, stalled_s) if at.lag is not None or backlog or stalled_s else None
 
     columns: list[Column[PartitionRow]] = [
         Column("topic", lambda row: row.offsets.topic, link=lambda row: url("topics", row.offsets.topic, "messages")),
@@ -107,14 +135,17 @@ def _partition_table(visit: Visit, details: GroupDetails) -> Table[PartitionRow]
         Column(
             "start offset" if is_shared else "committed offset",
             lambda row: row.offsets.next,
-            texts.count,
-            link=reset,
-            hint="offset from which the group resumes consuming",
+            texts.offset,
+            link=lambda row: record(row) if row.offsets.lag else "",
+            hint="offset from which the group resumes consuming; it links to the next unread record",
         ),
         Column(
-            "end offset", lambda row: row.offsets.end, texts.count, hint="offset that the next produced record will get"
+            "end offset",
+            lambda row: row.offsets.end,
+            texts.offset,
+            hint="offset that the next produced record will get",
         ),
-        Column("lag", lambda row: row.offsets.lag, texts.count, hint="number of records not yet consumed"),
+        lag_column(lambda row: row.offsets.lag, "number of records not yet consumed"),
         Column("time lag", age, texts.duration, hint="age of the oldest record not yet consumed"),
     ]
     if is_shared:
@@ -132,10 +163,11 @@ def _partition_table(visit: Visit, details: GroupDetails) -> Table[PartitionRow]
         Column(
             "state",
             status,
-            link=lambda row: url("topics", row.offsets.topic, "producers") if is_blocked(row) else "",
-            state=lambda row: "warn" if is_blocked(row) else "",
+            link=lambda row: url("topics", row.offsets.topic, "producers") if is_blocked(row) else record(row),
         )
     )
+    if not visit.is_read_only:
+        columns.append(Column("action", lambda row: "Skip record …" if can_skip(row) else "Reset …", link=action))
     return Table(columns, details.partitions, visit.query, text=lambda row: row.offsets.topic, name="partitions")
 
 
@@ -169,11 +201,32 @@ async def overview(visit: Visit) -> Response:
         group=name,
         description=details.group,
         reasons=await diagnose_group(visit, details.group, [row.offsets for row in details.partitions]),
+        backlogs=[row.backlog.size for row in details.partitions if row.backlog and row.backlog.size != 0],
         curve=curve(visit.overview.history.samples(name)),
         partitions=_partition_table(visit, details),
         members=_member_table(visit, details),
         command=command(visit, "groups", name),
     )
+
+
+@page.get("/groups/record")
+async def unread_record(visit: Visit) -> Response:
+    """Redirect to the first record at or after an offset, or to the offset reset that skips only that record.
+
+    A committed offset can point at a transaction marker or at a record that has been deleted.
+    """
+    name, query = requested_group(visit), Form(visit.query)
+    topic, partition, start = query["topic"], query.number("partition"), query.number("offset")
+    offset = await next_record(visit.cluster, topic, partition, start)
+    if offset is None:
+        raise ValueError(
+            f"There is no record in {topic}-{partition} from offset {start:,} on. "
+            "The lag also counts transaction markers and deleted records."
+        )
+    if "skip" not in visit.query:
+        return visit.redirect(url("topics", topic, "messages", partition, offset))
+    message = f"To skip only the record at offset {offset:,} of {topic}-{partition}, preview and apply this reset."
+    return visit.redirect(_reset_url(name, topic, partition, offset + 1), message)
 
 
 async def _member(visit: Visit) -> Member:

@@ -2,16 +2,29 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from typing import Final
+
 from starlette.responses import Response
 
 from blumfeld.client.groups import CLASSIC, Summary
 from blumfeld.console import texts
 from blumfeld.console.page import Page
-from blumfeld.console.tables import Column, Table
+from blumfeld.console.tables import Column, Row, Table
 from blumfeld.console.templating import url
 from blumfeld.console.visit import Visit
 
 page = Page("Groups", "/groups", order=20)
+
+PROGRESS_HINT: Final = (
+    "state of the worst partition; “never committed” counts the records of partitions without a committed offset, "
+    "which the lag omits"
+)
+
+
+def lag_column(lag: Callable[[Row], int | None], hint: str) -> Column[Row]:
+    """Return a column that highlights lag."""
+    return Column("lag", lag, texts.count, hint=hint, state=lambda row: "warn" if lag(row) else "")
 
 
 def group_type(group: Summary) -> str:
@@ -45,7 +58,7 @@ async def groups(visit: Visit) -> Response:
         Column("type", group_type),
         Column("topics", lambda group: len(group.lags), texts.count, hint="number of topics with committed offsets"),
         Column("members", lambda group: group.members, texts.count),
-        Column("lag", lambda group: group.lag, texts.count, hint="number of records not yet consumed"),
+        lag_column(lambda group: group.lag, "number of records not yet consumed"),
         Column(
             "growth",
             lambda group: history.growth(group.group_id),
@@ -53,6 +66,7 @@ async def groups(visit: Visit) -> Response:
             hint="change in lag over the last minute; a positive value means that the group is falling behind",
         ),
         Column("state", group_status, state=lambda group: "warn" if group_status(group).weight else ""),
+        Column("progress", visit.overview.progress.status, hint=PROGRESS_HINT),
     )
     known = (visit.overview.groups or {}).values()
     table = Table(columns, known, visit.query, text=lambda group: f"{group.group_id} {group_type(group)}", sort="group")

@@ -9,6 +9,7 @@ from typing import Any, Final, TypeVar
 
 from starlette.responses import Response
 
+from blumfeld.console import texts
 from blumfeld.console.failures import Failure
 from blumfeld.console.page import Handler, Page
 from blumfeld.console.schema_text import diff, readable_text, reference_lines
@@ -91,6 +92,17 @@ def _topic_of(visit: Visit, subject: str) -> str | None:
     return topic if part in ("key", "value") and topic in visit.overview.topics else None
 
 
+def _latest_versions(client: RegistryClient) -> dict[str, tuple[str | None, int]]:
+    """Return the format and latest version of each subject, or nothing if the registry cannot list its schemas."""
+    try:
+        return {
+            found["subject"]: (FORMAT_NAMES.get(found.get("schemaType") or "AVRO"), int(found["version"]))
+            for found in client.request("GET", "schemas", latestOnly=True, subjectPrefix=":*:")
+        }
+    except (ValueError, KeyError, TypeError):  # the request was rejected, or the response is too large or malformed
+        return {}
+
+
 @page.get("/schemas")
 @with_registry
 async def subjects(visit: Visit) -> Response:
@@ -98,8 +110,11 @@ async def subjects(visit: Visit) -> Response:
     live, stored, level = await call(
         visit, lambda client: (set(client.subjects()), client.subjects(deleted=True), _level(client, ""))
     )
+    latest = await visit.cached("latest schemas", lambda: call(visit, _latest_versions))
     columns: tuple[Column[str], ...] = (
         Column("subject", str, link=subject_url),
+        Column("format", lambda name: latest[name][0] if name in latest else None),
+        Column("version", lambda name: latest[name][1] if name in latest else None, texts.count),
         Column(
             "topic",
             lambda name: _topic_of(visit, name),

@@ -8,7 +8,7 @@ from blumfeld.client.groups import Summary
 from blumfeld.console import texts
 from blumfeld.console.commands import command
 from blumfeld.console.page import Page
-from blumfeld.console.pages.groups import group_status, group_type, group_url
+from blumfeld.console.pages.groups import PROGRESS_HINT, group_status, group_type, group_url, lag_column
 from blumfeld.console.tables import Column, Table
 from blumfeld.console.visit import Visit
 
@@ -17,17 +17,16 @@ page = Page("Groups", "/topics/{topic}/groups", menu="topic", order=30)
 
 @page.get("/topics/{topic}/groups")
 async def groups(visit: Visit) -> Response:
-    """Show the groups that have committed offsets for the topic."""
+    """Show the groups that read the topic."""
     name = visit.path["topic"]
-    readers = [group for group in (visit.overview.groups or {}).values() if name in group.lags]
+    readers = topic.readers if (topic := visit.overview.topics.get(name)) else []
     columns: tuple[Column[Summary], ...] = (
         Column("group", lambda group: group.group_id, link=lambda group: group_url(group.group_id)),
         Column("type", group_type),
         Column("members", lambda group: group.members, texts.count),
-        Column(
-            "lag", lambda group: group.lags[name], texts.count, hint="number of this topic's records not yet consumed"
-        ),
-        Column("state", group_status, state=lambda group: "warn" if group.lags[name] and not group.members else ""),
+        lag_column(lambda group: group.lags.get(name), "number of this topic's records not yet consumed"),
+        Column("state", group_status, state=lambda group: "warn" if group.lags.get(name) and not group.members else ""),
+        Column("progress", lambda group: visit.overview.progress.status(group, name), hint=PROGRESS_HINT),
     )
     table = Table(columns, readers, visit.query, text=lambda group: group.group_id, sort="-lag")
     cli_command = command(visit, "consume", name, "--group", "kitchen")

@@ -7,6 +7,7 @@ from starlette.responses import Response
 from blumfeld.console import texts
 from blumfeld.console.overview import Topic
 from blumfeld.console.page import Page
+from blumfeld.console.pages.groups import PROGRESS_HINT, lag_column
 from blumfeld.console.tables import Column, Table
 from blumfeld.console.templating import url
 from blumfeld.console.visit import Visit
@@ -35,13 +36,8 @@ COLUMNS: tuple[Column[Topic], ...] = (
     ),
     Column("size", lambda topic: topic.size, texts.size, hint="size of the leader replicas"),
     Column("rate", lambda topic: topic.rate, texts.rate, hint="records produced per second"),
-    Column(
-        "lag",
-        lambda topic: topic.lag,
-        texts.count,
-        hint="largest lag of any group on this topic",
-    ),
-    Column("state", topic_status, state=lambda topic: topic_status(topic).severity),
+    lag_column(lambda topic: topic.lag, "largest lag of any group on this topic"),
+    Column("state", topic_status),
 )
 
 
@@ -50,7 +46,13 @@ async def topics(visit: Visit) -> Response:
     """Show all topics. Internal topics are included if the query string contains `internal`."""
     known = visit.overview.topics.values()
     rows = [topic for topic in known if not topic.is_internal or "internal" in visit.query]
-    table = Table(COLUMNS, rows, visit.query, text=lambda topic: topic.name, sort="topic")
+    progress: Column[Topic] = Column(
+        "progress",
+        lambda topic: max((visit.overview.progress.status(group, topic.name) for group in topic.readers), default=None),
+        link=lambda topic: url("topics", topic.name, "groups") if topic.readers else "",
+        hint=f"consumer groups' {PROGRESS_HINT}",
+    )
+    table = Table((*COLUMNS, progress), rows, visit.query, text=lambda topic: topic.name, sort="topic")
     return visit.render("topics.html", topics=table, has_internal=any(topic.is_internal for topic in known))
 
 

@@ -1,0 +1,148 @@
+"""Track the partitions in which a group makes no progress, or has records but no committed offset.
+
+Kafka does not record when a committed offset last changed, so the console compares the offsets of its own refreshes.
+
+Invariants:
+- A stall lasts from the first to the last refresh that saw the same offset with lag. It is never extrapolated.
+- A stall is reported only if a committed record was waiting when it began. Lag alone is no proof, because it also
+  counts transaction markers, aborted records and deleted records.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from blumfeld.client.admin.group_members import Partition, group
+from blumfeld.client.consumer.scan import Scan, describe_topic
+from blumfeld.client.consumer.transaction_outcomes import Outcome
+from blumfeld.client.errors import RequestFailed
+from blumfeld.client.groups import SHARE, Groups, Summary
+from blumfeld.concurrency.time_slicing import yield_to_loop
+from blumfeld.console import texts
+from blumfeld.console.failures import CLUSTER_ERRORS
+
+if TYPE_CHECKING:
+    from blumfeld.client.cluster import ClusterClient
+    from blumfeld.console.overview import Topic
+
+STALL_S: Final = 60.0
+"""How long an offset must stay the same to be reported. Kafka Connect commits only once in this time by default."""
+MAX_LOOKUPS: Final = 25
+"""The maximum number of records, and of group assignments, that one refresh looks up."""
+SCAN_TIME_S: Final = 1.0
+
+
+async def next_record(
+    cluster: ClusterClient, name: str, partition: int, offset: int, end: int | None = None, only: Outcome | None = None
+) -> int | None:
+    """Return the offset of the first record from `offset` up to `end`, or None if the scan finds none.
+
+    Raises ValueError if the partition is unavailable, or if a damaged batch may hide an earlier record.
+    """
+    topic = await describe_topic(cluster, name)
+    if (extent := topic.extents.get(partition)) is None:
+        raise ValueError(f"Cannot read {name}-{partition}: it does not exist, or its leader is not responding.")
+    extent = extent._replace(end=extent.end if end is None else max(min(end, extent.end), extent.start))
+    async with Scan(cluster, topic._replace(extents={partition: extent}), lambda at: at.offset, only=only) as scan:
+        page = await scan.next_page({partition: offset}, 1, SCAN_TIME_S)
+    if page.damage:
+        raise ValueError(page.damage[0])
+    return page.found[0] if page.found else None
+
+
+@dataclass(slots=True)
+class _Stall:
+    offset: int
+    end: int
+    """The partition's end offset when the stall began."""
+    since_s: float
+    has_moved: bool
+    """Whether the group was seen at another offset less than `STALL_S` seconds before."""
+    seconds: float = 0.0
+    has_record: bool | None = None
+    """Whether a committed record lies between the two offsets, or None until that has been looked up."""
+    lookups: int = 0
+
+
+class Progress:
+    """The stalled partitions and the backlog of every group. Share groups commit no offsets and have neither."""
+
+    def __init__(self) -> None:
+        self._stalls: dict[str, dict[Partition, _Stall]] = {}
+        self.backlogs: dict[str, dict[str, int]] = {}
+        """The number of records in partitions without a committed offset, by group and topic."""
+
+    async def refresh(self, cluster: ClusterClient, groups: Collection[Summary], topics: Mapping[str, Topic]) -> None:
+        """Read the committed offsets of all groups and compare them with those of the previous refresh."""
+        committed, now_s = await Groups(cluster).all_committed(), cluster.env.clock.monotonic()
+        active = [summary.group_id for summary in groups if summary.members and summary.kind != SHARE]
+        described = sorted(active, key=lambda name: bool(committed.get(name)))[:MAX_LOOKUPS]
+        stalls, backlogs = dict[str, dict[Partition, _Stall]](), dict[str, dict[str, int]]()
+        for name, offsets in committed.items():
+            await yield_to_loop()
+            read = {topic for topic, _ in offsets}
+            if name in described:
+                with suppress(RequestFailed):  # the group was deleted meanwhile, or may not be described
+                    read |= {topic for member in (await group(cluster, name)).members for topic, _ in member.has}
+            stalls[name], backlogs[name], before = {}, dict.fromkeys(read, 0), self._stalls.get(name, {})
+            for topic in read & topics.keys():
+                for index, (start, end) in enumerate(zip(topics[topic].starts, topics[topic].ends, strict=True)):
+                    offset, stall = offsets.get((topic, index)), before.get((topic, index))
+                    if offset is None:
+                        backlogs[name][topic] += end - start if 0 <= start < end else 0
+                    elif offset < end:
+                        if stall is None or (stall.has_record is False and stall.end != end):
+                            stall = _Stall(offset, end, now_s, has_moved=False)
+                        elif stall.offset != offset:
+                            stall = _Stall(offset, end, now_s, now_s - stall.since_s - stall.seconds < STALL_S)
+                        stall.seconds = now_s - stall.since_s
+                        stalls[name][topic, index] = stall
+        self._stalls, self.backlogs = stalls, backlogs
+        await self._look_up_records(cluster, set(active))
+
+    async def _look_up_records(self, cluster: ClusterClient, active: set[str]) -> None:
+        due = [
+            ((stall.lookups, name not in active), partition, stall)
+            for name, stalls in self._stalls.items()
+            for partition, stall in stalls.items()
+            if stall.has_record is None and stall.seconds >= STALL_S
+        ]
+        for _, partition, stall in sorted(due, key=lambda item: item[0])[:MAX_LOOKUPS]:
+            stall.lookups += 1
+            try:
+                found = await next_record(cluster, *partition, stall.offset, stall.end, Outcome.COMMITTED)
+            except CLUSTER_ERRORS:
+                return  # more lookups could each wait for the same broker; the next refresh tries the others first
+            except ValueError:  # a consumer cannot read past this offset either
+                found = stall.offset
+            stall.has_record = found is not None
+
+    def stalled_s(self, name: str, partition: Partition, offset: int | None) -> float:
+        """Return how long a group was seen to stay at `offset` in a partition, or 0 if that is not a stall."""
+        stall = self._stalls.get(name, {}).get(partition)
+        return stall.seconds if stall and stall.has_record and stall.offset == offset else 0.0
+
+    def has_moved(self, name: str, partition: Partition, offset: int) -> bool:
+        """Return whether a lagging group was seen to move to `offset`, by consuming or by a reset."""
+        stall = self._stalls.get(name, {}).get(partition)
+        return stall is not None and (stall.has_moved or stall.offset != offset)
+
+    def status(self, summary: Summary, topic: str | None = None) -> texts.Status:
+        """Return the status of a group's worst partition, in one topic or in all of them."""
+        stalls, backlogs = self._stalls.get(summary.group_id, {}), self.backlogs.get(summary.group_id, {})
+        times = [stall.seconds for (name, _), stall in stalls.items() if stall.has_record and topic in (None, name)]
+        if topic is None:
+            return progress_status(summary.lag, sum(backlogs.values()), max(times, default=0))
+        return progress_status(summary.lags.get(topic), backlogs.get(topic), max(times, default=0))
+
+
+def progress_status(lag: int | None, backlog: int | None, stalled_s: float) -> texts.Status:
+    """Describe the progress of a partition or a group in words, with the most serious finding."""
+    if stalled_s:
+        return texts.Status(texts.BAD + int(stalled_s), f"no progress for {texts.duration(stalled_s)}")
+    if backlog:
+        return texts.Status(2, f"{texts.count(backlog)} never committed")
+    return texts.Status(1, "behind") if lag else texts.Status(0, "caught up")
