@@ -102,13 +102,8 @@ _SETTINGS: Final[Mapping[SettingName, Mapping[Library, str]]] = {
         "sarama": "Consumer.Group.Session.Timeout",
         "franz-go": "kgo.SessionTimeout",
     },
-    # The other libraries do not limit the time between polls, so they never leave a group for this reason.
-    "max.poll.interval.ms": {
-        "": "the consumer's maximum time between polls",
-        "java": "max.poll.interval.ms",
-        "aiokafka": "max_poll_interval_ms",
-        "kafka-python": "max_poll_interval_ms",
-    },
+    # Only the Java consumer tells the broker that it exceeded this limit.
+    "max.poll.interval.ms": {"": "the consumer's maximum time between polls", "java": "max.poll.interval.ms"},
 }
 """Each setting as the libraries spell it, with the other settings without which the client would refuse to start.
 

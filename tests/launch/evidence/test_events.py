@@ -16,7 +16,7 @@ def event(client_id="shop", software=""):
 @pytest.mark.parametrize("name", get_args(SettingName))
 def test_an_unknown_library_gets_words_instead_of_a_spelling(name):
     assert re.fullmatch(r"[a-z][a-z2', -]+ [a-z2-]+", setting(event(), name))
-    for software in ("apache-kafka-java", "confluent-kafka-python", "kafka-python", "aiokafka"):
+    for software in ("apache-kafka-java", "confluent-kafka-python"):
         assert setting(event(software=software), name) != setting(event(), name)
 
 
