@@ -152,6 +152,8 @@ class Audit:
         self._started_at_latest: _Table[_Consumer, tuple[Position, Latest]] = _Table()
         self._reads: _Table[tuple[str, str, int, bool, int], Read] = _Table()
         self._members: _Table[tuple[str, str], Member | Commit] = _Table()
+        self._joined: _Table[tuple[str, str, str], None] = _Table()
+        """The members that continued after a join. KafkaJS cannot leave before that, since it has no member ID yet."""
         self._need_not_leave: _Table[tuple[str, str, str], None] = _Table()
         self._poll_timeouts: _Table[tuple[str | None, str, str], Leave] = _Table()
         self._closed: _Table[str, None] = _Table()
@@ -215,6 +217,8 @@ class Audit:
                 self._latest.replace(_consumer(event), event)
             case Committed():
                 self._committed.keep((_consumer(event), event.group, event.offset >= 0), event)
+                if member := self._members.get((connection, event.group)):
+                    self._joined.keep((cluster, event.group, member.member), None)
             case Position():
                 self._read_topics.keep((cluster, event.topic, event.client_id), event)
                 latest = self._latest.get(_consumer(event))
@@ -229,6 +233,8 @@ class Audit:
                 )
             case Member():
                 self._members.replace((connection, event.group), event)
+                if not event.is_join:
+                    self._joined.keep((cluster, event.group, event.member), None)
                 # Kafka Streams stays in its group, so that a restart does not move its state.
                 if event.static or event.protocol == _STREAMS_PROTOCOL or event.protocol_type not in ("", "consumer"):
                     self._need_not_leave.keep((cluster, event.group, event.member), None)
@@ -387,7 +393,8 @@ class Audit:
         members = sorted(self._members.values(), key=lambda event: event.at_ms)
         latest = {(event.cluster_id, event.group, event.member): event for event in members}
         for key, event in latest.items():
-            if event.connection in self._closed and not event.error and key not in self._need_not_leave:
+            must_leave = key in self._joined and key not in self._need_not_leave and not event.error
+            if must_leave and event.connection in self._closed:
                 yield _finding(
                     "no-leave-group",
                     event,
@@ -402,7 +409,7 @@ class Audit:
                 "max-poll-exceeded",
                 event,
                 f"Consumer {client(event)} left group `{printable(event.group)}` because the time between two polls "
-                "exceeded its limit, so it could not commit the records that it was processing.",
+                "exceeded its limit, so the group can deliver its uncommitted records again.",
                 f"Raise {setting(event, 'max.poll.interval.ms')}, or process fewer records between polls.",
             )
 

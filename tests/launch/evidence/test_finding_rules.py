@@ -54,6 +54,7 @@ def producers(name, **values):
 
 
 LATE = [write(), committed(connection="2"), latest(connection="3"), position(connection="4")]
+JOINED = [join(), committed()]
 OPEN = [initialise(connection="2"), write(transactional_id="t"), closed()]
 FAULTY = {
     "late on several connections": ("missed-records", LATE),
@@ -63,8 +64,9 @@ FAULTY = {
     ),
     "late and then reads new records": ("missed-records", [*LATE, read(offset=3, end=4), committed(offset=4)]),
     "late without a group": ("missed-records", [write(), latest(), position()]),
-    "killed member": ("no-leave-group", [join(), closed()]),
-    "killed after a rebalance": ("no-leave-group", [join(), member(error="REBALANCE_IN_PROGRESS"), join(), closed()]),
+    "killed member": ("no-leave-group", [*JOINED, closed()]),
+"killed after a heartbeat": ("no-leave-group", [join(), member(connection="2"), closed(connection="2")]),
+    "killed after a rebalance": ("no-leave-group", [*JOINED, member(error="REBALANCE_IN_PROGRESS"), join(), closed()]),
     "slow Java consumer": ("max-poll-exceeded", [join(), leave(reason="consumer poll timeout has expired.")]),
     "abandoned transaction": ("open-transaction", [*OPEN, closed(connection="2")]),
     "read after a restart's abort": ("aborted-reads", [*OPEN, initialise(), read(read_committed=False)]),
@@ -84,11 +86,12 @@ CORRECT = {
     "starts after deleted records": [write(), committed(), latest(log_start_offset=3), position()],
     "another client asked for the end": [write(), latest(client_id="b"), position()],
     "Kafka Streams": [join(protocol="stream"), member(connection="2"), closed(), closed(connection="2")],
-    "Kafka Connect worker": [join(protocol_type="connect"), closed()],
+    "Kafka Connect worker": [join(protocol_type="connect"), member(), closed()],
     "static member on a new connection": [member(static=True), member(connection="2"), closed(connection="2")],
-    "closes in a rebalance": [join(), member(error="REBALANCE_IN_PROGRESS"), closed()],
-    "removed from its group": [join(), closed(), commit(connection="2", error="UNKNOWN_MEMBER_ID")],
-    "closes": [join(), leave(reason="the consumer is being closed"), closed()],
+    "closes in a rebalance": [*JOINED, member(error="REBALANCE_IN_PROGRESS"), closed()],
+"closes during its first join": [join(), closed(), committed(connection="2")],
+    "removed from its group": [*JOINED, closed(), commit(connection="2", error="UNKNOWN_MEMBER_ID")],
+    "closes": [*JOINED, leave(reason="the consumer is being closed"), closed()],
     "unsubscribes and subscribes": [join(), leave(), commit(error="UNKNOWN_MEMBER_ID"), join(member="n")],
     "outlives its coordinator": OPEN,
     "commit without a response": [*OPEN, end(error="NO_RESPONSE"), closed(connection="2")],
@@ -113,7 +116,7 @@ def test_a_correct_client_gets_no_finding(case):
 
 
 def test_a_dropped_event_may_be_the_missing_request():
-    findings = audit([*LATE, join(), closed(), write(idempotent=False)], dropped=1)
+    findings = audit([*LATE, *JOINED, closed(), write(idempotent=False)], dropped=1)
     assert [finding["name"] for finding in findings] == ["no-idempotence", "incomplete-evidence"]
 
 

@@ -115,6 +115,7 @@ def no_leave_group(cluster, name, bad):
         reader = AIOKafkaConsumer(name, bootstrap_servers=cluster.bootstrap_servers, client_id=name, group_id=name)
         async with reader:
             await until(lambda: AioPartition(name, 0) in reader.assignment())
+            await reader.position(AioPartition(name, 0))
             reader._coordinator.generation = -1  # makes `stop` skip LeaveGroup, as a killed process does
 
     asyncio.run(crash())
