@@ -142,7 +142,9 @@ class Audit:
         self._read_topics: _Table[tuple[str, str, str], Position] = _Table()
         self._created_topics: _Table[tuple[str, str], Created] = _Table()
         self._first_writes: _Table[tuple[_Place, str | None], Write] = _Table()
-        self._producers: _Table[tuple[str | None, str], tuple[Write, int]] = _Table()
+        self._producers: _Table[tuple[str | None, str], tuple[Write, int, int]] = _Table()
+        """Each connection's first write, its number of records, and when a consumer of the topic last started."""
+        self._consumer_starts_ms: _Table[tuple[str, str], int] = _Table()
         self._unsafe: _Table[tuple[str | None, str, str, int], Write] = _Table()
         self._keys: _Table[tuple[str, int, str], dict[tuple[str, str, int], Write]] = _Table()
         self._transactional: _Table[tuple[str, int, _Place | None], Write | Begin] = _Table()
@@ -203,7 +205,7 @@ class Audit:
             case Member() | Commit() if event.error:  # libraries do not leave a group that they may have lost
                 self._members.replace((connection, event.group), event)
             case Write() if event.error:  # the producer may reconnect, which does not make it short-lived
-                self._producers.replace((event.test, connection), (event, FEW_RECORDS + 1))
+                self._producers.replace((event.test, connection), (event, FEW_RECORDS + 1, 0))
                 self._written_topics.keep((cluster, event.topic), None)
             case End() if not event.error or event.api == "END_TXN":
                 self._ends.keep((connection, event.sequence), event)
@@ -221,6 +223,7 @@ class Audit:
                     self._joined.keep((cluster, event.group, member.member), None)
             case Position():
                 self._read_topics.keep((cluster, event.topic, event.client_id), event)
+                self._consumer_starts_ms.replace((cluster, event.topic), event.at_ms)
                 latest = self._latest.get(_consumer(event))
                 if latest and latest.offset == event.offset:
                     self._started_at_latest.keep(_consumer(event), (event, latest))
@@ -258,8 +261,9 @@ class Audit:
             self._transactional.keep((event.connection, event.sequence, _place(event)), event)
         if event.own:
             return
-        first, count = self._producers.keep((event.test, event.connection), (event, 0))
-        self._producers[event.test, event.connection] = first, count + event.count
+        start_ms = self._consumer_starts_ms.get((event.cluster_id, event.topic), 0)
+        first, count, start_ms = self._producers.keep((event.test, event.connection), (event, 0, start_ms))
+        self._producers[event.test, event.connection] = first, count + event.count, start_ms
         if not event.idempotent:
             self._unsafe.keep((event.test, event.client_id, event.software, event.acks), event)
         for key in keys if event.partition_count > 1 else ():
@@ -300,10 +304,11 @@ class Audit:
 
     def _short_lived_producers(self) -> Iterator[Finding]:
         groups = defaultdict(list)
-        for event, count in self._producers.values():
+        for event, count, start_ms in self._producers.values():
             if count <= FEW_RECORDS and event.connection in self._closed:
                 name = re.sub(r"(?<=producer-)\d+$", "", event.client_id)  # several libraries number their default IDs
-                groups[event.test, event.log, name, event.topic_id].append((event, count))
+                # Without test names, a new consumer of the topic is the sign of a new test.
+                groups[event.test or start_ms, event.log, name, event.topic_id].append((event, count))
         for found in groups.values():
             first, times = found[0][0], [event.at_ms for event, _ in found]
             spans = [last - start for start, last in zip(times, times[SHORT_LIVED_CONNECTIONS - 1 :], strict=False)]
@@ -311,7 +316,7 @@ class Audit:
                 yield _finding(
                     "short-lived-producers",
                     first,
-                    f"Producer {client(first)} opened {len(found)} connections to write "
+                    f"Instances of producer {client(first)} opened {len(found)} connections to write "
                     f"{sum(count for _, count in found)} records to {first.topic}.",
                     "Create one producer and reuse it.",
                 )

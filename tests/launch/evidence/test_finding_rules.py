@@ -35,10 +35,10 @@ created = partial(event, kinds.Created, topic="order")
 closed = partial(event, kinds.Closed)
 
 
-def audit(events, dropped=0):
+def audit(events, dropped=0, test="test_shop"):
     timed = [kinds.to_json(make(at_ms=index, sequence=index)) for index, make in enumerate(events)]
     result = Audit()
-    result.add([{"cluster_id": "c", "log": "1", "topics": [], "dropped": dropped, "events": timed}], "test_shop")
+    result.add([{"cluster_id": "c", "log": "1", "topics": [], "dropped": dropped, "events": timed}], test)
     return result.findings()
 
 
@@ -65,7 +65,7 @@ FAULTY = {
     "late and then reads new records": ("missed-records", [*LATE, read(offset=3, end=4), committed(offset=4)]),
     "late without a group": ("missed-records", [write(), latest(), position()]),
     "killed member": ("no-leave-group", [*JOINED, closed()]),
-"killed after a heartbeat": ("no-leave-group", [join(), member(connection="2"), closed(connection="2")]),
+    "killed after a heartbeat": ("no-leave-group", [join(), member(connection="2"), closed(connection="2")]),
     "killed after a rebalance": ("no-leave-group", [*JOINED, member(error="REBALANCE_IN_PROGRESS"), join(), closed()]),
     "slow Java consumer": ("max-poll-exceeded", [join(), leave(reason="consumer poll timeout has expired.")]),
     "abandoned transaction": ("open-transaction", [*OPEN, closed(connection="2")]),
@@ -89,7 +89,7 @@ CORRECT = {
     "Kafka Connect worker": [join(protocol_type="connect"), member(), closed()],
     "static member on a new connection": [member(static=True), member(connection="2"), closed(connection="2")],
     "closes in a rebalance": [*JOINED, member(error="REBALANCE_IN_PROGRESS"), closed()],
-"closes during its first join": [join(), closed(), committed(connection="2")],
+    "closes during its first join": [join(), closed(), committed(connection="2")],
     "removed from its group": [*JOINED, closed(), commit(connection="2", error="UNKNOWN_MEMBER_ID")],
     "closes": [*JOINED, leave(reason="the consumer is being closed"), closed()],
     "unsubscribes and subscribes": [join(), leave(), commit(error="UNKNOWN_MEMBER_ID"), join(member="n")],
@@ -113,6 +113,12 @@ def test_a_faulty_client_gets_its_finding(case):
 @pytest.mark.parametrize("case", CORRECT)
 def test_a_correct_client_gets_no_finding(case):
     assert audit(CORRECT[case]) == []
+
+
+def test_unnamed_tests_may_each_have_a_producer():
+    loop = producers("shop")
+    assert [finding["name"] for finding in audit([position(), *loop], test=None)] == ["short-lived-producers"]
+    assert audit([each for step in loop for each in (step, position())], test=None) == []
 
 
 def test_a_dropped_event_may_be_the_missing_request():
