@@ -284,12 +284,12 @@ class Audit:
                 # With equal client IDs, only two connections to the same broker are evidence of two producers.
                 names = [(write.client_id, write.software) for write in (first, second)]
                 if first.partition != second.partition and (names[0] != names[1] or first.log == second.log):
-                    conflicts[topic_id, *names].append((key, first, second))
+                    conflicts[topic_id, tuple(names)].append((key, (first, second)))
         reported = set()
-        for (topic_id, *_), found in conflicts.items():
-            key, first, second = found[0]
+        for (topic_id, _), found in conflicts.items():
+            key, (first, second) = found[0]
             # Two producers of one library have the same default. Unless both spread their keys, they chose partitions.
-            is_spread = all(len({writes[side].partition for _, *writes in found}) > 1 for side in (0, 1))
+            is_spread = all(len({writes[side].partition for _, writes in found}) > 1 for side in (0, 1))
             pair = topic_id, frozenset((first.client_id, second.client_id))
             if (is_spread or library(first) != library(second)) and pair not in reported:
                 reported.add(pair)

@@ -7,6 +7,7 @@ from aiokafka import AIOKafkaProducer
 
 from blumfeld.control.evidence.libraries import named_events
 from blumfeld.protocol.messages.delete_records import DeleteRecordsRequest
+from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.protocol.messages.heartbeat import HeartbeatRequest
 from blumfeld.protocol.messages.join_group import JoinGroupRequest
 from blumfeld.protocol.messages.leave_group import LeaveGroupRequest
@@ -31,6 +32,7 @@ def test_a_members_protocol_heartbeat_error_and_reason_to_leave(kafka, observed)
         group_id=group, session_timeout_ms=6000, member_id="", protocol_type="other", protocols=protocols
     )
     with Raw(kafka.bootstrap_servers) as raw:
+        raw.ask(FindCoordinatorRequest(key=group), 1)  # creates the offsets topic
         member = wait_until(lambda: raw.ask(join, 3).member_id)
         leaving = LeaveGroupRequest.Member(member_id=member, reason="too slow")
         raw.ask(LeaveGroupRequest(group_id=group, members=[leaving]), 5)

@@ -112,8 +112,8 @@ def no_leave_group(cluster, name, bad):
         return
 
     async def crash():
-        reader = AIOKafkaConsumer(name, bootstrap_servers=cluster.bootstrap_servers, client_id=name, group_id=name)
-        async with reader:
+        options = {"client_id": name, "group_id": name, "enable_auto_commit": False}
+        async with AIOKafkaConsumer(name, bootstrap_servers=cluster.bootstrap_servers, **options) as reader:
             await until(lambda: AioPartition(name, 0) in reader.assignment())
             await reader.position(AioPartition(name, 0))
             reader._coordinator.generation = -1  # makes `stop` skip LeaveGroup, as a killed process does
