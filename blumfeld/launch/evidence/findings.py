@@ -284,7 +284,8 @@ class Audit:
                 # With equal client IDs, only two connections to the same broker are evidence of two producers.
                 names = [(write.client_id, write.software) for write in (first, second)]
                 if first.partition != second.partition and (names[0] != names[1] or first.log == second.log):
-                    conflicts[topic_id, tuple(names)].append((key, (first, second)))
+                    producers = tuple(names) if names[0] != names[1] else (first.connection, second.connection)
+                    conflicts[topic_id, producers].append((key, (first, second)))
         reported = set()
         for (topic_id, _), found in conflicts.items():
             key, (first, second) = found[0]

@@ -98,6 +98,7 @@ CORRECT = {
     "restart after such a commit": [*OPEN, end(error="NO_RESPONSE"), initialise(), read(read_committed=False)],
     "reads only committed records": [*OPEN, end(committed=False), read()],
     "explicit partitions": [*keyed("a", "kgo", x=0, y=0), *keyed("b", "kgo", x=1, y=1)],
+    "one test for each partition": [write(connection=str(index), keys=["x"], partition=index) for index in range(3)],
     "numbered services": producers("service-{}"),
     "reconnects": producers("shop", error="NO_RESPONSE"),
     "reads both topics": [write(), created(), position(topic="order"), position()],
