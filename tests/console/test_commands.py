@@ -282,7 +282,7 @@ async def test_delete_a_group(surfer, kafka, group):
 async def test_no_command_is_shown_for_a_name_that_a_shell_would_cut(surfer):
     await commit(surfer, "billing\0old")
     for path in "group", "delete":
-        assert "blumfeld groups" not in (await load(surfer, "groups", path, id="billing\0old")).main
+        assert not (await load(surfer, "groups", path, id="billing\0old")).soup.select(".command")
 
 
 @covers("group_member.html")
