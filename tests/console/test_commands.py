@@ -261,6 +261,12 @@ async def test_reset_offsets(surfer, kafka, to, value, places):
     await assert_same_effect(surfer, prepare, "Apply", in_thread(kafka.committed, NAME))
 
 
+async def test_the_preview_of_a_reset_shows_whole_offsets(surfer):
+    await GroupOffsets(surfer.console.cluster, NAME, "classic").reset([OffsetReset(TOPIC, 0, -1, 1_234_567, 3)])
+    preview = await surfer.send(await load(surfer, "groups", "reset", id=NAME), "Preview")
+    assert preview.soup.select_one("[data-title='current offset']").get_text() == "1,234,567"
+
+
 async def test_a_reset_that_the_command_would_refuse_is_refused(surfer):
     await commit(surfer, NAME)
     form = await load(surfer, "groups", "reset", id=NAME)

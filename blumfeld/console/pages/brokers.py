@@ -106,7 +106,7 @@ def _replicas(visit: Visit, found: Quorum) -> Table[Replica]:
     columns: tuple[Column[Replica], ...] = (
         Column("node", lambda replica: replica.node_id),
         Column("role", role, hint="voters elect the active controller; observers only replicate the metadata"),
-        Column("end offset", lambda replica: replica.end, texts.count, hint="end offset of this node's metadata log"),
+        Column("end offset", lambda replica: replica.end, texts.offset, hint="end offset of this node's metadata log"),
         Column(
             "lag",
             lambda replica: replica.lag,

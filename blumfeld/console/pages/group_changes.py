@@ -53,11 +53,11 @@ _MAX_SHIFT: Final = 1 << 62
 COLUMNS: Final[tuple[Column[OffsetReset], ...]] = (
     Column("topic", lambda move: move.topic),
     Column("partition", lambda move: move.partition, texts.count),
-    Column("current offset", lambda move: move.committed if move.committed >= 0 else None, texts.count),
+    Column("current offset", lambda move: move.committed if move.committed >= 0 else None, texts.offset),
     Column(
         "new offset",
         lambda move: move.offset,
-        texts.count,
+        texts.offset,
         state=lambda move: "" if move.offset == move.committed else "good",
     ),
     Column("new lag", lambda move: move.lag, texts.count, hint="number of records to consume after the reset"),

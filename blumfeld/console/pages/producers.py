@@ -65,7 +65,7 @@ async def producers(visit: Visit) -> Response:
         Column(
             "transaction start offset",
             lambda producer: producer.first_offset if producer.first_offset >= 0 else None,
-            texts.count,
+            texts.offset,
             hint="first offset of the open transaction; read_committed consumers stop there",
             state=lambda producer: "warn" if producer.first_offset >= 0 else "",
         ),

@@ -72,9 +72,14 @@ COLUMNS: tuple[Column[Partition], ...] = (
         _ids,
         hint="in-sync replicas (ISR); one of them takes over if the leader fails",
     ),
-    Column("start offset", lambda partition: partition.start, texts.count, hint="offset of the oldest retained record"),
     Column(
-        "end offset", lambda partition: partition.end, texts.count, hint="offset that the next produced record will get"
+        "start offset", lambda partition: partition.start, texts.offset, hint="offset of the oldest retained record"
+    ),
+    Column(
+        "end offset",
+        lambda partition: partition.end,
+        texts.offset,
+        hint="offset that the next produced record will get",
     ),
     Column(
         "records",

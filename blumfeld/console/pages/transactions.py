@@ -94,7 +94,7 @@ async def transaction(visit: Visit) -> Response:
         Column(
             "first offset",
             lambda row: row.first_offset,
-            texts.count,
+            texts.offset,
             hint="first offset of the transaction; read_committed consumers stop there",
         ),
         Column(
