@@ -100,6 +100,7 @@ def _likely(causes: Sequence[Cause], failure: Failure, log: str) -> tuple[Cause,
         return causes[0], _Link(_SHAPE, "the assertion is about received records, and only duplicates changed them")
     strongest = max((link.strength for _, link in links), default=0)
     links = [(cause, link) for cause, link in links if link.strength == strongest]
+    links.sort(key=lambda found: not failure.names(found[0].topic))
     rivals = {(cause.kind, cause.topic) for cause, _ in links}
     # Repeats in several places are all causes if none of them is enough for the excess.
     if len(rivals) > 1 and all(0 < repeats[rival] < failure.excess for rival in rivals):

@@ -188,6 +188,11 @@ def test_a_lost_write_needs_a_result_that_lacks_something():
     assert not cause(lost, failure="AssertionError: InvalidSessionTimeoutError not raised")
 
 
+def test_the_topic_selects_one_of_several_lost_writes_with_the_same_value():
+    lost = [write(-1, b"A1", error="NOT_ENOUGH_REPLICAS", topic=topic) for topic in ("audit", "orders", "mails")]
+    assert "orders-0" in cause(*lost, failure="AssertionError: orders\nassert set() == {b'A1'}")
+
+
 def test_a_summary_counts_by_kind_and_client():
     events = *duplicate(), *duplicate(topic="invoices"), *duplicate(topic="audit", client_id="other"), *REDELIVERY
     summary = sorted(summarise(analysis(*events)))
