@@ -16,9 +16,7 @@ Invariants:
 from __future__ import annotations
 
 import struct
-from typing import Final
-
-from blumfeld.named_tuple import NamedTuple
+from typing import Final, NamedTuple
 
 LOG_ENDS_TAG: Final = 10_000
 """The number of the tagged field in BrokerHeartbeat that holds the broker's log end offsets.

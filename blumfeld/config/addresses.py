@@ -10,6 +10,7 @@ advertises.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from blumfeld.config.kafka_config import IMAGE, PLAN, Config, Layer
 from blumfeld.config.listeners import (
@@ -21,7 +22,6 @@ from blumfeld.config.listeners import (
     split_address,
 )
 from blumfeld.config.values import ConfigError
-from blumfeld.named_tuple import NamedTuple
 
 DEFAULT_CONTROLLER_PORT = 9093
 FIRST_UNPRIVILEGED_PORT = 1024

@@ -9,13 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import dropwhile
+from typing import NamedTuple
 
 from blumfeld.config.kafka_config import Config, Source
 from blumfeld.config.options import BROKER_OPTIONS, TOPIC_OPTIONS, find_option
 from blumfeld.config.tables.replication import THROTTLE_RATES
 from blumfeld.config.topics import topic_default
 from blumfeld.config.values import ConfigError, Dynamic, Option, Type, format_value, parse
-from blumfeld.named_tuple import NamedTuple
 
 
 class Synonym(NamedTuple):

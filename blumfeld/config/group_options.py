@@ -6,10 +6,9 @@ The synonym of each row is the broker property that supplies its default.
 from __future__ import annotations
 
 from types import MappingProxyType
-from typing import Final
+from typing import Final, NamedTuple
 
 from blumfeld.config.values import Between, Members, OneOf, Option, Type
-from blumfeld.named_tuple import NamedTuple
 
 OFFSET_RESET: Final = "share.auto.offset.reset"
 DEAD_LETTER_TOPIC: Final = "errors.deadletterqueue.topic.name"

@@ -15,7 +15,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from enum import IntEnum
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 from blumfeld.config.options import BROKER_OPTIONS, LISTENER_PREFIX, find_option, is_known
 from blumfeld.config.properties import parse_properties
@@ -33,7 +33,6 @@ from blumfeld.config.values import (
     parse,
 )
 from blumfeld.config.variables import environment_properties
-from blumfeld.named_tuple import NamedTuple
 
 _Int: TypeAlias = int  # the getters `int`, `bool`, `str` and `list` shadow the builtins inside `Config`
 _Bool: TypeAlias = bool

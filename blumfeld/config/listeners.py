@@ -9,9 +9,10 @@ Invariants:
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from blumfeld.config.kafka_config import Config
 from blumfeld.config.values import ConfigError
-from blumfeld.named_tuple import NamedTuple
 
 SECURITY_PROTOCOLS = {"PLAINTEXT": 0, "SSL": 1, "SASL_PLAINTEXT": 2, "SASL_SSL": 3}
 _ADDRESS = "NAME://host:port, separated by commas"

@@ -6,12 +6,11 @@ Invariant: `topic_config` returns an entry of the declared type for every topic 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final
+from typing import Final, NamedTuple
 
 from blumfeld.config.kafka_config import Config
 from blumfeld.config.options import TOPIC_OPTIONS
 from blumfeld.config.values import ConfigError, Option, Value, parse
-from blumfeld.named_tuple import NamedTuple
 
 _TOPIC_CONFIG = "topic config"
 _MAX_NAME_LENGTH = 249

@@ -9,9 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from enum import IntEnum
-from typing import TypeAlias
-
-from blumfeld.named_tuple import NamedTuple
+from typing import NamedTuple, TypeAlias
 
 Value: TypeAlias = bool | int | float | str | list[str] | None
 

@@ -6,9 +6,7 @@ CLI commands and inter-node connections are both configured with these propertie
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
-
-from blumfeld.named_tuple import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 if TYPE_CHECKING:
     from ssl import SSLContext

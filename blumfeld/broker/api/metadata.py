@@ -15,7 +15,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable, Iterator
 from functools import partial
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
 from blumfeld.broker.metadata.advertised_addresses import Address, AdvertisedAddresses
 from blumfeld.broker.metadata.partitions_view import (
@@ -27,7 +27,6 @@ from blumfeld.broker.metadata.partitions_view import (
 from blumfeld.broker.metadata.published_image import wait_for_metadata
 from blumfeld.broker.metadata.response_cache import have_few_partitions, lazy_list, maybe_await
 from blumfeld.cluster.controller.topic_names import invalid_topic_name, is_internal_topic
-from blumfeld.named_tuple import NamedTuple
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.frame import EncodedResponse
 from blumfeld.protocol.messages.metadata import MetadataRequest, MetadataResponse

@@ -16,11 +16,10 @@ to. A broker without such a listener is not advertised.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.config.listeners import SECURITY_PROTOCOLS, split_address
 from blumfeld.env.resolver import is_ip_address
-from blumfeld.named_tuple import NamedTuple
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Context, NodeContext

@@ -10,10 +10,9 @@ from collections.abc import Callable, Mapping
 from enum import Enum
 from functools import cache
 from types import MappingProxyType
-from typing import Any, cast
+from typing import Any, NamedTuple, cast
 
 from blumfeld.cluster.controller.decision import ControllerState, Decision
-from blumfeld.named_tuple import NamedTuple
 from blumfeld.protocol.keys import ApiKey
 
 Decider = Callable[[ControllerState, Any], Decision[Any]]

@@ -6,7 +6,7 @@ Dynamic configs are layered over the static configuration of the controller's no
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld.cluster.controller.config_messages import validate_value
 from blumfeld.cluster.controller.decision import NO_ERROR, ApiError
@@ -18,7 +18,6 @@ from blumfeld.config.kafka_config import Config
 from blumfeld.config.options import BROKER_OPTIONS, TOPIC_OPTIONS
 from blumfeld.config.topics import topic_config, topic_default
 from blumfeld.config.values import Option, Type, format_value
-from blumfeld.named_tuple import NamedTuple
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:

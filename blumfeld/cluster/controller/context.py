@@ -6,7 +6,8 @@ both cases the context describes the client, not the broker.
 
 from __future__ import annotations
 
-from blumfeld.named_tuple import NamedTuple
+from typing import NamedTuple
+
 from blumfeld.security.principal import ANONYMOUS, Principal
 
 

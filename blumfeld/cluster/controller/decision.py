@@ -6,9 +6,8 @@ metadata. Metadata changes only when the returned records are replayed, by the s
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Final, Generic, NamedTuple, TypeVar
 
-from blumfeld.named_tuple import NamedTuple
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:

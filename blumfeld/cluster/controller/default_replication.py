@@ -15,13 +15,12 @@ Invariants:
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld.cluster.controller.replica_placer import usable_brokers
 from blumfeld.config.kafka_config import is_implicit_origin
 from blumfeld.config.replication_targets import TARGET_FACTOR as TARGET_FACTOR
 from blumfeld.config.replication_targets import TARGET_MIN_ISR as TARGET_MIN_ISR
-from blumfeld.named_tuple import NamedTuple
 
 if TYPE_CHECKING:
     from blumfeld.cluster.metadata.cluster import ClusterImage

@@ -9,10 +9,9 @@ also returned on the envelope, so that the broker finds the active controller an
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.cluster.controller.context import ControllerContext
-from blumfeld.named_tuple import NamedTuple
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.frame import decode_request_header, encode_response
 from blumfeld.protocol.keys import ApiKey, request_class

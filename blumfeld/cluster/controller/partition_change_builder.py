@@ -32,9 +32,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from enum import Enum
+from typing import NamedTuple
 
 from blumfeld.cluster.metadata.topics import NO_LEADER, NO_LEADER_CHANGE, RECOVERING, PartitionRegistration
-from blumfeld.named_tuple import NamedTuple
 from blumfeld.protocol.messages.metadata_log import PartitionChangeRecord
 
 

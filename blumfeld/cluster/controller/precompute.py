@@ -7,11 +7,10 @@ result only if its image has not changed in the meantime.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from blumfeld.cluster.metadata.delta import MetadataDelta
 from blumfeld.cluster.metadata.versions import encode_record
-from blumfeld.named_tuple import NamedTuple
 from blumfeld.protocol.messages.metadata_log import decode_metadata_record
 
 if TYPE_CHECKING:

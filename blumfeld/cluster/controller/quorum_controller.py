@@ -21,7 +21,7 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Awaitable, Sequence
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
 from blumfeld.cluster.controller.activation import activation_records
 from blumfeld.cluster.controller.api.brokers import is_expensive_registration
@@ -39,7 +39,6 @@ from blumfeld.cluster.metadata.image import MetadataImage
 from blumfeld.cluster.metadata.versions import encode_record
 from blumfeld.cluster.raft.listener import BatchTooLargeError
 from blumfeld.concurrency.executor import run_in_thread
-from blumfeld.named_tuple import NamedTuple
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.broker_heartbeat import BrokerHeartbeatRequest

@@ -14,10 +14,9 @@ Invariants:
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.cluster.controller.decision import ApiError
-from blumfeld.named_tuple import NamedTuple
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.cluster.controller.config_rules import ConfigRules
 from blumfeld.cluster.controller.default_replication import ReplicationDefaults
@@ -15,7 +15,6 @@ from blumfeld.cluster.metadata.features import (
     METADATA_VERSION,
     MINIMUM_METADATA_VERSION,
 )
-from blumfeld.named_tuple import NamedTuple
 
 if TYPE_CHECKING:
     from blumfeld.config.kafka_config import Config

@@ -26,12 +26,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from enum import Enum, auto
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.cluster.log_ends import NOT_EMPTY, UNUSABLE
 from blumfeld.cluster.metadata.directories import LOST_DIRECTORY
 from blumfeld.cluster.metadata.topics import NO_LEADER
-from blumfeld.named_tuple import NamedTuple
 
 if TYPE_CHECKING:
     from blumfeld.cluster.controller.heartbeat_manager import BrokerSessions

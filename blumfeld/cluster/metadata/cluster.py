@@ -8,10 +8,9 @@ Invariant: a broker's epoch is the offset of its RegisterBrokerRecord, so it nev
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from blumfeld.cluster.metadata.directories import LOST_DIRECTORY, MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY
-from blumfeld.named_tuple import NamedTuple
 from blumfeld.protocol.messages.metadata_log import (
     BrokerRegistrationChangeRecord,
     RegisterBrokerRecord,

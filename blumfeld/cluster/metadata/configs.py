@@ -7,9 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from enum import IntEnum
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
-from blumfeld.named_tuple import NamedTuple
 from blumfeld.protocol.messages.metadata_log import ConfigRecord
 from blumfeld.protocol.schema import Record
 

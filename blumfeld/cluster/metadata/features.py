@@ -8,9 +8,8 @@ means that a feature is disabled, and disabled features are not stored.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
-from blumfeld.named_tuple import NamedTuple
 from blumfeld.protocol.messages.metadata_log import FeatureLevelRecord, ZkMigrationStateRecord
 from blumfeld.protocol.schema import Record
 

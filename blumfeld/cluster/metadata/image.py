@@ -7,13 +7,13 @@ rely on this.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from blumfeld.cluster.metadata.cluster import ClusterImage
 from blumfeld.cluster.metadata.configs import ConfigsImage
 from blumfeld.cluster.metadata.features import FeaturesImage
 from blumfeld.cluster.metadata.security import SecurityImage
 from blumfeld.cluster.metadata.topics import TopicsImage
-from blumfeld.named_tuple import NamedTuple
 from blumfeld.protocol.messages.metadata_log import ProducerIdsRecord
 from blumfeld.protocol.schema import Record
 

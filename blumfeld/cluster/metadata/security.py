@@ -8,8 +8,8 @@ Invariant: `to_records()` yields the replayed records, except for those that lat
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from typing import NamedTuple
 
-from blumfeld.named_tuple import NamedTuple
 from blumfeld.protocol.messages.metadata_log import (
     AccessControlEntryRecord,
     ClientQuotaRecord,

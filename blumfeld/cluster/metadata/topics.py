@@ -11,10 +11,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache
-from typing import Final, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 from blumfeld.cluster.metadata.directories import UNASSIGNED_DIRECTORY
-from blumfeld.named_tuple import NamedTuple
 from blumfeld.protocol.messages.metadata_log import (
     PartitionChangeRecord,
     PartitionRecord,

@@ -7,9 +7,7 @@ Records are opaque bytes here. Each one is a record value of `__cluster_metadata
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Protocol
-
-from blumfeld.named_tuple import NamedTuple
+from typing import NamedTuple, Protocol
 
 
 class BatchTooLargeError(ValueError):

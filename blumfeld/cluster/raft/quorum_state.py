@@ -8,10 +8,9 @@ Invariant: a vote is on disk before the Vote response is sent. The driver enforc
 from __future__ import annotations
 
 import json
-from typing import Any
+from typing import Any, NamedTuple
 
 from blumfeld.cluster.raft.core.voters import ReplicaKey
-from blumfeld.named_tuple import NamedTuple
 from blumfeld.protocol.primitives import ZERO_UUID, uuid_from_text, uuid_to_text
 
 FILE_NAME = "quorum-state"

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from typing import Final
-
-from blumfeld.named_tuple import NamedTuple
+from typing import Final, NamedTuple
 
 MAX_GROUPS: Final = 1_000
 MAX_CAUSES: Final = 5

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.coordinator.group.causes import RebalanceHistory
-from blumfeld.named_tuple import NamedTuple
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.cluster.controller.default_replication import (
     CLUSTER_DEFAULT,
@@ -25,7 +25,6 @@ from blumfeld.cluster.controller.default_replication import (
     is_defaulted,
 )
 from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
-from blumfeld.named_tuple import NamedTuple
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 from blumfeld.protocol.partitioning import partition_for

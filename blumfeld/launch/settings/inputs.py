@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from blumfeld.config.kafka_config import IMAGE, Config, Layer, parse_settings
 from blumfeld.config.placeholders import PROVIDERS
@@ -26,7 +26,6 @@ from blumfeld.config.variables import (
     environment_properties,
 )
 from blumfeld.launch.container.mounted import BITNAMI_CONFIG, copied_path, mounted_config
-from blumfeld.named_tuple import NamedTuple
 
 INIT_SCRIPTS: Final = "/docker-entrypoint-initdb.d"
 _ADDRESSES: Final = ("listeners", "advertised.listeners")

@@ -9,12 +9,11 @@ import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.config.kafka_config import parse_settings
 from blumfeld.launch.settings.data_directory_check import check_cluster_directory, check_new_plan
 from blumfeld.launch.settings.saved_settings import Settings, without_names
-from blumfeld.named_tuple import NamedTuple
 from blumfeld.node.plan import HIGHEST_NODE_ID, HIGHEST_PORT, Plan, PlanError, is_cluster_directory
 from blumfeld.node.ports import free_port
 

@@ -16,6 +16,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
+from typing import NamedTuple
 
 from blumfeld.config.addresses import derive_addresses, metrics_address, per_broker_listeners, shift_metrics
 from blumfeld.config.kafka_config import IMAGE, Config, Layer, load, parse_settings
@@ -34,7 +35,6 @@ from blumfeld.launch.settings.data_directory_check import (
 from blumfeld.launch.settings.inputs import Inputs, read_inputs
 from blumfeld.launch.settings.planning import StartOptions, inherited_settings, plan_cluster
 from blumfeld.launch.settings.saved_settings import CONTROL_PORT, NO_SETTINGS, SavedSettings, Settings, without_names
-from blumfeld.named_tuple import NamedTuple
 from blumfeld.node.plan import (
     LOOPBACK,
     Plan,

@@ -18,13 +18,12 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Container, Iterable, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from blumfeld.config.kafka_config import parse_settings
 from blumfeld.config.options import find_option
 from blumfeld.config.profiles import PROFILES
 from blumfeld.config.values import HIDDEN
-from blumfeld.named_tuple import NamedTuple
 from blumfeld.node.plan import NodePlan, Plan, PlanError
 
 LOG_DIRECTORY_FILE: Final = "blumfeld-settings.json"

@@ -13,9 +13,8 @@ import logging
 import re
 import threading
 from collections.abc import Callable, Collection
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
-from blumfeld.named_tuple import NamedTuple
 from blumfeld.storage.directories.checkpoint import PARTITION_METADATA, decode_partition_metadata
 from blumfeld.storage.log.leader_epoch_cache import MalformedCheckpoint
 from blumfeld.storage.segment.log_segment import LOG_SUFFIX

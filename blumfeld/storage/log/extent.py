@@ -18,9 +18,8 @@ from __future__ import annotations
 import logging
 from contextlib import suppress
 from itertools import pairwise
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
-from blumfeld.named_tuple import NamedTuple
 from blumfeld.protocol.batch import BASE_OFFSET, LAST_OFFSET_DELTA
 from blumfeld.protocol.checksum import crc32c
 from blumfeld.storage.directories.strays import DISK_FULL

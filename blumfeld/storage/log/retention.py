@@ -16,10 +16,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from itertools import pairwise
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.concurrency import budgets
-from blumfeld.named_tuple import NamedTuple
 from blumfeld.storage.causes import DeletionCause
 from blumfeld.storage.segment.timestamp_check import TimestampCheck
 

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.cluster.controller.api.elections import default_directory
 from blumfeld.cluster.controller.assignments import (
@@ -29,7 +29,6 @@ from blumfeld.cluster.controller.replica_placer import ReplicaPlacer, usable_bro
 from blumfeld.cluster.controller.topic_names import CLUSTER_METADATA_TOPIC, CollisionIndex, invalid_topic_name
 from blumfeld.cluster.metadata.configs import ConfigResource
 from blumfeld.cluster.metadata.topics import PartitionRegistration
-from blumfeld.named_tuple import NamedTuple
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from blumfeld.protocol.messages.metadata_log import ConfigRecord, TopicRecord

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import islice
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, NamedTuple, cast
 
 from blumfeld.cluster.controller.decision import (
     MAX_RECORDS_PER_OPERATION,
@@ -32,7 +32,6 @@ from blumfeld.cluster.controller.unclean_recovery import (
 )
 from blumfeld.cluster.metadata.directories import MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY
 from blumfeld.cluster.metadata.topics import NO_LEADER, RECOVERING, PartitionRegistration, TopicImage
-from blumfeld.named_tuple import NamedTuple
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.metadata_log import PartitionChangeRecord
 

@@ -10,13 +10,12 @@ Times are milliseconds of a monotonic clock. Effects must be executed in order, 
 from __future__ import annotations
 
 from enum import Enum
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 from blumfeld.cluster.raft.core.messages import BatchInfo, FetchResponse, FetchSnapshotResponse, Request, Response
 from blumfeld.cluster.raft.core.voters import Endpoint, VoterSet
 from blumfeld.cluster.raft.listener import LeaderAndEpoch, OffsetAndEpoch
 from blumfeld.cluster.raft.quorum_state import ElectionState
-from blumfeld.named_tuple import NamedTuple
 
 # --- Events ---
 

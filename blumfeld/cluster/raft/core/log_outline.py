@@ -14,11 +14,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 from enum import Enum
+from typing import NamedTuple
 
 from blumfeld.cluster.raft.core.messages import BatchInfo
 from blumfeld.cluster.raft.core.voters import NO_VOTERS, VoterSet
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
-from blumfeld.named_tuple import NamedTuple
 
 BOOTSTRAP_SNAPSHOT = OffsetAndEpoch(0, 0)
 """The id of the bootstrap snapshot, which is written when the storage is formatted.

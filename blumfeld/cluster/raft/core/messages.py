@@ -6,11 +6,10 @@ cluster id and topic. The core treats `records` and `data` as opaque.
 
 from __future__ import annotations
 
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 from blumfeld.cluster.raft.core.voters import Endpoint, ReplicaKey, Voter, VoterSet
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
-from blumfeld.named_tuple import NamedTuple
 from blumfeld.protocol.errors import ErrorCode
 
 UNKNOWN_HIGH_WATERMARK = -1

@@ -7,11 +7,10 @@ Invariant: each correlation id accepts at most one response. After `reset`, resp
 
 from __future__ import annotations
 
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 from blumfeld.cluster.raft.core.messages import Request
 from blumfeld.cluster.raft.core.voters import Endpoint
-from blumfeld.named_tuple import NamedTuple
 
 PeerKey: TypeAlias = int | Endpoint
 

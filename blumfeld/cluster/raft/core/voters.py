@@ -11,8 +11,8 @@ changes with appends and truncations.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from typing import NamedTuple
 
-from blumfeld.named_tuple import NamedTuple
 from blumfeld.protocol.primitives import ZERO_UUID
 
 

@@ -13,13 +13,12 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.cluster.raft.io.batches import RECORD_VERSION, voter_controls, voters_in
 from blumfeld.cluster.raft.io.recovery import SnapshotInfo
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.env import paths
-from blumfeld.named_tuple import NamedTuple
 from blumfeld.protocol.batch import PREFIX_SIZE, CorruptBatch, RecordBatch
 from blumfeld.protocol.messages.control_records import SnapshotFooterRecord, SnapshotHeaderRecord
 from blumfeld.protocol.records import (

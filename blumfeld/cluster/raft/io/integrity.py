@@ -11,14 +11,13 @@ neighbouring batches: offsets have no gaps, and only a control batch starts a ne
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.cluster.raft.core.log_outline import BOOTSTRAP_SNAPSHOT
 from blumfeld.cluster.raft.io import checkpoint, marker_files
 from blumfeld.cluster.raft.io.files import segment_files, snapshot_files
 from blumfeld.cluster.raft.io.recovery import InconsistentLogError
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
-from blumfeld.named_tuple import NamedTuple
 from blumfeld.protocol.batch import ATTRIBUTES_AT
 from blumfeld.protocol.checksum import crc32c
 from blumfeld.storage.segment.scan import BadBatch, scan

@@ -7,12 +7,12 @@ This module decides how to reconcile the log with the snapshots after any kind o
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from typing import NamedTuple
 
 from blumfeld.cluster.raft.core.log_outline import BOOTSTRAP_SNAPSHOT, LogOutline
 from blumfeld.cluster.raft.core.messages import BatchInfo
 from blumfeld.cluster.raft.core.voters import NO_VOTERS, VoterSet
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
-from blumfeld.named_tuple import NamedTuple
 
 
 class InconsistentLogError(Exception):

@@ -7,11 +7,10 @@ partition. As in Apache Kafka, a failed check gives a top-level error.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
+from typing import Any, NamedTuple
 
 from blumfeld.cluster.raft.core import messages as core
 from blumfeld.cluster.raft.rpc import elections, fetches, update_voter
-from blumfeld.named_tuple import NamedTuple
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.begin_quorum_epoch import BeginQuorumEpochRequest, BeginQuorumEpochResponse
 from blumfeld.protocol.messages.end_quorum_epoch import EndQuorumEpochRequest, EndQuorumEpochResponse

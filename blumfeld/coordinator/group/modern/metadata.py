@@ -7,9 +7,7 @@ keeps groups independent of the metadata image.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from typing import Protocol
-
-from blumfeld.named_tuple import NamedTuple
+from typing import NamedTuple, Protocol
 
 HASH_VERSION = b"\0"
 
