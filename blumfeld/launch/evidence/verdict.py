@@ -64,17 +64,18 @@ def summarise(analysis: Analysis) -> list[str]:
 
 
 def _causes(analysis: Analysis) -> list[Cause]:
-    """Return the observations in the order of their kinds, and the latest of each kind first."""
-    causes = (Cause(**{name: cause[name] for name in Cause._fields}) for cause in reversed(analysis["causes"]))
+    """Return the observations in the order of their kinds, and then of their requests."""
+    causes = (Cause(**{name: cause[name] for name in Cause._fields}) for cause in analysis["causes"])
     return sorted(causes, key=lambda cause: RANKING.index(cause.kind))
 
 
 def _observations(causes: Sequence[Cause], label: str, limit: int) -> list[str]:
     """Return one line for each kind and client, with a count and an example."""
     groups: dict[tuple[str, str], list[Cause]] = {}
-    for cause in {cause.request: cause for cause in reversed(causes)}.values():
+    first_of_request = {cause.request: cause for cause in reversed(causes)}
+    for cause in (cause for cause in causes if first_of_request[cause.request] is cause):
         groups.setdefault((cause.kind, cause.client_id), []).append(cause)
-    ranked = sorted(groups.values(), key=lambda group: RANKING.index(group[0].kind))
+    ranked = list(groups.values())
     lines = [
         f"{label}{f' {len(group)} times, for example' if len(group) > 1 else ''}: {group[0].fact}"
         for group in ranked[:limit]
@@ -100,6 +101,8 @@ def _likely(causes: Sequence[Cause], failure: Failure, log: str) -> tuple[Cause,
         return causes[0], _Link(_SHAPE, "the assertion is about received records, and only duplicates changed them")
     strongest = max((link.strength for _, link in links), default=0)
     links = [(cause, link) for cause, link in links if link.strength == strongest]
+    if strongest == _ERROR:  # an exception ends the work, so it comes from the last request with that error
+        links.sort(key=lambda found: (RANKING.index(found[0].kind), -found[0].request))
     links.sort(key=lambda found: not failure.names(found[0].topic))
     rivals = {(cause.kind, cause.topic) for cause, _ in links}
     # Repeats in several places are all causes if none of them is enough for the excess.

@@ -193,6 +193,12 @@ def test_the_topic_selects_one_of_several_lost_writes_with_the_same_value():
     assert "orders-0" in cause(*lost, failure="AssertionError: orders\nassert set() == {b'A1'}")
 
 
+def test_the_first_duplicate_is_named_but_the_last_error():
+    events = *duplicate(), write(3, b"A3", error="NO_RESPONSE"), write(4, b"A3"), READ | {"end": 5}
+    assert "Offsets 0 and 1" in cause(*events, failure="assert 5 == 3")
+    assert "`later`" in cause(REJECTED, REJECTED | {"group": "later"}, failure="CommitFailedError")
+
+
 def test_a_summary_counts_by_kind_and_client():
     events = *duplicate(), *duplicate(topic="invoices"), *duplicate(topic="audit", client_id="other"), *REDELIVERY
     summary = sorted(summarise(analysis(*events)))
