@@ -83,6 +83,19 @@ def bootstrap_servers_in(properties: Mapping[str, str], path: str | None) -> str
     return servers and servers.strip()
 
 
+def is_generated(path: str | None) -> bool:
+    """Return whether `blumfeld up` wrote a client file. Any other address takes precedence over the one in it.
+
+    Scripts use such a file for its credentials, also with another address of the cluster, such as a proxy's.
+    """
+    if path is None:
+        return False
+    from blumfeld.node.cluster_security import JAVA, LIBRDKAFKA, NODE_FILE
+
+    directory, name = os.path.split(os.path.realpath(path))
+    return name in (JAVA, LIBRDKAFKA) and os.path.exists(os.path.join(directory, NODE_FILE))
+
+
 def build_client_security(properties: Mapping[str, str], path: str | None) -> ClientSecurity:
     """Build the TLS and SASL settings from a client file, `$BLUMFELD_TOKEN` and the JAAS file of `$KAFKA_OPTS`.
 

@@ -18,7 +18,7 @@ from typing import Any, TypeVar
 import click
 from click.core import ParameterSource
 
-from blumfeld.cli.client_config import bootstrap_servers_in, build_client_security, read_client_config
+from blumfeld.cli.client_config import bootstrap_servers_in, build_client_security, is_generated, read_client_config
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError, NoBroker, NoKafka, OutOfReach, RequestFailed
 from blumfeld.client.start_times import parse_time
@@ -87,9 +87,9 @@ class _BootstrapOption(click.Option):
 
     The address comes from the first of these sources that provides one:
     1. The `--bootstrap` option.
-    2. The file given with `--command-config`.
+    2. The file given with `--command-config`, unless `blumfeld up` generated it.
     3. An environment variable that holds the address.
-    4. The client properties file whose path is in an environment variable.
+    4. A generated file, or the client properties file whose path is in an environment variable.
     """
 
     def consume_value(self, ctx: click.Context, opts: Mapping[str, Any]) -> tuple[Any, ParameterSource]:
@@ -108,6 +108,8 @@ class _BootstrapOption(click.Option):
             return value, source
         if source is not ParameterSource.ENVIRONMENT:
             return in_file, source
+        if is_generated(path):
+            return value, source
         if ctx.get_parameter_source("command_config") is ParameterSource.COMMANDLINE:
             ctx.meta[_CONFLICT] = f"using {in_file} from {path}, not {value} from the environment"
             return in_file, source

@@ -203,3 +203,15 @@ def test_generated_client_files_contain_the_address() -> None:
     """
     command = [sys.executable, "-m", "blumfeld", "run", "--user", "a:b", "--", sys.executable, "-c", script]
     subprocess.run(command, check=True, timeout=60)
+
+
+@pytest.mark.parametrize("name", ["java.properties", "librdkafka.properties"])
+def test_the_address_in_a_generated_file_is_only_a_default(name, kafka, secured, tmp_path):
+    topic, address = kafka.topic(), secured.addresses["PLAINTEXT"]
+    file = write(tmp_path, f"bootstrap.servers={address}", name=name)
+    assert topic not in blumfeld("topics", "--command-config", file, bootstrap=kafka.bootstrap_servers).stdout
+    (tmp_path / "nodes.json").touch()
+    done = blumfeld("topics", "--command-config", file, bootstrap=kafka.bootstrap_servers)
+    assert (topic in done.stdout, done.stderr) == (True, "")
+    write(tmp_path, f"bootstrap.servers={kafka.bootstrap_servers}", name=name)
+    assert topic in blumfeld("topics", "--command-config", file, KAFKA_BOOTSTRAP_SERVERS="").stdout

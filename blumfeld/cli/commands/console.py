@@ -11,6 +11,7 @@ import click
 from click.core import ParameterSource
 
 from blumfeld.cli.broker_options import Integer
+from blumfeld.cli.client_config import is_generated
 from blumfeld.cli.registry_options import RegistryOptions, registry_options, warn_of_ignored_registry
 from blumfeld.cli.server_files import read_password, read_ready_files
 from blumfeld.cli.session import (
@@ -121,7 +122,7 @@ def command(
         has_explicit_servers = (
             servers
             or context.get_parameter_source("bootstrap") is ParameterSource.COMMANDLINE
-            or read_bootstrap_servers(command_config)
+            or (read_bootstrap_servers(command_config) and not is_generated(command_config))
         )
         if password_file is not None:
             password = read_password(password_file)

@@ -15,7 +15,7 @@ import click
 from click.core import ParameterSource
 
 from blumfeld.cli.broker_options import Integer
-from blumfeld.cli.client_config import build_client_security
+from blumfeld.cli.client_config import build_client_security, is_generated
 from blumfeld.cli.registry_variables import PREFIX, Listener, Variables, listener_context
 from blumfeld.cli.server_files import read_password, read_ready_files
 from blumfeld.cli.session import (
@@ -229,7 +229,7 @@ def _find_cluster(
     if servers or source_of("bootstrap") is ParameterSource.COMMANDLINE:
         return servers or bootstrap, command_config
     in_file = read_bootstrap_servers(command_config)
-    if in_file and source_of("command_config") is ParameterSource.COMMANDLINE:
+    if in_file and source_of("command_config") is ParameterSource.COMMANDLINE and not is_generated(command_config):
         return in_file, command_config
     is_ready_file_given = source_of("ready_files") is ParameterSource.COMMANDLINE
     if not is_ready_file_given and (in_variable := variables.text("KAFKASTORE_BOOTSTRAP_SERVERS")):
