@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Collection, Mapping
-from contextlib import aclosing, suppress
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from itertools import groupby
@@ -19,13 +19,12 @@ import click
 from blumfeld.cli.advice import advice
 from blumfeld.cli.session import EMPTY_CELL, show
 from blumfeld.client.admin import group_members
-from blumfeld.client.admin.backlog import TIMEOUT_MS, Backlog, Backlogs
+from blumfeld.client.admin.backlog import TIMEOUT_MS, Backlog, Backlogs, next_record
 from blumfeld.client.admin.dead_letters import visible_queue_topic
 from blumfeld.client.admin.group_members import Member, Partition
 from blumfeld.client.admin.lag import PartitionLag, partition_lags
 from blumfeld.client.admin.share_groups import positions
 from blumfeld.client.admin.streams_groups import NO_TASK, tasks
-from blumfeld.client.consumer.consumer import Consumer
 from blumfeld.client.errors import ClientError, NodeConnectionError, RequestFailed
 from blumfeld.client.groups import SHARE, STREAMS, Groups
 from blumfeld.console import texts
@@ -64,27 +63,17 @@ async def show_groups(cluster: ClusterClient, *, as_json: bool, verbose: bool, t
     """
     for topic in topics:
         await cluster.topic(topic, leading=())  # a misspelled topic must not look unused
-    groups = Groups(cluster)
-    summaries = sorted(await groups.summaries(), key=lambda group: group.group_id)
-    has_backlog = verbose or _is_for_people(as_json)
-    assigned = {
-        g.group_id: _assigned(await _members(cluster, g.group_id) if g.members and (topics or has_backlog) else ())
-        for g in summaries
-    }
+    summaries = sorted(await Groups(cluster).summaries(), key=lambda group: group.group_id)
     if topics:
-        summaries = [
-            replace(g, lag=sum(g.lags.get(topic, 0) for topic in topics))
-            for g in summaries
-            if {*g.lags, *(topic for topic, _ in assigned[g.group_id])}.intersection(topics)
-        ]
+        readers = (g for g in summaries if g.topics.intersection(topics))
+        summaries = [replace(g, lag=sum(g.lags.get(topic, 0) for topic in topics)) for g in readers]
     rows: list[list[Any]] = [[g.group_id, g.state, g.protocol, g.kind, g.members, g.lag] for g in summaries]
     columns = ["group", "state", "protocol", "kind", "members", "lag"]
-    if has_backlog:
-        backlogs, committed = Backlogs(cluster), await groups.all_committed()
-        totals = []
+    if verbose or _is_for_people(as_json):
+        backlogs, totals = Backlogs(cluster), []
         for group in summaries:
-            partitions = () if group.kind == SHARE else assigned[group.group_id]
-            found = await backlogs.of(partitions, committed.get(group.group_id, ()))
+            members = await _members(cluster, group.group_id) if group.members and group.kind != SHARE else ()
+            found = await backlogs.of(_assigned(members), group.committed)
             totals.append(_total({at: backlog for at, backlog in found.items() if not topics or at[0] in topics}))
         if verbose or any(totals):
             rows, columns = [[*row, total] for row, total in zip(rows, totals, strict=True)], [*columns, "backlog"]
@@ -116,7 +105,7 @@ async def show_group(cluster: ClusterClient, group: ListGroupsResponse.Group, *,
     if is_for_people and members:
         click.echo()
         _show_members(members, as_json=False)
-    waiting = [lag for lag in (unread or {}).values() if lag.next_ms is not None]
+    waiting = [lag for lag in (unread or {}).values() if lag.next_ms is not None and not lag.is_held]
     if is_for_people and waiting and group.group_type != SHARE:
         await _explain_oldest(cluster, name, min(waiting, key=lambda lag: lag.next_ms or 0), bool(members))
 
@@ -148,13 +137,12 @@ def _show_with_ages(
 async def _explain_oldest(cluster: ClusterClient, group: str, lag: PartitionLag, is_active: bool) -> None:
     """Print the commands that show and skip the next record of a partition, if it has waited for long."""
     topic, index = lag.topic, lag.partition
-    if lag.next is None or lag.end is None or cluster.env.clock.time_ms() - (lag.next_ms or 0) < OLD_RECORD_MS:
+    if lag.next is None or cluster.env.clock.time_ms() - (lag.next_ms or 0) < OLD_RECORD_MS:
         return
     # The record is read because compaction or a transaction marker can put it after the committed offset.
-    reader = Consumer(cluster.patient(0, TIMEOUT_MS)).records(topic, {index: lag.next}, stop_at={index: lag.end})
-    with suppress(ClientError, NodeConnectionError, StopAsyncIteration):
-        async with aclosing(reader):
-            offset = (await anext(reader)).offset
+    with suppress(ClientError, NodeConnectionError, ValueError):
+        if (offset := await next_record(cluster.patient(0, TIMEOUT_MS), topic, index, lag.next)) is None:
+            return
         skip = advice("groups", group, f"--reset --topic {topic}:{index} --to-offset {offset + 1}")
         click.echo(
             f"\nThe oldest unread record is at offset {offset} of {topic}-{index}. If it blocks the consumer:\n"

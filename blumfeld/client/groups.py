@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from blumfeld.client.admin.share_groups import positions_of
 from blumfeld.client.consumer.consumer import LATEST, Consumer
 from blumfeld.client.errors import check
-from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.consumer_group_describe import ConsumerGroupDescribeRequest
-from blumfeld.protocol.messages.describe_groups import DescribeGroupsRequest
+from blumfeld.protocol.messages.describe_groups import DescribeGroupsRequest, DescribeGroupsResponse
 from blumfeld.protocol.messages.list_groups import ListGroupsRequest, ListGroupsResponse
 from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
 from blumfeld.protocol.messages.share_group_describe import ShareGroupDescribeRequest
-from blumfeld.protocol.messages.streams_group_describe import StreamsGroupDescribeRequest
+from blumfeld.protocol.messages.streams_group_describe import StreamsGroupDescribeRequest, StreamsGroupDescribeResponse
 from blumfeld.protocol.offsets import consumer_lag
 from blumfeld.rpc.errors import UnsupportedByPeer
 
@@ -59,6 +60,8 @@ class Members:
 
     state: str
     assigned: Mapping[str, bool]
+    topics: frozenset[str] = frozenset()
+    """The topics of which a member has partitions."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +76,28 @@ class Summary:
     lag: int
     lags: Mapping[str, int] = field(default_factory=dict, compare=False)
     """The lag by topic."""
+    topics: frozenset[str] = field(default=frozenset(), compare=False, repr=False)
+    """The topics in which the group has an offset or an assignment."""
+    committed: Mapping[tuple[str, int], int] = field(default_factory=dict, compare=False, repr=False)
+    """The committed offsets by (topic, partition). A share group has none."""
+
+
+def _assigned_topics(group: Any) -> frozenset[str]:
+    """Return the topics that a group's members read, given its entry in any of the describe responses."""
+    if isinstance(group, DescribeGroupsResponse.Group):
+        from blumfeld.client.consumer.classic_state import decode_assigned_partitions
+
+        topics: set[str] = set()
+        for member in group.members if group.protocol_type == "consumer" else ():
+            with suppress(ProtocolError):  # the assignment is opaque to the broker and may be malformed
+                topics.update(topic for topic, _ in decode_assigned_partitions(member.member_assignment))
+        return frozenset(topics)
+    if isinstance(group, StreamsGroupDescribeResponse.Group):
+        parts = (group.members and group.topology and group.topology.subtopologies) or ()
+        return frozenset(
+            name for part in parts for name in (*part.source_topics, *(t.name for t in part.repartition_source_topics))
+        )
+    return frozenset(entry.topic_name for member in group.members for entry in member.assignment.topic_partitions)
 
 
 class Groups:
@@ -117,7 +142,8 @@ class Groups:
         descriptions: dict[str, Members | ErrorCode] = {}
         classic = await self._cluster.broker(node, DescribeGroupsRequest(groups=group_ids))
         for group in classic.groups:
-            members = Members(group.group_state, {m.member_id: bool(m.member_assignment) for m in group.members})
+            assigned = {m.member_id: bool(m.member_assignment) for m in group.members}
+            members = Members(group.group_state, assigned, _assigned_topics(group))
             descriptions[group.group_id] = ErrorCode(group.error_code) or members
         for request_class in (ConsumerGroupDescribeRequest, ShareGroupDescribeRequest, StreamsGroupDescribeRequest):
             others = [group_id for group_id, group in descriptions.items() if group is ErrorCode.GROUP_ID_NOT_FOUND]
@@ -132,7 +158,8 @@ class Groups:
             for group in response.groups:
                 assigned = {m.member_id: m.member_epoch == group.assignment_epoch for m in group.members}
                 if group.error_code != ErrorCode.UNSUPPORTED_VERSION:
-                    descriptions[group.group_id] = ErrorCode(group.error_code) or Members(group.group_state, assigned)
+                    members = Members(group.group_state, assigned, _assigned_topics(group))
+                    descriptions[group.group_id] = ErrorCode(group.error_code) or members
         return descriptions
 
     async def summaries(self, end: Callable[[str, int], int | None] | None = None) -> list[Summary]:
@@ -171,6 +198,8 @@ class Groups:
                             len(members.assigned) if isinstance(members, Members) else 0,
                             sum(lags.values()),
                             lags,
+                            frozenset(lags).union(members.topics if isinstance(members, Members) else ()),
+                            committed.get(group.group_id, {}),
                         )
                     )
         return summaries

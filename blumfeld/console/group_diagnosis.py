@@ -7,13 +7,14 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from blumfeld.client.admin.backlog import next_record
 from blumfeld.client.admin.transactions import ActiveProducer, Transactions
 from blumfeld.client.consumer.transaction_outcomes import Outcome
 from blumfeld.client.groups import SHARE
 from blumfeld.console.connections import RECENT_MS
 from blumfeld.console.failures import CLUSTER_ERRORS
 from blumfeld.console.pages.clients import ClientList, client_name, client_url, load_clients
-from blumfeld.console.progress import STALL_S, next_record
+from blumfeld.console.progress import STALL_S
 from blumfeld.console.templating import url
 from blumfeld.console.texts import duration
 

@@ -18,7 +18,7 @@ import logging
 from array import array
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from blumfeld.client.admin.bulk_queries import PartitionValue, TopicPartitions, list_offsets, sizes
@@ -378,12 +378,12 @@ class Overview:
             return topic.ends[partition]
 
         found = await Groups(self._batch_client).summaries(end)
-        self.groups = {group.group_id: group for group in found}
+        self.groups = {group.group_id: replace(group, committed={}) for group in found}  # pages need no offsets
         self.history.add(self._clock.monotonic(), {group.group_id: group.lag for group in found})
         await self.progress.refresh(self._batch_client, found, self.topics)
         readers: dict[str, list[Summary]] = {}
-        for group in found:
-            for name in {*group.lags, *self.progress.backlogs.get(group.group_id, ())}:
+        for group in self.groups.values():
+            for name in group.topics:
                 readers.setdefault(name, []).append(group)
         for name, topic in self.topics.items():
             topic.readers = readers.get(name, [])

@@ -11,15 +11,13 @@ Invariants:
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.client.admin.group_members import Partition, group
-from blumfeld.client.consumer.scan import Scan, describe_topic
+from blumfeld.client.admin.backlog import next_record
+from blumfeld.client.admin.group_members import Partition
 from blumfeld.client.consumer.transaction_outcomes import Outcome
-from blumfeld.client.errors import RequestFailed
-from blumfeld.client.groups import SHARE, Groups, Summary
+from blumfeld.client.groups import SHARE, Summary
 from blumfeld.concurrency.time_slicing import yield_to_loop
 from blumfeld.console import texts
 from blumfeld.console.failures import CLUSTER_ERRORS
@@ -28,29 +26,10 @@ if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
     from blumfeld.console.overview import Topic
 
-STALL_S: Final = 60.0
-"""How long an offset must stay the same to be reported. Kafka Connect commits only once in this time by default."""
+STALL_S: Final = 90.0
+"""How long an offset must stay the same to be reported. A healthy Kafka Connect task commits only every 60 s."""
 MAX_LOOKUPS: Final = 25
-"""The maximum number of records, and of group assignments, that one refresh looks up."""
-SCAN_TIME_S: Final = 1.0
-
-
-async def next_record(
-    cluster: ClusterClient, name: str, partition: int, offset: int, end: int | None = None, only: Outcome | None = None
-) -> int | None:
-    """Return the offset of the first record from `offset` up to `end`, or None if the scan finds none.
-
-    Raises ValueError if the partition is unavailable, or if a damaged batch may hide an earlier record.
-    """
-    topic = await describe_topic(cluster, name)
-    if (extent := topic.extents.get(partition)) is None:
-        raise ValueError(f"Cannot read {name}-{partition}: it does not exist, or its leader is not responding.")
-    extent = extent._replace(end=extent.end if end is None else max(min(end, extent.end), extent.start))
-    async with Scan(cluster, topic._replace(extents={partition: extent}), lambda at: at.offset, only=only) as scan:
-        page = await scan.next_page({partition: offset}, 1, SCAN_TIME_S)
-    if page.damage:
-        raise ValueError(page.damage[0])
-    return page.found[0] if page.found else None
+"""The maximum number of records that one refresh looks up."""
 
 
 @dataclass(slots=True)
@@ -76,21 +55,15 @@ class Progress:
         """The number of records in partitions without a committed offset, by group and topic."""
 
     async def refresh(self, cluster: ClusterClient, groups: Collection[Summary], topics: Mapping[str, Topic]) -> None:
-        """Read the committed offsets of all groups and compare them with those of the previous refresh."""
-        committed, now_s = await Groups(cluster).all_committed(), cluster.env.clock.monotonic()
-        active = [summary.group_id for summary in groups if summary.members and summary.kind != SHARE]
-        described = sorted(active, key=lambda name: bool(committed.get(name)))[:MAX_LOOKUPS]
-        stalls, backlogs = dict[str, dict[Partition, _Stall]](), dict[str, dict[str, int]]()
-        for name, offsets in committed.items():
+        """Compare the committed offsets of all groups with those of the previous refresh."""
+        now_s, stalls, backlogs = cluster.env.clock.monotonic(), dict[str, dict[Partition, _Stall]](), {}
+        for group in (group for group in groups if group.kind != SHARE):
             await yield_to_loop()
-            read = {topic for topic, _ in offsets}
-            if name in described:
-                with suppress(RequestFailed):  # the group was deleted meanwhile, or may not be described
-                    read |= {topic for member in (await group(cluster, name)).members for topic, _ in member.has}
-            stalls[name], backlogs[name], before = {}, dict.fromkeys(read, 0), self._stalls.get(name, {})
-            for topic in read & topics.keys():
+            name = group.group_id
+            stalls[name], backlogs[name], before = {}, dict.fromkeys(group.topics, 0), self._stalls.get(name, {})
+            for topic in group.topics & topics.keys():
                 for index, (start, end) in enumerate(zip(topics[topic].starts, topics[topic].ends, strict=True)):
-                    offset, stall = offsets.get((topic, index)), before.get((topic, index))
+                    offset, stall = group.committed.get((topic, index)), before.get((topic, index))
                     if offset is None:
                         backlogs[name][topic] += end - start if 0 <= start < end else 0
                     elif offset < end:
@@ -101,7 +74,7 @@ class Progress:
                         stall.seconds = now_s - stall.since_s
                         stalls[name][topic, index] = stall
         self._stalls, self.backlogs = stalls, backlogs
-        await self._look_up_records(cluster, set(active))
+        await self._look_up_records(cluster, {group.group_id for group in groups if group.members})
 
     async def _look_up_records(self, cluster: ClusterClient, active: set[str]) -> None:
         due = [

@@ -122,3 +122,15 @@ def test_a_transaction_marker_is_not_an_unread_record(shell, kafka):
     wait_until(lambda: kafka.offsets(topic)[0] == 2)
     commit(shell.servers, topic, topic, 1)
     assert [(row["lag"], row["oldest_unread_ms"]) for row in shell.json("groups", topic, "-v")] == [(1, None)]
+
+
+@needs_bash
+def test_skipping_is_not_advised_behind_an_open_transaction(shell, kafka):
+    topic = kafka.topic()
+    commit(shell.servers, topic, topic, 0)
+    with kafka.transaction() as transaction:
+        transaction.produce(topic, "pending", timestamp=int(time.time() - 600) * 1000)
+        with Terminal([sys.executable, "-m", "blumfeld", "-b", shell.servers, "groups", topic]) as terminal:
+            assert terminal.wait() == 0
+    assert "10 min" in terminal.text
+    assert "skipping" not in terminal.text

@@ -10,6 +10,7 @@ from playwright.async_api import expect
 
 from blumfeld.client.admin.group_offsets import GroupOffsets, OffsetReset
 from blumfeld.client.cluster import ClusterClient
+from blumfeld.client.groups import Groups
 from blumfeld.console import progress
 from blumfeld.console.templating import url
 from blumfeld.env.environment import Env
@@ -43,14 +44,17 @@ async def test_only_the_observed_time_without_progress_is_reported(world):
     for key in "gad":  # one key for each partition
         await world.produce("orders", "0", "1", "2", "3", key=key)
     await commit(env, servers, "billing", "orders", {0: 1, 1: 1, 2: 4})
-    await asyncio.sleep(61)  # the trouble begins before anybody opens the console
+    await asyncio.sleep(91)  # the trouble begins before anybody opens the console
     async with Surfer(servers, env=env) as surfer:
         page = await surfer.get(HOME)
         assert states(page) == ["behind", "behind", "caught up"]
         assert "is 1 min old. If the committed offset stays at 1," in notices(page)[0]
         assert "no progress" not in page.main
 
-        await asyncio.sleep(61)
+        await asyncio.sleep(65)  # Kafka Connect's commit interval has only just passed
+        assert "no progress" not in (await surfer.get(HOME)).main
+
+        await asyncio.sleep(26)
         await commit(env, servers, "billing", "orders", {0: 2, 1: 1})
         await world.produce("orders", "new", key="d")  # partition 2 was idle until now, which is no stall
         page = await surfer.get(HOME)
@@ -136,3 +140,14 @@ async def test_blocking_record_is_found_and_skipped_in_a_browser(browser, kafka,
     await page.get_by_role("button", name="Apply").click()
     await page.get_by_text("were reset").wait_for()
     assert kafka.committed(kafka_group) == {(topic, 0): 3, (topic, 1): 2}
+
+
+@pytest.mark.parametrize("protocol", ["classic", "consumer"])
+async def test_a_refresh_of_the_groups_needs_no_request_for_a_single_group(surfer, kafka, monkeypatch, protocol):
+    topic, name, overview = kafka.topic(), unique_name("new"), surfer.console.overview
+    with reading(kafka.bootstrap_servers, name, topic, **{"group.protocol": protocol}):
+        await surfer.until(f"/topics/{topic}/groups", lambda page: page.rows())
+        monkeypatch.setattr(overview._batch_client, "coordinator", None)
+        monkeypatch.setattr(Groups, "all_committed", None)
+        await overview._refresh_groups()
+    assert overview.groups[name].topics == {topic}

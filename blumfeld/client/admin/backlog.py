@@ -1,19 +1,21 @@
-"""Find the partitions that a group should read but in which it has no committed offset, and so no lag."""
+"""Find what a group's lag does not tell: the partitions without a committed offset, and the next unread record."""
 
 from __future__ import annotations
 
 from collections.abc import Collection
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from blumfeld.client.consumer.scan import Topic, describe_topic
+from blumfeld.client.consumer.scan import Scan, Topic, describe_topic
 from blumfeld.client.errors import ClientError, NodeConnectionError
 
 if TYPE_CHECKING:
     from blumfeld.client.admin.group_members import Partition
     from blumfeld.client.cluster import ClusterClient
+    from blumfeld.client.consumer.transaction_outcomes import Outcome
 
 TIMEOUT_MS: Final = 5_000
 """How long a leader may take to report its offsets before they count as unknown."""
+SCAN_TIME_S: Final = 1.0
 
 
 class Backlog(NamedTuple):
@@ -30,6 +32,24 @@ async def topic_offsets(cluster: ClusterClient, name: str) -> Topic | None:
         return await describe_topic(cluster.patient(0, TIMEOUT_MS), name)
     except (ClientError, NodeConnectionError):
         return None
+
+
+async def next_record(
+    cluster: ClusterClient, name: str, partition: int, offset: int, end: int | None = None, only: Outcome | None = None
+) -> int | None:
+    """Return the offset of the first record from `offset` up to `end`, or None if the scan finds none.
+
+    Raises ValueError if the partition is unavailable, or if a damaged batch may hide an earlier record.
+    """
+    topic = await describe_topic(cluster, name)
+    if (extent := topic.extents.get(partition)) is None:
+        raise ValueError(f"Cannot read {name}-{partition}: it does not exist, or its leader is not responding.")
+    extent = extent._replace(end=extent.end if end is None else max(min(end, extent.end), extent.start))
+    async with Scan(cluster, topic._replace(extents={partition: extent}), lambda at: at.offset, only=only) as scan:
+        page = await scan.next_page({partition: offset}, 1, SCAN_TIME_S)
+    if page.damage:
+        raise ValueError(page.damage[0])
+    return page.found[0] if page.found else None
 
 
 class Backlogs:

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from starlette.responses import Response
 
-from blumfeld.client.admin.backlog import Backlog, Backlogs
+from blumfeld.client.admin.backlog import Backlog, Backlogs, next_record
 from blumfeld.client.admin.dead_letters import visible_queue_topic
 from blumfeld.client.admin.group_members import Group, Member, Partition, group, remove_member
 from blumfeld.client.admin.lag import PartitionLag, partition_lags
@@ -20,7 +20,7 @@ from blumfeld.console.group_diagnosis import diagnose_group, record_url
 from blumfeld.console.history import curve
 from blumfeld.console.page import Page
 from blumfeld.console.pages.groups import group_url, lag_column
-from blumfeld.console.progress import next_record, progress_status
+from blumfeld.console.progress import progress_status
 from blumfeld.console.tables import Column, Table
 from blumfeld.console.templating import url
 from blumfeld.console.visit import Visit
