@@ -80,46 +80,46 @@ class ManualClock:
 class AdjustableClock:
     """A broker clock that a test can freeze and advance. `monotonic()` keeps running normally."""
 
-    __slots__ = ("_ahead_ms", "_base", "_elapsed_ahead", "_held", "monotonic")
+    __slots__ = ("_ahead_ms", "_base", "_elapsed_ahead", "_frozen", "monotonic")
 
     def __init__(self, base: Clock | None = None) -> None:
         self._base: Clock = base if base is not None else SystemClock()
         self.monotonic: Callable[[], float] = self._base.monotonic
         self._ahead_ms = 0
         self._elapsed_ahead = 0.0
-        self._held: tuple[int, float] | None = None
+        self._frozen: tuple[int, float] | None = None
 
     @property
     def ahead_ms(self) -> int:
         """How far this clock's wall-clock time is ahead of the underlying clock, in milliseconds."""
-        return self.time_ms() - self._base.time_ms() if self._held else self._ahead_ms
+        return self.time_ms() - self._base.time_ms() if self._frozen else self._ahead_ms
 
     @property
-    def is_held(self) -> bool:
-        return self._held is not None
+    def is_frozen(self) -> bool:
+        return self._frozen is not None
 
     def time_ms(self) -> int:
-        return self._base.time_ms() + self._ahead_ms if self._held is None else self._held[0]
+        return self._base.time_ms() + self._ahead_ms if self._frozen is None else self._frozen[0]
 
     def elapsed(self) -> float:
-        return self.monotonic() + self._elapsed_ahead if self._held is None else self._held[1]
+        return self.monotonic() + self._elapsed_ahead if self._frozen is None else self._frozen[1]
 
-    def hold(self, at_ms: int | None = None) -> None:
+    def freeze(self, at_ms: int | None = None) -> None:
         """Freeze the clock at the wall-clock time `at_ms`, or at the current time if `at_ms` is None."""
-        self._held = (self.time_ms() if at_ms is None else at_ms, self.elapsed())
+        self._frozen = (self.time_ms() if at_ms is None else at_ms, self.elapsed())
 
     def advance(self, seconds: float = 0.0, *, ms: int = 0) -> None:
         """Advance the clock by `seconds` plus `ms`. Raise ValueError if the sum is negative."""
         total_ms = round(seconds * 1000) + ms
         if total_ms < 0:
             raise ValueError(f"cannot advance the clock by a negative amount ({total_ms} ms)")
-        if self._held is not None:
-            self._held = (self._held[0] + total_ms, self._held[1] + total_ms / 1000)
+        if self._frozen is not None:
+            self._frozen = (self._frozen[0] + total_ms, self._frozen[1] + total_ms / 1000)
         else:
             self._ahead_ms += total_ms
             self._elapsed_ahead += total_ms / 1000
 
-    def release(self) -> None:
+    def unfreeze(self) -> None:
         """Unfreeze the clock and reset the wall-clock time to that of the underlying clock."""
         self._elapsed_ahead = self.elapsed() - self.monotonic()
-        self._held, self._ahead_ms = None, 0
+        self._frozen, self._ahead_ms = None, 0

@@ -29,16 +29,16 @@ async def listen(
     dispatcher: Dispatcher,
     admission: ConnectionLimits,
     undo: list[Callable[[], Awaitable[object]]],
-    known: Callable[[], CredentialStore],
+    credential_store: Callable[[], CredentialStore],
     on_closed: Callable[[int], None] | None = None,
 ) -> Listener:
     """Bind a listener, and append the callback that stops it to the list `undo`.
 
-    `known` is a function that returns the current SASL credentials.
+    `credential_store` is a function that returns the current SASL credentials.
 
     Raises StartError if the address cannot be bound, and ConfigError if the TLS or SASL configuration is invalid.
     """
-    connect = _connection_factory(endpoint, env, config, known)
+    connect = _connection_factory(endpoint, env, config, credential_store)
     listener = Listener(
         endpoint.name,
         env,
@@ -66,7 +66,7 @@ def add_request_metrics(dispatcher: Dispatcher, meter: Meter | None) -> None:
 
 
 def _connection_factory(
-    endpoint: Endpoint, env: Env, config: Config, known: Callable[[], CredentialStore]
+    endpoint: Endpoint, env: Env, config: Config, credential_store: Callable[[], CredentialStore]
 ) -> Callable[[Listener], Connection]:
     """Return the connection factory for the listener's security protocol."""
     if not endpoint.security_protocol.startswith("SASL_"):
@@ -74,7 +74,7 @@ def _connection_factory(
     from blumfeld.broker.network.sasl_connection import SaslConnection
     from blumfeld.broker.network.sasl_listener import SaslListener
 
-    sasl_listener = SaslListener(endpoint, config, env, known)
+    sasl_listener = SaslListener(endpoint, config, env, credential_store)
     return lambda listener: SaslConnection(listener, sasl_listener)
 
 

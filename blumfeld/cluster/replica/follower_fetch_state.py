@@ -144,7 +144,7 @@ class FollowerFetchState:
         return list(self._states)
 
     @property
-    def may_overtake(self) -> bool:
+    def may_interrupt_long_poll(self) -> bool:
         """Whether a new fetch request may be sent while the leader still holds the previous one in a long poll.
 
         That is the case if the fetch session is established and has changes to send. The new request uses a second

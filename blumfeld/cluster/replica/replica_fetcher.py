@@ -43,8 +43,8 @@ FETCH_VERSION: Final = 17
 Fetch version 18 is used only from metadata.version 27.
 """
 LIST_OFFSETS_VERSION: Final = 9
-OVERTAKE_AFTER_S: Final = 0.005
-MAX_OVERTAKE_AFTER_S: Final = 0.1
+INTERRUPT_DELAY_S: Final = 0.005
+MAX_INTERRUPT_DELAY_S: Final = 0.1
 """The longest delay before added partitions are fetched while a long-polling fetch is still in flight.
 
 The delay collects several new partitions in one request, which saves the leader work.
@@ -93,7 +93,7 @@ class ReplicaFetcher:
         self._timer: asyncio.TimerHandle | None = None
         self._due = 0.0
         """The monotonic time at which the timer fires."""
-        self._overtake_after_s = OVERTAKE_AFTER_S
+        self._interrupt_delay_s = INTERRUPT_DELAY_S
         self._backoff_until = 0.0
         self._reconnect_backoff = Backoff(FIRST_RECONNECT_S, options.backoff_s)
         self._stopped = False
@@ -108,13 +108,13 @@ class ReplicaFetcher:
         if not self._in_flight:
             self._fetch_at(self._backoff_until)
         elif self._timer is None:
-            self._fetch_at(self._env.clock.monotonic() + self._overtake_after_s)
+            self._fetch_at(self._env.clock.monotonic() + self._interrupt_delay_s)
 
     def send_changes_soon(self) -> None:
         """Send the next Fetch request earlier than scheduled, so that newly added partitions are fetched promptly."""
-        soon = self._env.clock.monotonic() + OVERTAKE_AFTER_S
+        soon = self._env.clock.monotonic() + INTERRUPT_DELAY_S
         is_late = self._timer is not None and self._due > soon and not self._fetch_state.expects_immediate_response
-        if is_late and self._fetch_state.may_overtake:
+        if is_late and self._fetch_state.may_interrupt_long_poll:
             self._fetch_at(soon)
 
     def unfollow(self, partition: Partition) -> None:
@@ -180,7 +180,7 @@ class ReplicaFetcher:
 
     def _on_timer(self) -> None:
         self._timer = None
-        if not self._in_flight or (len(self._in_flight) == 1 and self._fetch_state.may_overtake):
+        if not self._in_flight or (len(self._in_flight) == 1 and self._fetch_state.may_interrupt_long_poll):
             self._send_fetch()
 
     def _send_fetch(self) -> None:
@@ -199,11 +199,11 @@ class ReplicaFetcher:
                 self._fetch_at(ready)
             return
         if self._fetch_state.expects_immediate_response:
-            self._overtake_after_s = MAX_OVERTAKE_AFTER_S
+            self._interrupt_delay_s = MAX_INTERRUPT_DELAY_S
         elif self._in_flight:
-            self._overtake_after_s = min(self._overtake_after_s * 2, MAX_OVERTAKE_AFTER_S)
+            self._interrupt_delay_s = min(self._interrupt_delay_s * 2, MAX_INTERRUPT_DELAY_S)
         else:
-            self._overtake_after_s = OVERTAKE_AFTER_S
+            self._interrupt_delay_s = INTERRUPT_DELAY_S
         sending = client.send(request, timeout_ms=self._timeout_ms, max_version=FETCH_VERSION)
         task = asyncio.get_running_loop().create_task(sending)
         self._in_flight[client] = task
@@ -268,8 +268,8 @@ class ReplicaFetcher:
         if not self._in_flight:
             self._cancel_timer()
             self._send_fetch()
-        elif self._timer is None and self._fetch_state.may_overtake:  # Both connections were busy when the timer fired.
-            self._fetch_at(now + self._overtake_after_s)
+        elif self._timer is None and self._fetch_state.may_interrupt_long_poll:  # both connections were busy
+            self._fetch_at(now + self._interrupt_delay_s)
 
     def _apply_response(
         self, client: NodeClient, request_number: int, response: FetchResponse, now: float
@@ -297,7 +297,7 @@ class ReplicaFetcher:
         if not self._stopped and not self._in_flight:
             self._fetch_at(0.0)
         elif not self._stopped and self._timer is None:
-            self._fetch_at(self._env.clock.monotonic() + OVERTAKE_AFTER_S)
+            self._fetch_at(self._env.clock.monotonic() + INTERRUPT_DELAY_S)
 
     def _back_off(self, error: Exception, now: float) -> None:
         """Close the connections after an error and back off before reconnecting."""

@@ -24,12 +24,12 @@ MAX_ADVANCE_S = 100 * 365 * 86_400.0
 def show(node: Node) -> dict[str, Any]:
     """Return the node's current time, whether its clock is frozen, and its offset from real time."""
     clock = _clock(node)
-    return {"time_ms": clock.time_ms(), "frozen": clock.is_held, "ahead_ms": clock.ahead_ms}
+    return {"time_ms": clock.time_ms(), "frozen": clock.is_frozen, "ahead_ms": clock.ahead_ms}
 
 
 def freeze(node: Node, *, time_ms: int | None = None) -> dict[str, Any]:
     """Freeze the clock, at `time_ms` (Unix milliseconds) if given."""
-    _clock(node).hold(time_ms)
+    _clock(node).freeze(time_ms)
     return _after_change(node)
 
 
@@ -45,7 +45,7 @@ def advance(node: Node, *, seconds: float) -> dict[str, Any]:
 
 def resume(node: Node) -> dict[str, Any]:
     """Reset the clock to real time and let it run."""
-    _clock(node).release()
+    _clock(node).unfreeze()
     return _after_change(node)
 
 

@@ -7,7 +7,7 @@ if the log cannot be read. It is closed when leadership is lost.
 Invariants:
 - Records and transaction markers reach the state machine only after a successful append or during loading.
 - Responses that wait for a commit are sent in order. The exception is a long list or an iterator of responses, such as
-  those to all members of a group: it is sent in time slices, so later responses may overtake it.
+  those to all members of a group: it is sent in time slices, so later responses may arrive first.
 - Each request gets exactly one response, either from the state machine or as an error.
 - After `close`, nothing is appended and all pending requests have failed.
 """

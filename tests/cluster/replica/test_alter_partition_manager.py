@@ -12,6 +12,7 @@ from blumfeld.cluster.replica.alter_partition_manager import AlterPartitionManag
 from blumfeld.concurrency import budgets
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_partition import AlterPartitionResponse
+from blumfeld.testing.simulation.universe import Universe
 from tests.cluster.fake_cluster import FakeCluster
 from tests.waiting import until
 
@@ -121,7 +122,7 @@ async def test_unexpected_exception_does_not_stop_isr_changes(caplog: pytest.Log
     assert "unheard of" in caplog.text
 
 
-async def test_retriable_error_is_retried_with_backoff() -> None:
+def test_retriable_error_is_retried_with_backoff() -> None:
     world, channel, changes = _world_with_changes()
     topic_id = world.create_topic([1, 2])
     world.elect(1, [1])
@@ -131,10 +132,17 @@ async def test_retriable_error_is_retried_with_backoff() -> None:
     )
     topic = AlterPartitionResponse.Topic(topic_id=topic_id, partitions=[error_response])
     channel.failures = [AlterPartitionResponse(error_code=0, topics=[topic]) for _ in range(1000)]
-    world[2].fetch(world[1], times=2)
-    await asyncio.sleep(0.12)
-    assert 2 <= len(channel.requests) <= 3
-    await changes.stop()
+
+    async def count_requests() -> list[int]:
+        world[2].fetch(world[1], times=2)
+        counts = []
+        for delay_s in (0.049, 0.002, 0.048, 0.002):  # in virtual time, just before and after each retry
+            await asyncio.sleep(delay_s)
+            counts.append(len(channel.requests))
+        await changes.stop()
+        return counts
+
+    assert Universe(0).run(count_requests()) == [1, 2, 2, 3]
 
 
 async def test_change_superseded_by_metadata_is_not_sent() -> None:

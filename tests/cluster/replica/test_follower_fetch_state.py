@@ -100,9 +100,9 @@ def test_fetches_overlap_only_once_the_session_is_established(world: FakeCluster
     request = world[2].next_fetch_request(world[1])
     assert request is not None
     replication.follow(world[2].partition(1))
-    assert not replication.may_overtake
+    assert not replication.may_interrupt_long_poll
     world[2].apply_fetch_response(world[1], replication.request_number, world[1].serve(request))
-    assert replication.may_overtake
+    assert replication.may_interrupt_long_poll
 
 
 def test_evicted_session_is_recreated(world: FakeCluster) -> None:
