@@ -4,7 +4,7 @@ Snappy is written in the Java client's block format (xerial), and raw snappy is 
 frame formats. cramjam is imported on first use.
 
 `decompress_produced` accepts exactly the data that Apache Kafka accepts. `decompress` reads stored batches, so it also
-accepts what only the library can read. `framing.py` lists the differences.
+accepts what only the library can read. `compression_framing.py` lists the differences.
 
 Invariant: decompression stops at the size limit, so a small batch cannot expand to gigabytes. Every output buffer is
 allocated with a fixed size before decompression starts.
@@ -18,9 +18,9 @@ from enum import IntEnum
 from struct import Struct
 from typing import Any, Final
 
-from blumfeld.protocol import framing
-from blumfeld.protocol.framing import SNAPPY_HEADER, SNAPPY_MAGIC, SNAPPY_SIZE, size_limit_error
-from blumfeld.protocol.framing import CorruptCompression as CorruptCompression
+from blumfeld.protocol import compression_framing
+from blumfeld.protocol.compression_framing import SNAPPY_HEADER, SNAPPY_MAGIC, SNAPPY_SIZE, size_limit_error
+from blumfeld.protocol.compression_framing import CorruptCompression as CorruptCompression
 from blumfeld.protocol.primitives import Buffer
 
 
@@ -129,7 +129,7 @@ def decompress_if_standard(
 
     This is the fast path of `decompress_produced`. It calls `on_block` for each lz4 block.
     """
-    if codec == Codec.LZ4 and not framing.is_standard_lz4(data, on_block):
+    if codec == Codec.LZ4 and not compression_framing.is_standard_lz4(data, on_block):
         raise CorruptCompression("lz4: the data is not exactly one frame")
     return _to_bytes(_decompress_standard(codec, data, max_bytes))
 
@@ -137,11 +137,11 @@ def decompress_if_standard(
 def _standardize(codec: int, data: Buffer, max_bytes: int) -> bytes | None:
     """Return the part of `data` that Apache Kafka reads, in a standard framing, or None if that is `data` itself."""
     if codec == Codec.LZ4:
-        standard = framing.standardize_lz4(data)
+        standard = compression_framing.standardize_lz4(data)
     elif codec == Codec.SNAPPY:
-        standard = framing.standardize_snappy(bytes(data))
+        standard = compression_framing.standardize_snappy(bytes(data))
     elif codec == Codec.GZIP:
-        standard = framing.standardize_gzip(bytes(data), max_bytes)
+        standard = compression_framing.standardize_gzip(bytes(data), max_bytes)
     else:
         return None
     return None if standard == bytes(data) else standard
@@ -251,7 +251,7 @@ def _decompress_snappy(data: memoryview, max_bytes: int) -> Buffer:
     if len(data) < position:
         raise CorruptCompression("snappy: the header is truncated")
     while position < len(data):
-        size = framing.snappy_block_size(data, position)
+        size = compression_framing.snappy_block_size(data, position)
         position += SNAPPY_SIZE.size
         block = _decompress_snappy_block(data[position : position + size], remaining, max_bytes)
         blocks.append(block)

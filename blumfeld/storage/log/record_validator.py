@@ -24,8 +24,8 @@ from blumfeld.protocol.compression import (
     decompress_if_standard,
     decompress_produced,
 )
+from blumfeld.protocol.compression_framing import CorruptCompression, UnsupportedFraming
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.protocol.framing import CorruptCompression, UnsupportedFraming
 from blumfeld.protocol.primitives import decode_varint
 from blumfeld.storage.errors import WouldBlock
 from blumfeld.storage.log.log_config import FOREVER
