@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from blumfeld.broker.api_table import SERVED
 from blumfeld.broker.context import Context
 from blumfeld.broker.dispatch import Peer
-from blumfeld.broker.metadata.response_cache import maybe_await
 from blumfeld.concurrency import budgets
+from blumfeld.concurrency.awaitables import maybe_await
 from blumfeld.concurrency.time_slicing import yield_to_loop
 from blumfeld.coordinator.broker_pool import BrokerPool
 from blumfeld.protocol.errors import ProtocolError

@@ -27,10 +27,10 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.broker.metadata.leader_hints import leader_of, node_endpoints
-from blumfeld.broker.metadata.response_cache import maybe_await
 from blumfeld.cluster.replica.purgatory import EXPIRED
 from blumfeld.cluster.replica.read_result import error_result
 from blumfeld.concurrency import budgets
+from blumfeld.concurrency.awaitables import maybe_await
 from blumfeld.concurrency.executor import run_in_thread
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.fetch import (

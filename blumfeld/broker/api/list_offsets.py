@@ -16,7 +16,7 @@ from collections.abc import Callable, Generator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.broker.metadata.response_cache import maybe_await
+from blumfeld.concurrency.awaitables import maybe_await
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
 from blumfeld.storage.log.results import LookupResult

@@ -25,8 +25,9 @@ from blumfeld.broker.metadata.partitions_view import (
     PartitionsView,
 )
 from blumfeld.broker.metadata.published_image import wait_for_metadata
-from blumfeld.broker.metadata.response_cache import have_few_partitions, lazy_list, maybe_await
+from blumfeld.broker.metadata.response_cache import have_few_partitions, lazy_list
 from blumfeld.cluster.controller.topic_names import invalid_topic_name, is_internal_topic
+from blumfeld.concurrency.awaitables import maybe_await
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.frame import EncodedResponse
 from blumfeld.protocol.messages.metadata import MetadataRequest, MetadataResponse

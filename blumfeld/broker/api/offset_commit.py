@@ -12,9 +12,9 @@ from collections.abc import Awaitable, Generator
 from copy import copy
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.broker.metadata.response_cache import maybe_await
 from blumfeld.broker.request_slices import split_by_partitions
 from blumfeld.concurrency import budgets
+from blumfeld.concurrency.awaitables import maybe_await
 from blumfeld.coordinator.group.offsets import commit_response, partition_count
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.offset_commit import (

@@ -10,8 +10,8 @@ from collections.abc import Generator
 from copy import copy
 from typing import TYPE_CHECKING
 
-from blumfeld.broker.metadata.response_cache import maybe_await
 from blumfeld.broker.request_slices import has_many_partitions, split_by_partitions
+from blumfeld.concurrency.awaitables import maybe_await
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
 from blumfeld.protocol.primitives import ZERO_UUID

@@ -14,7 +14,7 @@ Invariants:
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Hashable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final, Generic, TypeAlias, TypeVar, cast
 
@@ -165,11 +165,6 @@ def lazy_list(sources: Sequence[S], describe: Callable[[S], T]) -> list[T]:
     Only one element exists at a time.
     """
     return cast("list[T]", _LazyList(sources, describe))
-
-
-async def maybe_await(result: T | Awaitable[T]) -> T:
-    """Return a value, awaiting it first if it is awaitable."""
-    return await result if isinstance(result, Awaitable) else result
 
 
 def have_few_partitions(topics: Iterable[TopicImage | None]) -> bool:

@@ -14,8 +14,8 @@ from copy import copy
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from blumfeld.broker.context import OrderedResponse
-from blumfeld.broker.metadata.response_cache import maybe_await
 from blumfeld.concurrency import budgets
+from blumfeld.concurrency.awaitables import maybe_await
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.messages.produce import (
     ProduceRequest,

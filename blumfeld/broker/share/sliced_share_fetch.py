@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Generator, Hashable
 from typing import TYPE_CHECKING
 
-from blumfeld.broker.metadata.response_cache import maybe_await
 from blumfeld.broker.share.share_session_cache import FINAL_EPOCH
 from blumfeld.cluster.replica.purgatory import EXPIRED
+from blumfeld.concurrency.awaitables import maybe_await
 
 if TYPE_CHECKING:
     from blumfeld.broker.api.share_fetch import FetchedPartitions, ShareFetchOperation

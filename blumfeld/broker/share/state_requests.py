@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Generator
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from blumfeld.broker.metadata.response_cache import maybe_await
+from blumfeld.concurrency.awaitables import maybe_await
 from blumfeld.coordinator.share.state import ShareKey
 
 if TYPE_CHECKING:

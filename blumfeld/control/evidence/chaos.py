@@ -19,8 +19,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from blumfeld.broker.context import OrderedResponse
 from blumfeld.broker.metadata.published_image import wait_for_metadata
-from blumfeld.broker.metadata.response_cache import maybe_await
 from blumfeld.client.admin.leaders import Leaders
+from blumfeld.concurrency.awaitables import maybe_await
 from blumfeld.control.endpoints.waiting import cluster_client
 from blumfeld.control.evidence.chaos_plan import ChaosPlan, FaultGroup, Kind
 from blumfeld.control.evidence.chaos_schedule import ChaosSchedule, Choice, Target

@@ -13,8 +13,8 @@ import asyncio
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from blumfeld.broker.metadata.response_cache import maybe_await
 from blumfeld.broker.middleware.chain import Layer, Middleware
+from blumfeld.concurrency.awaitables import maybe_await
 from blumfeld.control.injection.error_injection import name_of
 from blumfeld.control.injection.fault import REPLY, REQUEST, Fault, is_internal_client
 from blumfeld.control.injection.fault_injector import FaultInjector

@@ -17,10 +17,10 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 from blumfeld.broker.fetch.fetch_session_cache import FIRST_EPOCH
-from blumfeld.broker.metadata.response_cache import maybe_await
 from blumfeld.broker.middleware.authorization import UNGUARDED_APIS, load_guard
 from blumfeld.broker.middleware.authorization.authorized_request import AuthorizedRequest
 from blumfeld.cluster.controller.error_responses import adapt_to_version, error_response
+from blumfeld.concurrency.awaitables import maybe_await
 from blumfeld.control.injection.message_partitions import (
     index_of,
     merge_responses,

@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, Any, cast
 
 from blumfeld.broker.api.fetch import FetchOperation
 from blumfeld.broker.context import OrderedResponse
-from blumfeld.broker.metadata.response_cache import maybe_await
 from blumfeld.broker.middleware.chain import Layer, Middleware
 from blumfeld.broker.middleware.client_quota_manager import throttle_response
+from blumfeld.concurrency.awaitables import maybe_await
 from blumfeld.control.injection.error_injection import affected_partitions, inject_error
 from blumfeld.control.injection.fault import REPLY, REQUEST
 from blumfeld.control.injection.message_groups import request_groups
