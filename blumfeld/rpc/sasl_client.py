@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
+from blumfeld.concurrency.awaitables import maybe_await
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
 from blumfeld.protocol.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
@@ -14,8 +14,6 @@ from blumfeld.security.sasl.exchange import AuthenticationError
 if TYPE_CHECKING:
     from blumfeld.rpc.connection import ClientConnection
     from blumfeld.security.sasl.exchange import ClientLogin
-
-T = TypeVar("T")
 
 
 async def authenticate(connection: ClientConnection, name: str, login: ClientLogin, timeout_s: float) -> int:
@@ -28,14 +26,14 @@ async def authenticate(connection: ClientConnection, name: str, login: ClientLog
         raise LoginFailed(f"{name}: {_handshake_failure(handshake, login.mechanism)}")
     version, exchange = connection.version_of(SaslAuthenticateRequest), login.begin()
     try:
-        token: bytes | None = await _maybe_await(exchange.first())
+        token: bytes | None = await maybe_await(exchange.first())
         while token is not None:
             request = SaslAuthenticateRequest(auth_bytes=token)
             response: SaslAuthenticateResponse = await connection.send_request(request, version, timeout_s)
             if response.error_code != ErrorCode.NONE:
                 reason = response.error_message or ErrorCode(response.error_code).text
                 raise LoginFailed(f"{name} rejected authentication with {login.mechanism}: {reason}")
-            token = await _maybe_await(exchange.step(bytes(response.auth_bytes)))
+            token = await maybe_await(exchange.step(bytes(response.auth_bytes)))
     except AuthenticationError as error:
         raise LoginFailed(f"{name}: authentication with {login.mechanism} failed: {error.reason}") from error
     return response.session_lifetime_ms
@@ -49,7 +47,3 @@ def _handshake_failure(handshake: SaslHandshakeResponse, mechanism: str) -> str:
     if handshake.error_code == ErrorCode.ILLEGAL_SASL_STATE:
         return "the listener does not use SASL; set security.protocol to PLAINTEXT or SSL"
     return ErrorCode(handshake.error_code).text
-
-
-async def _maybe_await(value: T | Awaitable[T]) -> T:
-    return await value if isinstance(value, Awaitable) else value

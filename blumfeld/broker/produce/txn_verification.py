@@ -8,12 +8,12 @@ handles correctly.
 
 from __future__ import annotations
 
-import inspect
 from collections.abc import Awaitable, Callable, Mapping
 from struct import Struct
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.broker.context import OrderedResponse
+from blumfeld.concurrency.awaitables import maybe_await
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.log.results import AppendResult
 
@@ -166,7 +166,7 @@ async def _append_later(
 ) -> ProduceResponse | None:
     verified.record_errors(await errors, context.api_version)
     reply = append(broker, context, request, verified)
-    return await reply if inspect.isawaitable(reply) else reply
+    return await maybe_await(reply)
 
 
 def _producer_error(error: ErrorCode, version: int) -> AppendResult:
