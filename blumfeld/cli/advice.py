@@ -2,20 +2,12 @@
 
 from __future__ import annotations
 
-import shlex
-
 import click
 from click.core import ParameterSource
 
+from blumfeld.env.printable import quote
+
 _CONNECTION = {"bootstrap": "-b", "command_config": "--command-config"}
-
-
-def quote(word: str) -> str:
-    """Quote a word for a shell. Control characters get the `$'…'` form, because a terminal shows them escaped."""
-    if word.isprintable():
-        return shlex.quote(word)
-    data = word.encode(errors="surrogateescape")
-    return "$'" + "".join(chr(b) if 32 <= b < 127 and b not in b"'\\" else f"\\x{b:02x}" for b in data) + "'"
 
 
 def advice(command: str, name: str, options: str = "", connection: str | None = None) -> str:

@@ -11,14 +11,14 @@ from collections import defaultdict
 from collections.abc import AsyncIterator, Iterator, Mapping
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.cli.advice import advice, quote
+from blumfeld.cli.advice import advice
 from blumfeld.cli.replication_checks import MAX_NAMED, Problem
 from blumfeld.client.admin.configs import ConfigResourceType, Configs
 from blumfeld.client.admin.features import describe_features
 from blumfeld.client.errors import ClientError, NodeConnectionError
 from blumfeld.config.dead_letters import AUTO_CREATE, COPY_RECORDS, PREFIX, TOPIC_ENABLE, queue_name_error
 from blumfeld.config.group_options import DEAD_LETTER_TOPIC
-from blumfeld.env.printable import printable
+from blumfeld.env.printable import printable, quote
 from blumfeld.protocol.dead_letters import OVER_LIMIT, Origin
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.records import Record, build_batch

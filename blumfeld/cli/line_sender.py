@@ -55,6 +55,8 @@ class LineSender:
     sent: int = 0
     unsent: set[int] = field(default_factory=set)
     """The line numbers of the latest `send` call that have not been written."""
+    position: tuple[int, int] = (-1, -1)
+    """The partition and base offset of the latest batch. The offset is -1 with acks=0."""
 
     _last: int = 0
 
@@ -75,7 +77,7 @@ class LineSender:
     async def _append(self, partition: int, lines: Sequence[NumberedMessage]) -> None:
         try:
             messages = [line.message for line in lines]
-            await self.producer.append(
+            offset = await self.producer.append(
                 self.topic, partition, messages, now_ms=self.now_ms(), acks=self.acks, codec=self.codec
             )
         except RequestFailed as error:
@@ -88,7 +90,7 @@ class LineSender:
             await self._append(partition, lines[:middle])
             await self._append(partition, lines[middle:])
         else:
-            self.sent += len(lines)
+            self.sent, self.position = self.sent + len(lines), (partition, offset)
             self.unsent.difference_update(line.number for line in lines)
 
 

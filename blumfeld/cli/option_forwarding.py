@@ -60,13 +60,17 @@ class ForwardingGroup(click.Group):
             positional = [argument.name for argument in arguments if isinstance(argument, click.Argument)]
             if error.ctx is not None and name in positional:
                 error.ctx.fail(f"No such option {error.option_name!r}. Give the {name} as a positional argument.")
-            if error.ctx is not None and positional and not error.possibilities:
+            if error.ctx is not None and positional and not error.option_name.startswith("--"):
                 error.ctx.fail(f"No such option {error.option_name!r}. {_HYPHEN_HINT}")
             raise
-        except click.BadParameter as error:  # `-payments` is parsed as `-p ayments`
-            words = takewhile("--".__ne__, ctx.meta.get(_ARGUMENTS, ()))
-            if any(re.match(r"-[A-Za-z][A-Za-z_.-]", word) for word in words):
-                raise click.UsageError(f"{error.format_message()} {_HYPHEN_HINT}", error.ctx) from error
+        except click.ClickException as error:  # `-payments` is parsed as `-p ayments`, and `-billing` as `-b illing`
+            pattern = r"-[A-Za-z][A-Za-z_.-].*" if isinstance(error, click.BadParameter) else r"-b[A-Za-z_.-][^:]*"
+            words = takewhile("--".__ne__, ctx.meta.pop(_ARGUMENTS, ()))
+            if word := next((word for word in words if re.fullmatch(pattern, word)), None):
+                text = f"{error.format_message()}\n`{word}` was read as `{word[:2]} {word[2:]}`. {_HYPHEN_HINT}"
+                if isinstance(error, click.UsageError):
+                    raise click.UsageError(text, error.ctx) from error
+                raise click.ClickException(text) from error
             raise
 
     def resolve_command(

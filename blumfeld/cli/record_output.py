@@ -16,6 +16,7 @@ from blumfeld.cli.record_selection import RecordSelector
 from blumfeld.cli.session import EMPTY_CELL
 from blumfeld.client import exact_json
 from blumfeld.client.consumer.consumer import Consumed
+from blumfeld.client.dead_letter_source import readable_header
 from blumfeld.client.record_json import text, to_fields
 from blumfeld.env.printable import printable
 from blumfeld.env.times import iso_utc
@@ -131,7 +132,10 @@ class RecordPrinter:
         null_value, null_header = ("(null)", "None") if options.null is None else (options.null, options.null)
         columns = [record.topic] if len(options.topics) > 1 else []
         if options.with_headers:
-            headers = (f"{name}={null_header if data is None else text(data)}" for name, data in record.headers)
+            pairs = [
+                (n, data and readable_header(n, data) if self._is_terminal else data) for n, data in record.headers
+            ]
+            headers = (f"{name}={null_header if data is None else text(data)}" for name, data in pairs)
             columns.append(cell(" ".join(headers)) or EMPTY_CELL)
         if (key := text(record.key)) is not None:
             columns.append(NO_SCHEMA * ("key" in marked) + cell(key))

@@ -33,10 +33,10 @@ async def print_from_positions(cluster: ClusterClient, options: ConsumeOptions, 
         await _print_tail(cluster, options, options.tail, ends, printer)
         if printer.printed and (options.stops_at_end or printer.printed == options.count):
             return
-    if sys.stdout.isatty() and sys.stderr.isatty():
+    if sys.stderr.isatty():
         if options.stops_at_end and not total:
             await _explain_no_records(consumer, ends, shows_offsets=offset is not None and options.timestamp is None)
-        elif not options.reads_existing:
+        elif not options.reads_existing and sys.stdout.isatty():
             hint = "Waiting for new records. Use --from-start to print existing records. Press Ctrl-C to stop."
             click.echo(hint, err=True)
     shows_progress = options.stops_at_end and options.tail is None and not sys.stdout.isatty()
@@ -92,6 +92,9 @@ async def print_ranges(
                     f"--ranges selects more than {MAX_RANGE_BYTES >> 20} MiB, which is too much to merge in memory. "
                     "Use shorter ranges, or --partition with --offset and --count."
                 )
+    if not (matches or options.where) and sys.stderr.isatty():  # also in a pipe, where a replay would send nothing
+        consumer, topic = Consumer(cluster), options.topics[0]
+        await _explain_no_records(consumer, {topic: await consumer.offsets(topic, ranges, LATEST)}, shows_offsets=True)
     for record in interleave(matches, lambda record: record, newest_first=options.newest_first)[: options.count]:
         await printer.show(record, is_match=True)
 

@@ -26,6 +26,7 @@ ADDED_HEADERS: Final = {
     ),
 }
 """The prefixes of the headers that each writer adds to a record that failed."""
+_SPRING_NUMBER: Final = re.compile("(?:kafka_(?:dlt-)?original|retry_topic)-(partition|offset|timestamp|attempts)")
 
 
 class Source(NamedTuple):
@@ -35,6 +36,13 @@ class Source(NamedTuple):
     partition: int
     offset: int
     writer: str
+
+
+def readable_header(name: str, data: bytes) -> bytes:
+    """Return a header's value, as decimal text if it is one of the binary numbers that Spring Kafka adds."""
+    found = _SPRING_NUMBER.fullmatch(name)
+    is_number = found is not None and len(data) == (4 if found[1] in ("partition", "attempts") else 8)
+    return b"%d" % int.from_bytes(data, "big", signed=True) if is_number else data
 
 
 def source_of(headers: Sequence[tuple[str, bytes | None]]) -> Source | None:

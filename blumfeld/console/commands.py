@@ -10,7 +10,7 @@ import shlex
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from blumfeld.console import texts
+from blumfeld.env.printable import quote
 
 if TYPE_CHECKING:
     from blumfeld.console.visit import Visit
@@ -43,15 +43,7 @@ def _line(subcommand: str, name: str | None, arguments: Iterable[object]) -> str
     words = list(map(str, arguments))
     if name is not None:
         words = [*words, "--", name] if name.startswith("-") else [name, *words]
-    return "" if "\0" in "".join(words) else " ".join(("blumfeld", subcommand, *map(_quote, words)))
-
-
-def _quote(word: str) -> str:
-    """Quote a word for a shell. Characters that a page cannot show as they are use the `$'…'` form of bash and zsh."""
-    if word.isprintable() and texts.visible(word) == word:
-        return shlex.quote(word)
-    data = word.encode(errors="replace")
-    return "$'" + "".join(chr(b) if 32 <= b < 127 and chr(b) not in "'\\!" else f"\\x{b:02x}" for b in data) + "'"
+    return "" if "\0" in "".join(words) else " ".join(("blumfeld", subcommand, *map(quote, words)))
 
 
 def reusable_path(file: str | None) -> str:

@@ -137,6 +137,8 @@ def _detect_view(data: bytes, has_prefix: bool) -> str:
     if "\0" in text or sum(char in _CONTROL_CHARS for char in text) * 8 > len(text):
         is_small = data[0] in (0, 255)  # small integers of either sign start with 0x00 or 0xff
         return "number" if len(data) in _INTEGER_TYPES and is_small else "hex"
+    if len(data) == len(start) and text.lstrip().startswith('{"'):
+        return "json"  # which reports broken JSON, a common cause of a stuck consumer
     return "json" if text.lstrip()[:1] in ("{", "[") and text and _is_json(data) else "text"
 
 

@@ -81,7 +81,8 @@ async def _waiting_records(visit: Visit, group: Group, offsets: Sequence[Partiti
         with suppress(ValueError, *CLUSTER_ERRORS):
             if await visit.cached(("next record", at.topic, at.partition, start), look_up) is not None:
                 text = f"The next record in {at.topic}-{at.partition} is {duration(age_s)} old."
-                text += f" If the committed offset stays at {start:,}, a consumer may be stuck on it."
+                if group.members:
+                    text += f" If the committed offset stays at {start:,}, a consumer may be stuck on it."
                 return [Diagnosis(text, record=record_url(group.id, at, start))]
     return []
 

@@ -17,7 +17,7 @@ from blumfeld.client.consumer.filters import Content, Field, Filter
 from blumfeld.client.consumer.ranges import format_ranges, interleave
 from blumfeld.client.consumer.scan import Extent, Scan, Scanned, ScanPage, Topic, describe_topic, positions_at
 from blumfeld.client.consumer.transaction_outcomes import Outcome
-from blumfeld.client.dead_letter_source import SHARE_GROUP, Source, source_of
+from blumfeld.client.dead_letter_source import SHARE_GROUP, Source, readable_header, source_of
 from blumfeld.client.errors import no_such_partition
 from blumfeld.client.record_json import text
 from blumfeld.client.start_times import parse_time
@@ -279,7 +279,7 @@ class TruncatedRecord(NamedTuple):
         if not self.is_whole and len(record.value or b"") == MAX_KEPT_BYTES:
             value = value._replace(is_truncated=True)
         headers = [
-            (name, texts.PLACEHOLDER if data is None else text(data[:limit]) or "")
+            (name, texts.PLACEHOLDER if data is None else text(readable_header(name, data)[:limit]) or "")
             for name, data in record.headers[:MAX_HEADERS]
         ]
         columns = self.cells if content is None else cells(fields, content)

@@ -8,6 +8,7 @@ colours writes to `unescaped(stream)`, and must pass users' text through `printa
 from __future__ import annotations
 
 import io
+import shlex
 import sys
 from collections.abc import Iterable
 from typing import Any, TextIO, cast
@@ -21,6 +22,14 @@ def _escape(character: str) -> str:
 def printable(text: str) -> str:
     """Escape all characters that are not printable, including tabs and newlines, so that `text` stays on one line."""
     return text if text.isprintable() else "".join(each if each.isprintable() else _escape(each) for each in text)
+
+
+def quote(word: str) -> str:
+    """Quote a word for a shell. One that is not printable gets the `$'…'` form of bash and zsh."""
+    if word.isprintable():
+        return shlex.quote(word)
+    data = word.encode(errors="surrogateescape")
+    return "$'" + "".join(chr(b) if 32 <= b < 127 and b not in b"'\\!" else f"\\x{b:02x}" for b in data) + "'"
 
 
 class EscapingStream:

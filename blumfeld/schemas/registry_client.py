@@ -11,6 +11,7 @@ Invariants:
 from __future__ import annotations
 
 import json
+import re
 import socket
 import ssl
 import threading
@@ -24,6 +25,7 @@ from typing import Any, Final, NamedTuple
 from urllib.parse import SplitResult, quote, unquote, urlencode, urljoin, urlsplit
 from urllib.request import getproxies, proxy_bypass
 
+from blumfeld.env.printable import printable
 from blumfeld.env.unpatched import http_client, real_time
 from blumfeld.schemas.limits import MAX_REFERENCE_DEPTH, MAX_REFERENCES, MAX_TOTAL_CHARS
 
@@ -423,6 +425,6 @@ def _parse_response(server: _Server, status: int, data: bytes) -> Any:
     if status < HTTPStatus.MULTIPLE_CHOICES and response is not None:
         return response
     if isinstance(response, dict) and isinstance(code := response.get("error_code"), int):
-        message = "".join(char if char.isprintable() else " " for char in str(response.get("message"))[:4000])
+        message = printable(re.sub(r"\s", " ", str(response.get("message"))[:4000]))
         raise RegistryError(f"{name} returned error {code}: {message}", status, code)
     raise RegistryError(f"{name} sent an unexpected response (HTTP {status}). Check the URL.", status)

@@ -12,7 +12,7 @@ from rich.console import Console
 
 from blumfeld.cli.progress import ProgressBar
 from blumfeld.env.printable import EscapingStream, printable
-from tests.cli.shell import Terminal, commit, environment
+from tests.cli.shell import Terminal, blumfeld, commit, environment
 
 EVIL = "\x1b[31mRED\x07\x9b\u202e"
 ESCAPED = "\\x1b[31mRED\\x07\\u009b\\u202e"
@@ -103,3 +103,11 @@ def test_the_usage_error_for_a_name_with_a_hyphen_mentions_the_separator(shell):
         assert "after `--`" in shell.fails(*command, "-orders")
     for name in ("-payments", "-billing"):  # these start with the options -p and -b
         assert "after `--`" in shell.fails("topics", "create", name)
+
+
+@pytest.mark.parametrize("command", [["groups"], ["topics", "list"]])
+def test_a_name_that_was_read_as_an_address_gets_a_hint(shell, command):
+    done = blumfeld(*command, "-billing]")  # not a valid host name, so nothing is resolved
+    assert (done.returncode, done.stderr.count("`-billing]` was read as `-b illing]`. If a name")) == (1, 1)
+    assert "was read as" not in shell.fails("groups", "missing", f"-blocalhost:{shell.servers.rpartition(':')[2]}")
+    assert "hyphen" not in shell.fails("config", "--unknown")

@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 import re
 import shlex
+import sys
+from subprocess import DEVNULL
 
 import pytest
 
@@ -13,7 +15,7 @@ from blumfeld.cli.produce_options import ProduceOptions
 from blumfeld.cli.record_replay import UNLIMITED, Replay, read_retention_ms
 from blumfeld.client.producing import Message
 from blumfeld.client.record_json import InvalidRecordJson
-from tests.cli.shell import blumfeld
+from tests.cli.shell import blumfeld, commit, in_terminal
 from tests.dead_letter_headers import WRITERS, share_group, spring
 
 NOW_MS = 1_800_000_000_000
@@ -154,3 +156,29 @@ def test_a_dead_letter_without_a_copy_is_refused_with_the_command_that_prints_th
 )
 def test_contradictory_options_are_refused(shell, options, message):
     assert message in shell.fails("produce", "orders", "x", "--partitioner", *options)
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="needs a terminal")
+def test_a_terminal_shows_springs_numbers_and_explains_an_empty_range(shell, kafka):
+    letters = kafka.topic()
+    kafka.produce(letters, "v", headers=spring("orders", 2, 65))
+    assert "original-offset=\0\0\0\0\0\0\0A" in shell("consume", letters, "--from-start", "--headers")
+    with in_terminal("consume", letters, "--from-start", "--headers", bootstrap=shell.servers) as terminal:
+        assert terminal.wait() == 0
+    assert "original-partition=2 kafka_dlt-original-offset=65 " in terminal.text
+    for position in (("--ranges", "0:5-5"), ("--offset", "5")):
+        with in_terminal("consume", letters, *position, bootstrap=shell.servers, stdout=DEVNULL) as terminal:
+            assert terminal.wait() == 0
+        assert f"No records found in {letters}. {letters}-0 has offsets 0 to 0." in terminal.text
+
+
+def test_a_replay_names_the_partition_that_it_chose(shell, kafka):
+    topic, line = kafka.topic(partitions=3), json.dumps({"key": KEY.decode(), "value": "v"})
+    done = blumfeld("produce", topic, "--json", "--partitioner", "fnv1a", stdin=line, bootstrap=shell.servers)
+    assert done.stderr == f"Produced 1 record to {topic} (partition 2, offset 0)\n"
+
+
+def test_a_consumer_group_is_not_advised_to_configure_a_dead_letter_queue(shell, kafka):
+    topic = kafka.topic()
+    commit(shell.servers, topic, topic, 0)
+    assert "is not a share group" in shell.fails("groups", topic, "--dead-letters")

@@ -24,7 +24,7 @@ from blumfeld.console.schemas import avro
         ("Grüße 🦒".encode(), "text", "Grüße 🦒"),
         (b'{"a": 1.10}', "JSON", '{"a": 1.10}'),
         (b"[1, 1e400, NaN]", "JSON", "[1, 1e400, NaN]"),
-        (b'{"a": 1', "text", '{"a": 1'),
+        (b"{a} [1", "text", "{a} [1"),
         (b"\0\0\0\x05", "int32", "5"),
         (b"\xff" * 7 + b"\xfe", "int64", "-2"),
         (b"\0\0\0\0\x07" + b'{"a":1}', "JSON with schema ID 7", '{"a": 1}'),

@@ -48,7 +48,7 @@ async def test_only_the_observed_time_without_progress_is_reported(world):
     async with Surfer(servers, env=env) as surfer:
         page = await surfer.get(HOME)
         assert states(page) == ["behind", "behind", "caught up"]
-        assert "is 1 min old. If the committed offset stays at 1," in notices(page)[0]
+        assert notices(page)[0].endswith("is 1 min old. Show the record")  # without members, nobody is stuck
         assert "no progress" not in page.main
 
         await asyncio.sleep(65)  # Kafka Connect's commit interval has only just passed
@@ -92,7 +92,11 @@ async def test_transaction_marker_is_no_stall_and_is_not_skipped_in_place_of_a_r
     page = await surfer.until(home, lambda page: states(page)[0].startswith("no progress"))
     assert "poison" in (await surfer.get(page.soup.select_one("td[data-title='committed offset'] a")["href"])).main
     skip = page.soup.select_one("td[data-title=action] a")["href"]
-    await surfer.send(await surfer.send(await surfer.get(skip), "Preview"), "Apply")
+    form = await surfer.get(skip)
+    refused = await surfer.send(form, "Preview", value="x")
+    for each in (form, refused):
+        assert "poison" in (await surfer.get(each.soup.select_one("p.text a")["href"])).main
+    await surfer.send(await surfer.send(form, "Preview"), "Apply")
     assert kafka.committed(kafka_group) == {(topic, 0): 3}
 
 

@@ -152,3 +152,11 @@ async def test_a_dead_letter_is_replayed_in_a_browser(browser, kafka):
         await page.get_by_role("button", name="Replay").click()
         await page.get_by_text(f"Produced to partition 2 at offset {offset}.").wait_for()
     assert [(record.partition, record.key) for record in kafka.consume(source)] == [(2, b"table 4")] * 3
+
+
+async def test_springs_numbers_and_broken_json_are_readable(surfer, kafka):
+    letters = kafka.topic()
+    kafka.produce(letters, '{"amount": 1', headers=spring("orders", 2, 1234567))
+    page = await surfer.get(f"/topics/{letters}/messages/0/0")
+    assert "kafka_dlt-original-offset 1234567" in " ".join(page.soup.get_text(" ").split())
+    assert "The content is not valid JSON." in page.main

@@ -15,7 +15,7 @@ from blumfeld.cli.group_details import show_group, show_groups, show_members
 from blumfeld.cli.session import client_command, json_option, show
 from blumfeld.client.admin.dead_letters import dead_letters, queue_topic
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.groups import CLASSIC, Groups
+from blumfeld.client.groups import CLASSIC, SHARE, Groups
 from blumfeld.config.group_options import DEAD_LETTER_TOPIC
 
 MAX_DEAD_LETTERS = 10_000
@@ -136,6 +136,11 @@ async def command(
 
 async def _show_dead_letters(cluster: ClusterClient, group: str, *, as_json: bool) -> None:
     queue = await queue_topic(cluster, group)
+    if not queue and any(g.group_id == group and g.group_type != SHARE for g in await Groups(cluster).listed()):
+        raise click.ClickException(
+            f"Group {group} is not a share group, so the broker writes no dead letters for it.\nTo print those that "
+            "the application wrote, use `blumfeld consume TOPIC --from-start --json`."
+        )
     if not queue:
         raise click.ClickException(
             f"Group {group} has no dead letter queue.\nSet the group config {DEAD_LETTER_TOPIC} to give it one."

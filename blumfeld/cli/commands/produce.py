@@ -192,7 +192,8 @@ async def command(cluster: ClusterClient, **given: Any) -> None:
       blumfeld produce orders --value-schema order.avsc '{"amount": 10}'
 
     To replay the dead letter at offset 5 of partition 0 to the partition that it came from, run the command below. If
-    the letter has no source headers, give the partitioner of the topic's producers instead, such as murmur2.
+    the letter has no source headers, give the partitioner of the topic's producers instead: murmur2 for Java, or crc32
+    for librdkafka and confluent-kafka. The record keeps the headers that the letter's writer added.
 
     \b
       blumfeld consume orders.DLT --ranges 0:5-5 --json |
@@ -217,7 +218,7 @@ async def command(cluster: ClusterClient, **given: Any) -> None:
         if is_new_topic and (sender.sent or options.from_json):
             click.echo(f"Created topic {options.topic} with the cluster's defaults", err=True)
         if not options.quiet and (sender.sent or not (report.failures or sys.exc_info()[0])):
-            report.summarize(sender.sent, encoder, lines.encoding)
+            report.summarize(sender, encoder, lines.encoding)
     if report.failures:
         raise click.exceptions.Exit(1)
 
@@ -282,12 +283,13 @@ class _Report:
                 click.echo(f"The first {self._options.input_kind} that was not sent is {min(sender.unsent)}", err=True)
             raise
 
-    def summarize(self, sent: int, encoder: RecordEncoder | None, encoding: str | None) -> None:
-        options = self._options
+    def summarize(self, sender: LineSender, encoder: RecordEncoder | None, encoding: str | None) -> None:
+        options, sent, (partition, offset) = self._options, sender.sent, sender.position
+        at = f" (partition {partition}, offset {offset})" if options.partitioner and sent == 1 and offset >= 0 else ""
         records = f"{sent} {'tombstone' if options.tombstone else 'record'}{'' if sent == 1 else 's'}"
         values = encoder.encoders.get("value") if encoder and not (options.from_json or options.tombstone) else None
         schema = f" with {values.title}" if values else ""
         source = f" (converted from {encoding})" if encoding not in (None, AS_BYTES, options.encoding) else ""
         blank = encoder.skipped_lines if encoder else 0
         skipped = f"; skipped {blank} blank line{'' if blank == 1 else 's'}" if blank else ""
-        click.echo(f"Produced {records} to {options.topic}{schema}{source}{skipped}", err=True)
+        click.echo(f"Produced {records} to {options.topic}{at}{schema}{source}{skipped}", err=True)

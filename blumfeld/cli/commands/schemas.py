@@ -160,7 +160,8 @@ def show_schema(
     elif sys.stdout.isatty():
         title = f"{found.subject}  version {found.version}  " if found.subject else ""
         references = (f"reference  {line}" for line in reference_lines(found))
-        _print("\n".join([f"{title}ID {found.id}  {found.schema_type}", *references, "", readable_text(found)]))
+        text = readable_text(found).replace("\r\n", "\n")
+        click.echo("\n".join([f"{title}ID {found.id}  {found.schema_type}", *references, "", text]))
     else:
         click.echo(found.text.removesuffix("\n"))
 
@@ -199,7 +200,7 @@ def register(client: RegistryClient, subject: str, as_json: bool, **source: Any)
         _print_json(**_identity(found))
     else:
         version = f" version {found.version}" if found.version else ""
-        _print(f"Registered {subject}{version} with ID {schema_id} ({schema.schema_type})")
+        click.echo(f"Registered {subject}{version} with ID {schema_id} ({schema.schema_type})")
 
 
 @command.command("check")
@@ -226,7 +227,7 @@ def check(client: RegistryClient, subject: str, as_json: bool, **source: Any) ->
     if as_json:
         _print_json(subject=subject, compatible=True, reasons=[])
     elif has_versions:
-        _print(f"The schema is compatible with {subject}.")
+        click.echo(f"The schema is compatible with {subject}.")
 
 
 @command.command("delete")
@@ -272,7 +273,7 @@ def delete(
     if as_json:
         _print_json(subject=subject, versions=versions, permanent=permanent)
     else:
-        _print(f"{'Permanently deleted' if permanent else 'Soft-deleted'} {target}")
+        click.echo(f"{'Permanently deleted' if permanent else 'Soft-deleted'} {target}")
 
 
 @command.command("compatibility")
@@ -307,7 +308,7 @@ def compatibility(client: RegistryClient, subject: str | None, level: str | None
     if as_json:
         _print_json(subject=subject, compatibility=level)
     else:
-        _print(level)
+        click.echo(level)
 
 
 def _read(
@@ -354,7 +355,7 @@ def _reject(subject: str, reasons: Sequence[str], as_json: bool) -> NoReturn:
     if as_json:
         _print_json(subject=subject, compatible=False, reasons=reasons)
     else:
-        _print("\n  ".join([f"Error: The schema is not compatible with {subject}:", *reasons]), err=True)
+        click.echo("\n  ".join([f"Error: The schema is not compatible with {subject}:", *reasons]), err=True)
     raise click.exceptions.Exit(EXIT_INCOMPATIBLE)
 
 
@@ -365,9 +366,3 @@ def _identity(schema: RegisteredSchema) -> dict[str, object]:
 
 def _print_json(**fields: object) -> None:
     click.echo(json.dumps(fields, indent=2))
-
-
-def _print(text: str, *, err: bool = False) -> None:
-    """Print text from the registry with its control characters escaped, so that it cannot drive the terminal."""
-    lines = text.replace("\r\n", "\n")
-    click.echo(re.sub(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]", lambda found: f"\\x{ord(found[0]):02x}", lines), err=err)

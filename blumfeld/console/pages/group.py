@@ -225,8 +225,7 @@ async def unread_record(visit: Visit) -> Response:
         )
     if "skip" not in visit.query:
         return visit.redirect(url("topics", topic, "messages", partition, offset))
-    message = f"To skip only the record at offset {offset:,} of {topic}-{partition}, preview and apply this reset."
-    return visit.redirect(_reset_url(name, topic, partition, offset + 1), message)
+    return visit.redirect(f"{_reset_url(name, topic, partition, offset + 1)}&skip={offset}")
 
 
 async def _member(visit: Visit) -> Member:

@@ -89,8 +89,13 @@ async def reset(visit: Visit) -> Response:
     """Show the form for resetting offsets, prefilled from the query string."""
     name = requested_group(visit)
     details = await load_group(visit, name)
+    skipped = Form(visit.query).number("skip") if "skip" in visit.query else None
     return visit.render(
-        "group_reset.html", group=name, members=len(details.group.members), strategies=STRATEGIES.items()
+        "group_reset.html",
+        group=name,
+        members=len(details.group.members),
+        strategies=STRATEGIES.items(),
+        skipped=skipped,
     )
 
 
