@@ -63,12 +63,29 @@ def compile_java_pattern(pattern: str) -> re.Pattern[str]:
     unquoted = re.sub(_QUOTED, lambda match: match[0] if match[1] is None else re.escape(match[1]), pattern)
     translator = _Translator(unquoted)
     try:
-        translated = translator.sequence()
+        translated = without_possessive_groups(translator.sequence())
         if not translator.is_done:
             raise re.error("unbalanced parenthesis")
         return re.compile(translated, 0 if translator.flags_seen & {"u", "U"} else re.ASCII)
     except (RecursionError, OverflowError, ValueError) as error:
         raise re.error("the pattern is nested too deeply, or a number in it is too large") from error
+
+
+def without_possessive_groups(pattern: str) -> str:
+    """Replace each group with a possessive quantifier by the equivalent atomic group, in a pattern in Python's syntax.
+
+    Python before 3.11.5 matches the possessive form incorrectly.
+    """
+    parts = re.findall(r"(?s)\\.|\[(?>\\.|[^\]\\])*+\]?|\)(?:[*+?]|\{[\d,]+\})\+|.", pattern)
+    openings: list[int] = []
+    for index, part in enumerate(parts):
+        if part == "(":
+            openings.append(index)
+        elif part.startswith(")") and openings:
+            opening = openings.pop()
+            if part != ")":
+                parts[opening], parts[index] = "(?>(", part[:-1] + ")"
+    return "".join(parts)
 
 
 class _Translator:

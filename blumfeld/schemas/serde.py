@@ -211,7 +211,7 @@ def guess_schema_type(text: str, file_name: str = "") -> str:
     """
     if file_name.endswith(".avsc"):
         return "AVRO"
-    text = re.sub(r"(?s)\A(?:\s|(?://|#)[^\n]*|/\*.*?\*/)*+", "", text)  # a comment is no evidence of Protobuf
+    text = re.sub(r"(?s)\A(?>\s|(?://|#)[^\n]*|/\*.*?\*/)*+", "", text)  # a comment is no evidence of Protobuf
     if file_name.endswith(".proto") or not text.startswith(("{", "[", '"')):
         return "PROTOBUF"
     with suppress(ValueError, RecursionError):

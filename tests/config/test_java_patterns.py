@@ -30,6 +30,10 @@ CASES = [
     (r"(?iu)ä", "Ä", "a"),
     (r"a++b(?<=[ab])(?!c)\z", "aab", "aa"),
     (r"\h\x41\x{42}\u0043\0104\,\/", " ABCD,/", "ABCD,/"),
+    (r"[^,]++,b", "a,b", "a,,b"),
+    (r"(?:ab?c)*+", "acabc", "a"),
+    (r"((x)|y|z)*+", "xyz", "xyw"),
+    (r"(a|ab){2}+c[)*+]\)*+", "abac*))", "aabc*"),
     (r"(a)\1{2}\R", "aaa\r\n", "aa\n"),
 ]
 """Tuples of a pattern, a string that matches in Java, and a string that does not."""

@@ -86,6 +86,8 @@ def test_multiples_agree_with_fractions():
         (r"(?i)^\Qa.b\E\z", "A.B", "axb"),
         (r"^[a-z&&[^aeiou]]+$", "xyz", "xaz"),
         (r"(?<!a)b(?=c)", "bc", "abc"),
+        (r"^(?:ab?c)*+$", "acabc", "a"),
+        (r"^((x)|y|z){1,}+$", "xyz", "xyw"),
     ],
 )
 def test_patterns(pattern, valid, invalid):

@@ -4,7 +4,7 @@ import re
 from typing import Final
 
 # An unterminated string or comment matches to the end of the text, which keeps the search linear.
-_STRING_OR_COMMENT: Final = re.compile(r'"(?:[^"\\]++|\\.)*+"?|(//[^\r\n]*|/\*.*?\*/)|/\*.*', re.DOTALL)
+_STRING_OR_COMMENT: Final = re.compile(r'"(?>[^"\\]++|\\.)*+"?|(//[^\r\n]*|/\*.*?\*/)|/\*.*', re.DOTALL)
 
 
 def without_comments(text: str) -> str:

@@ -10,9 +10,9 @@ from blumfeld.schemas.schema import Budget
 _MAX_CHARS: Final = 100
 _MAX_QUANTIFIERS: Final = 2
 _ESCAPE: Final = r"\\[dwDW.\-_/$^*+?()\[\]{}|\\]"
-_ATOM: Final = rf"(?:[\w .:/@#,=-]|{_ESCAPE}|\[\^?(?:[\w .:/@#,=+]-?|{_ESCAPE})++\])"
+_ATOM: Final = rf"(?:[\w .:/@#,=-]|{_ESCAPE}|\[\^?(?>[\w .:/@#,=+]-?|{_ESCAPE})++\])"
 _QUANTIFIER: Final = r"[*+?]|\{\d{1,3}(?:,\d{0,3})?\}"
-_SIMPLE: Final = rf"\^?(?:{_ATOM}(?:{_QUANTIFIER})?)*+\$?"
+_SIMPLE: Final = rf"\^?(?>{_ATOM}(?:{_QUANTIFIER})?)*+\$?"
 """The syntax of the simple regular expressions that mean the same in Python and in ECMAScript.
 
 They have no groups and no alternatives.

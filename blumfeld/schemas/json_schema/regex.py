@@ -14,6 +14,8 @@ from functools import cache, lru_cache
 from itertools import groupby
 from typing import Final, TypeAlias
 
+from blumfeld.config.java_patterns import without_possessive_groups
+
 _Ranges: TypeAlias = list[tuple[int, int]]
 
 _MAX_CHARS: Final = 200_000
@@ -25,7 +27,7 @@ _ESCAPE: Final = (
 _UNIT: Final = (
     rf"(?s){_ESCAPE}"
     # In `[^]]`, the first `]` is a member, as in Java. ECMAScript's Unicode mode rejects the unpaired second one.
-    r"|\[(?P<members>(?:\^?\](?=(?:\\.|[^\[\]\\])*+\]))?+(?:\\.|[^\]\\])*?)(?:&&\[(?P<also>(?:\\.|[^\[\]\\])*+)\])?(?:\]|(?P<unclosed>\\?\Z))"
+    r"|\[(?P<members>(?>\^?\](?=(?>\\.|[^\[\]\\])*+\]))?+(?:\\.|[^\]\\])*?)(?:&&\[(?P<also>(?>\\.|[^\[\]\\])*+)\])?(?:\]|(?P<unclosed>\\?\Z))"
     r"|\(\?P?<(?P<name>[\w$]+)>|\(\?(?P<flags>[a-z]{0,5}-?[a-z]{1,5})(?P<scope>[:)])|\(\??|\{,|."
 )
 _SETS: Final = {
@@ -144,7 +146,7 @@ def translate(pattern: str) -> str:
             part = _character(unit) if ranges is None else f"[{_members(ranges)}]"
         parts.append(part)
         size = _checked_size(size + len(part))
-    return "".join(parts) + ")" * (1 + len(switches[0]))
+    return without_possessive_groups("".join(parts) + ")" * (1 + len(switches[0])))
 
 
 def _checked_size(size: int) -> int:

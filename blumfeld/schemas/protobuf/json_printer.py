@@ -42,7 +42,7 @@ MAX_DEPTH: Final = 100
 
 _TIMESTAMP_SECONDS: Final = range(-62_135_596_800, 253_402_300_800)  # the years 1 to 9999
 _MAX_DURATION_S: Final = 315_576_000_000
-_MASK_PATH: Final = re.compile(r"(?:[^_,]|_[a-z])*+")
+_MASK_PATH: Final = re.compile(r"(?>[^_,]|_[a-z])*+")
 
 
 def is_wrapper(descriptor: Any) -> bool:

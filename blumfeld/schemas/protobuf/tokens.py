@@ -11,8 +11,8 @@ from blumfeld.schemas.limits import MAX_NAME_CHARS
 _TOKEN: Final = re.compile(
     r"""(?P<space>[\s\ufeff]+|//[^\n]*|/\*.*?\*/)
     |(?P<name>[A-Za-z_]\w*)
-    |(?P<number>\.?\d(?:[eE][+-]|[\w.])*+)
-    |(?P<string>"(?:[^"\\\n]|\\[^\n])*+"|'(?:[^'\\\n]|\\[^\n])*+')
+    |(?P<number>\.?\d(?>[eE][+-]|[\w.])*+)
+    |(?P<string>"(?>[^"\\\n]|\\[^\n])*+"|'(?>[^'\\\n]|\\[^\n])*+')
     |(?P<symbol>[-+=;:,.(){}\[\]<>]|/(?!\*))
     |(?P<invalid>.)""",
     re.VERBOSE | re.DOTALL | re.ASCII,
