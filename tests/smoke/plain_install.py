@@ -14,7 +14,7 @@ from blumfeld.cli.main import COMMANDS
 
 def test_no_extra_is_installed():
     assert "site-packages" in blumfeld.__file__
-    assert not [name for name in ("re2", "cryptography", "jwt", "fastavro") if importlib.util.find_spec(name)]
+    assert not [name for name in ("re2", "cryptography", "jwt", "jsonschema") if importlib.util.find_spec(name)]
 
 
 def test_every_command_has_help():
