@@ -50,7 +50,7 @@ SnapshotEntry = Struct(
     "offset_delta" / Int32sb,
     "timestamp" / Int64sb,
     "coordinator_epoch" / Int32sb,
-    "current_txn_first_offset" / Int64sb,
+    "txn_first_offset" / Int64sb,
 )
 
 ProducerSnapshot = Struct(
@@ -85,7 +85,7 @@ BatchHeader = Struct(
     "base_sequence" / Int32sb,
     "record_count" / Int32sb,
     "last_offset" / Computed(this.base_offset + this.last_offset_delta),
-)
+).compile()  # more than twice as fast, and a segment can have millions of batches
 """The 61-byte header of a record batch in a `.log` file.
 
 `length` counts the bytes from `partition_leader_epoch` on, and the CRC-32C covers the bytes from `attributes` on. If

@@ -50,7 +50,7 @@ def test_producer_snapshot_layout() -> None:
         "offset_delta": 4,
         "timestamp": 77,
         "coordinator_epoch": 6,
-        "current_txn_first_offset": 100,
+        "txn_first_offset": 100,
     }
     assert formats.ProducerSnapshot.build(parsed) == data
 

@@ -12,11 +12,12 @@ from typing import TYPE_CHECKING, Any
 
 from blumfeld.env import paths
 from blumfeld.env.disk import RealDisk
-from blumfeld.protocol.batch import HEADER, HEADER_SIZE, MAGIC, PREFIX_SIZE, CorruptBatch, RecordBatch
+from blumfeld.protocol.batch import HEADER_SIZE, MAGIC, PREFIX_SIZE, CorruptBatch, RecordBatch
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.primitives import uuid_to_text
 from blumfeld.protocol.records import ControlType, Record, control_type_of, read_records
+from blumfeld.storage import formats
 from blumfeld.storage.directories import checkpoint
 from blumfeld.storage.log import leader_epoch_cache
 from blumfeld.storage.log.leader_epoch_cache import MalformedCheckpoint
@@ -136,8 +137,8 @@ def _head(path: str) -> bytes:
 def _begins_with_batch(head: bytes) -> bool:
     if len(head) < HEADER_SIZE:
         return False
-    base_offset, length, _, magic = HEADER.unpack_from(head)[:4]
-    return bool(base_offset >= 0 and length >= HEADER_SIZE - PREFIX_SIZE and magic == MAGIC)
+    header = formats.BatchHeader.parse(head)
+    return bool(header.base_offset >= 0 and header.length >= HEADER_SIZE - PREFIX_SIZE and header.magic == MAGIC)
 
 
 def _describe_non_log(head: bytes) -> str | None:
@@ -155,11 +156,9 @@ def _small_file(path: str, suffix: str, data: bytes) -> Iterator[Item]:
     if suffix == ".txnindex":
         yield from _aborted(path, data)
     elif suffix == ".snapshot":
-        for producer in snapshots.decode(data):
-            names = (
-                "producer_id epoch last_sequence last_offset offset_delta timestamp coordinator_epoch txn_first_offset"
-            )
-            yield {"kind": "producer", **dict(zip(names.split(), producer.as_tuple(), strict=True))}
+        snapshots.validate(data)
+        for entry in formats.ProducerSnapshot.parse(data).producers:
+            yield {"kind": "producer", **{field.name: entry[field.name] for field in formats.SnapshotEntry.subcons}}
     elif suffix == leader_epoch_cache.FILE_NAME:
         for epoch, start in leader_epoch_cache.decode(data):
             yield {"kind": "epoch", "epoch": epoch, "start_offset": start}
@@ -207,26 +206,28 @@ def _batches(path: str, with_records: bool) -> Iterator[Item]:
 
 
 def _batch(batch: RecordBatch, position: int) -> Item:
-    codec = Codec(batch.codec).name.lower() if batch.codec in set(Codec) else str(batch.codec)
+    header = formats.BatchHeader.parse(batch.view[:HEADER_SIZE])
+    attributes = header.attributes
+    codec = Codec(attributes.codec).name.lower() if attributes.codec in set(Codec) else str(attributes.codec)
     return {
         "kind": "batch",
-        "base_offset": batch.base_offset,
-        "last_offset": batch.last_offset,
-        "records": batch.record_count,
+        "base_offset": header.base_offset,
+        "last_offset": header.last_offset,
+        "records": header.record_count,
         "position": position,
         "size": batch.length,
-        "leader_epoch": batch.leader_epoch,
-        "base_timestamp": batch.base_timestamp,
-        "max_timestamp": batch.max_timestamp,
-        "timestamp_type": "LogAppendTime" if batch.timestamp_type else "CreateTime",
+        "leader_epoch": header.partition_leader_epoch,
+        "base_timestamp": header.base_timestamp,
+        "max_timestamp": header.max_timestamp,
+        "timestamp_type": "LogAppendTime" if attributes.is_log_append_time else "CreateTime",
         "codec": codec,
-        "producer_id": batch.producer_id,
-        "producer_epoch": batch.producer_epoch,
-        "base_sequence": batch.base_sequence,
-        "transactional": batch.is_transactional,
-        "control": batch.is_control,
-        "delete_horizon": batch.delete_horizon,
-        "crc": batch.crc,
+        "producer_id": header.producer_id,
+        "producer_epoch": header.producer_epoch,
+        "base_sequence": header.base_sequence,
+        "transactional": attributes.is_transactional,
+        "control": attributes.is_control,
+        "delete_horizon": header.base_timestamp if attributes.has_delete_horizon else None,
+        "crc": header.crc,
         "valid": batch.is_valid_crc(),
     }
 
@@ -329,29 +330,23 @@ def _entries(path: str, size: int) -> bytes:
 
 
 def _offset_entries(path: str) -> Iterator[Item]:
-    from blumfeld.storage.formats import OffsetIndex
-
     base = base_offset_of(path)
-    for entry in OffsetIndex.parse(_entries(path, _OFFSET_ENTRY_BYTES)):
+    for entry in formats.OffsetIndex.parse(_entries(path, _OFFSET_ENTRY_BYTES)):
         yield {"kind": "index entry", "offset": base + entry.relative_offset, "position": entry.position}
 
 
 def _time_entries(path: str) -> Iterator[Item]:
-    from blumfeld.storage.formats import TimeIndex
-
     base = base_offset_of(path)
-    for entry in TimeIndex.parse(_entries(path, _TIME_ENTRY_BYTES)):
+    for entry in formats.TimeIndex.parse(_entries(path, _TIME_ENTRY_BYTES)):
         yield {"kind": "time entry", "timestamp": entry.timestamp, "offset": base + entry.relative_offset}
 
 
 def _aborted(path: str, data: bytes) -> Iterator[Item]:
-    from blumfeld.storage.formats import TransactionIndex
-
     if len(data) % _TRANSACTION_ENTRY_BYTES:
         raise UnreadableFileError(
             f"{path} has {len(data)} bytes, which is not a multiple of the entry size {_TRANSACTION_ENTRY_BYTES}"
         )
-    for entry in TransactionIndex.parse(data):
+    for entry in formats.TransactionIndex.parse(data):
         if entry.version:
             raise UnreadableFileError(f"{path} has an entry of version {entry.version}; expected version 0")
         yield {

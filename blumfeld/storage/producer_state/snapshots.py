@@ -45,6 +45,12 @@ def encode(producers: list[Producer]) -> bytes:
 
 def decode(data: bytes) -> list[Producer]:
     """Decode a snapshot file. Raise `CorruptSnapshot` if it is invalid."""
+    validate(data)
+    return [_producer(*fields) for fields in _ENTRY.iter_unpack(memoryview(data)[_HEADER.size :])]
+
+
+def validate(data: bytes) -> None:
+    """Raise `CorruptSnapshot` if a snapshot file has the wrong version, CRC or size."""
     if len(data) < _HEADER.size:
         raise CorruptSnapshot(f"the file is too short ({len(data)} bytes)")
     version, crc, count = _HEADER.unpack_from(data)
@@ -54,7 +60,6 @@ def decode(data: bytes) -> list[Producer]:
         raise CorruptSnapshot("the CRC does not match")
     if len(data) != _HEADER.size + count * _ENTRY.size:
         raise CorruptSnapshot(f"the file size of {len(data)} bytes does not match its count of {count} producers")
-    return [_producer(*fields) for fields in _ENTRY.iter_unpack(memoryview(data)[_HEADER.size :])]
 
 
 def _producer(

@@ -109,6 +109,10 @@ def test_indexes_snapshots_and_epoch_checkpoint_are_printed(log: Path) -> None:
     ]
     snapshot = max(log.glob("*.snapshot"))
     assert {item["producer_id"] for item in items(snapshot)} == {7, 11, 12}
+    names = "producer_id epoch last_sequence last_offset offset_delta timestamp coordinator_epoch txn_first_offset"
+    assert [tuple(item[name] for name in names.split()) for item in items(snapshot)] == [
+        producer.as_tuple() for producer in decode(snapshot.read_bytes())
+    ]
     assert dump_lines(log / "leader-epoch-checkpoint")[1:] == ["epoch 1  start offset 0"]
 
 
