@@ -272,7 +272,7 @@ def _unset_warnings(request: StartOptions, values: tuple[str, ...]) -> list[str]
     """Return a warning for each `--unset` option that names a setting that is not saved in the data directory."""
     names = parse_settings(values)
     return [
-        f"--unset {name} has no effect: no such setting is kept in the data directory"
+        f"--unset {name} has no effect: no such setting is saved in the data directory"
         for name in request.unset
         if name not in names
     ]
@@ -282,7 +282,7 @@ def _override_warnings(given: Config) -> list[str]:
     """Return a warning for each saved setting that overrides a value from the environment or the properties file."""
     saved = next((layer.properties for layer in given.layers if layer.origin == _SAVED), {})
     return [
-        f"{name} from {layer.origin} is overridden by a kept setting from an earlier start: remove that setting with "
+        f"{name} from {layer.origin} is overridden by a setting that an earlier start saved: remove that setting with "
         f"--unset {name}"
         for layer in given.layers
         for name, value in layer.properties.items()

@@ -31,7 +31,7 @@ NODE_SUFFIX: Final = ".settings.json"
 CONTROL_PORT: Final = "blumfeld.control.port"
 NO_FILE: Final = ""
 """The `config_file` value that removes the saved properties file path."""
-LINE_PREFIX: Final = "  kept "
+LINE_PREFIX: Final = "  saved "
 """The prefix of each startup output line that reports saved settings."""
 
 

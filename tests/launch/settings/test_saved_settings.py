@@ -141,6 +141,8 @@ def test_old_records_survive_a_restart_without_flags(tmp_path: Path) -> None:
     with running(tmp_path, "--data", data, "--profile", "durable", *flags) as broker:
         broker.kafka.topic("orders")
         broker.kafka.produce("orders", b"old", timestamp=then)
+        assert "saved profile  durable" in broker.output
+        assert "kept" not in broker.output, "a new cluster has nothing from an earlier start"
     (tmp_path / "log").unlink()
     with running(tmp_path, "--data", data, "--unset", "num.partitions", "--set", "log.retention.hourz=1") as broker:
         kafka = broker.kafka
@@ -148,7 +150,7 @@ def test_old_records_survive_a_restart_without_flags(tmp_path: Path) -> None:
         kafka.produce("witness", b"old", timestamp=then)
         kafka.wait_until(lambda: kafka.offsets("witness", -2) == {0: 1})  # retention has run
         assert [record.value for record in kafka.consume("orders")] == [b"old"]
-        assert "kept profile  durable" in broker.output
+        assert "saved profile  durable" in broker.output
         assert FOREVER in broker.output
         assert "ssl.key.password=[hidden]" in broker.output
         assert "hush" not in broker.output
