@@ -68,12 +68,28 @@ The *change* column shows whether a property can be changed at runtime: per brok
 
 _PROFILES = """## Profiles
 
-By default, `blumfeld up` uses the `dev` profile, the test fixture uses `test`, and the container image uses `durable`.
-The `none` profile keeps Kafka's defaults. The replication factors below apply to clusters of three or more brokers. In
-a smaller cluster, the replication factors
-[follow the number of brokers](../internals/coordinator.md#replication-of-internal-topics). `blumfeld config` shows the
-minimum replication factors, which rise as more brokers register. A single broker uses `min.insync.replicas=1`
-[until a second broker joins](compatibility.md#feature-levels).
+A profile is a named set of defaults. Choose one with `--profile` or `Cluster(profile=...)`; a data directory saves it.
+
+| Profile | Purpose | The default for |
+|---|---|---|
+| `dev` | Groups rebalance quickly | `blumfeld up` and `format`; `blumfeld run` with `--data` or `--config` |
+| `test` | As `dev`, with shorter timeouts and an open control port | The fixtures, `Cluster` and `blumfeld run` |
+| `durable` | `min.insync.replicas=2`, and Kafka's timeouts | The image, and a node that its properties define |
+| `none` | Kafka's defaults, except that `up` fits replication factors to the brokers that it starts | |
+
+Properties define a node if they set `node.id`, `process.roles`, `listeners` or `controller.quorum.voters`, and you pass
+none of `--brokers`, `--port` and `--data`.
+
+**`blumfeld up --brokers 3` uses `dev`, and so `min.insync.replicas=1`.** Topics have three replicas, but while two are
+out of sync, a write with `acks=all` is acknowledged with a single copy. For a cluster with the
+[failover guarantees](failover.md#guarantees), run `blumfeld up --brokers 3 --data ./data --profile durable`.
+
+A cluster stores `min.insync.replicas` at its first start, so a later `--profile durable` does not change it. On an
+existing cluster, also run `blumfeld brokers alter --all --config min.insync.replicas=2`. A single `durable` broker
+uses 1 [until a second broker joins](compatibility.md#feature-levels).
+
+The replication factors below apply to three or more brokers. In a smaller cluster, they
+[follow the number of brokers](../internals/coordinator.md#replication-of-internal-topics).
 
 """
 _CHANGE = {Dynamic.READ_ONLY: "–", Dynamic.PER_BROKER: "broker", Dynamic.CLUSTER_WIDE: "cluster"}
