@@ -9,12 +9,15 @@ import shutil
 import subprocess
 import sys
 import time
+from types import SimpleNamespace
 
 import pytest
 from confluent_kafka import Producer
 
 from blumfeld.cli.advice import advice
 from blumfeld.client.admin.offset_files import read_offsets
+from blumfeld.client.groups import _assigned_topics
+from blumfeld.protocol.messages.streams_group_describe import StreamsGroupDescribeResponse
 from tests.cli.shell import Terminal, blumfeld, commit, environment
 from tests.waiting import wait_until
 
@@ -134,3 +137,12 @@ def test_skipping_is_not_advised_behind_an_open_transaction(shell, kafka):
             assert terminal.wait() == 0
     assert "10 min" in terminal.text
     assert "skipping" not in terminal.text
+
+
+def test_an_active_streams_group_reads_its_source_and_repartition_topics():
+    topology = SimpleNamespace(
+        subtopologies=[SimpleNamespace(source_topics=["in"], repartition_source_topics=[SimpleNamespace(name="re")])]
+    )
+    for members, topics in (([object()], {"in", "re"}), ([], set())):
+        group = StreamsGroupDescribeResponse.Group(topology=topology, members=members)
+        assert _assigned_topics(group) == topics
