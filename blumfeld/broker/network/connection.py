@@ -3,7 +3,15 @@
 Small frames are copied out of a receive buffer that all connections of a listener share. A frame that arrives in
 several reads gets its own buffer, from which its records go directly to the log.
 
+| State        | Entered when                                     | Queued requests     | Responses                   |
+|--------------|--------------------------------------------------|---------------------|-----------------------------|
+| OPEN         | The client connects                              | Start               | Are sent                    |
+| HALF_CLOSED  | The client's input ends before the last response | Start               | Are sent for a grace period |
+| CLOSING      | The broker calls `close` or `abort`              | Are dropped         | At most those buffered      |
+| DISCONNECTED | The transport is closed                          | Some still start    | Are discarded               |
+
 Invariants:
+- The state only moves down the table. Backpressure and scheduling are independent of it.
 - Responses are sent in request order.
 - A request starts only after all earlier ones have completed, except that Produce requests may start while earlier
   Produce requests wait for replication or a flush. (Apache Kafka handles one request per connection at a time.)
@@ -59,6 +67,12 @@ MANY_REQUESTS: Final = 5
 MAX_QUEUED_BYTES: Final = 64 << 10
 _FETCH: Final = int(ApiKey.FETCH)
 
+# The states of a connection, in the order of the table above. They are integers because each request checks them.
+OPEN: Final = 0
+HALF_CLOSED: Final = 1
+CLOSING: Final = 2
+DISCONNECTED: Final = 3
+
 
 class Connection(asyncio.BufferedProtocol):
     """The asyncio protocol of one client connection, which reads requests and writes responses in order."""
@@ -70,7 +84,6 @@ class Connection(asyncio.BufferedProtocol):
         "_filled",
         "_frame",
         "_grace_timer",
-        "_has_ended",
         "_has_memory",
         "_is_queued",
         "_last_key",
@@ -83,9 +96,9 @@ class Connection(asyncio.BufferedProtocol):
         "_replies",
         "_request_costs",
         "_send_buffer",
+        "_state",
         "_transport",
         "_waited_s",
-        "closing",
         "heartbeats_required",
         "last_activity",
         "poller_descriptor",
@@ -94,6 +107,7 @@ class Connection(asyncio.BufferedProtocol):
 
     def __init__(self, listener: Listener) -> None:
         self._listener = listener
+        self._state = OPEN
         self._transport: asyncio.Transport | None = None
         self._peer: Peer
         self._send_buffer: SendBuffer
@@ -106,7 +120,6 @@ class Connection(asyncio.BufferedProtocol):
         self._reading = True
         self._has_memory = True  # whether the request budget admits the frame being received
         self._charged = 0  # this connection's bytes in the request budget
-        self._has_ended = False  # the client has half-closed the connection
         self._grace_timer: asyncio.TimerHandle | None = None  # limits the work that remains after a disconnect
         self._is_queued = False  # waiting in the scheduler's queue
         self._queued_at = self._waited_s = 0.0
@@ -114,7 +127,6 @@ class Connection(asyncio.BufferedProtocol):
         self._last_key = -1  # the API key of the last request started
         self._pending_key = -1  # the API key of the last request that did not complete immediately
         self.last_activity = 0.0
-        self.closing = False
         self.heartbeats_required = 0
         """The number of further consecutive heartbeats after which this connection moves to the heartbeat poller."""
         self.poller_descriptor = -1
@@ -165,12 +177,12 @@ class Connection(asyncio.BufferedProtocol):
 
         The connection stays open for a short time if it has responses left to send.
         """
-        if self.closing:
+        if self._state >= CLOSING:
             return False
         self._send_buffer.flush()
         if not (self._arrived or self._replies or self._send_buffer.is_full):
             return False
-        self._has_ended = True
+        self._state = HALF_CLOSED
         self._drop_metadata_behind_fetch()
         self._later(self._stop_waiting)
         return True
@@ -194,7 +206,7 @@ class Connection(asyncio.BufferedProtocol):
         The grace period is extended while the connection is queued in the scheduler or its send buffer is full. It is
         also extended, for a limited time, while an acks=0 Produce request is being appended.
         """
-        if self.closing:
+        if self._state >= CLOSING:
             return  # already closed, or closing after its last response
         is_appending = any(reply.survives_half_close for reply in self._replies)
         is_recent = self._listener.monotonic() - self.last_activity < APPEND_GRACE_S
@@ -208,13 +220,13 @@ class Connection(asyncio.BufferedProtocol):
             bool(self._arrived)
             and self._is_queued
             and not self._send_buffer.is_full
-            and not self.closing
+            and self._state < CLOSING
             and self._may_start()
         )
         # A client that closes with unread data, such as TLS session tickets, sends a reset instead of a half-close.
-        appending = [reply for reply in self._replies if reply.survives_half_close and not self.closing]
+        appending = [reply for reply in self._replies if reply.survives_half_close and self._state < CLOSING]
         remaining = self._arrived if was_due or appending else []
-        self.closing = True
+        self._state = DISCONNECTED
         self._leave_poller()
         self._listener.remove_connection(self)
         self._release_all()
@@ -253,7 +265,7 @@ class Connection(asyncio.BufferedProtocol):
 
     def close(self) -> None:
         """Close the connection after the buffered responses are written."""
-        self.closing = True
+        self._state = max(self._state, CLOSING)
         if self._transport is not None:
             self._send_buffer.close()
             if self._reading and not self._transport.is_closing():
@@ -264,16 +276,20 @@ class Connection(asyncio.BufferedProtocol):
 
         Responses to earlier requests are still sent, and a client disconnect is still detected.
         """
-        if seconds > 0 and not self.closing:
+        if seconds > 0 and self._state < CLOSING:
             pause = Pause(seconds)
             self._replies.append(pause)
             pause.when_done(self._completed)
 
     def abort(self) -> None:
         """Close the connection immediately and discard unsent data."""
-        self.closing = True
+        self._state = max(self._state, CLOSING)
         if self._transport is not None:
             self._transport.abort()
+
+    @property
+    def closing(self) -> bool:
+        return self._state >= CLOSING
 
     @property
     def is_waiting(self) -> bool:
@@ -283,7 +299,7 @@ class Connection(asyncio.BufferedProtocol):
         """
         if self._replies and isinstance(self._replies[0], Pause):
             return False
-        return not self.closing and not self._has_ended and bool(self._replies or self._arrived or not self._has_memory)
+        return self._state == OPEN and bool(self._replies or self._arrived or not self._has_memory)
 
     @property
     def peer(self) -> Peer | None:
@@ -428,13 +444,13 @@ class Connection(asyncio.BufferedProtocol):
     def take_turn(self) -> None:
         """Process requests and responses when the scheduler runs this connection."""
         self._is_queued = False
-        if self._transport is None:
+        if self._state == DISCONNECTED:
             self._run_remaining_requests()
         else:
             now = self._listener.monotonic()
             self._waited_s = now - self._queued_at
             self._work(now)
-            if self._has_ended:
+            if self._state == HALF_CLOSED:
                 self._drop_metadata_behind_fetch()
 
     def end_turn(self) -> None:
@@ -442,7 +458,7 @@ class Connection(asyncio.BufferedProtocol):
         send_buffer = self._send_buffer
         try:
             send_buffer.flush()
-            if self._arrived or self._has_ended or send_buffer.is_full or not (self._reading and self._has_memory):
+            if self._arrived or self._state != OPEN or send_buffer.is_full or not (self._reading and self._has_memory):
                 self._update_reading()
         except Exception:  # noqa: BLE001  a bug closes only this connection
             self._fail()
@@ -458,7 +474,7 @@ class Connection(asyncio.BufferedProtocol):
         has_more = False
         if self._replies:
             self._send_completed()
-        while self._arrived and not self._send_buffer.is_full and not self.closing and self._may_start():
+        while self._arrived and not self._send_buffer.is_full and self._state < CLOSING and self._may_start():
             if now >= deadline:
                 has_more = True
                 break
@@ -529,12 +545,12 @@ class Connection(asyncio.BufferedProtocol):
                 reply.when_done(self._completed)
 
     def _completed(self) -> None:
-        if not self.closing or (self._transport is None and self._replies):
+        if self._state < CLOSING or (self._state == DISCONNECTED and self._replies):
             self._enqueue(self._listener.monotonic())
 
     def _send_completed(self) -> None:
         replies = self._replies
-        while replies and replies[0].is_done and not self.closing:
+        while replies and replies[0].is_done and self._state < CLOSING:
             reply = replies.pop(0)
             try:
                 parts = reply.take()
@@ -571,9 +587,9 @@ class Connection(asyncio.BufferedProtocol):
 
     def _update_reading(self) -> None:
         transport = self._transport
-        if transport is None or self.closing:
+        if transport is None or self._state >= CLOSING:
             return
-        if self._has_ended:
+        if self._state == HALF_CLOSED:
             if not self._arrived and not self._replies:
                 self.close()
             return
@@ -603,7 +619,7 @@ class Connection(asyncio.BufferedProtocol):
         The caller must close the duplicate. Return -1 if the socket cannot be detached.
         """
         transport = self._transport
-        if transport is None or self.closing or self._has_ended or not self._reading:
+        if transport is None or self._state != OPEN or not self._reading:
             return -1
         descriptor = duplicate_socket_descriptor(transport)
         if descriptor >= 0:

@@ -14,7 +14,7 @@ import pytest
 from blumfeld.broker.context import OrderedResponse
 from blumfeld.broker.middleware.chain import Layer, Middleware
 from blumfeld.broker.network import heartbeat_poller, listener
-from blumfeld.broker.network.connection import MANY_REQUESTS, Connection
+from blumfeld.broker.network.connection import HALF_CLOSED, MANY_REQUESTS, Connection
 from blumfeld.broker.network.request_budget import RequestBudget
 from blumfeld.concurrency.scheduler import LONG, OTHERS, RECORDS
 from blumfeld.protocol.keys import ApiKey
@@ -387,7 +387,7 @@ async def test_metadata_request_is_also_dropped_if_the_client_closes_before_its_
     fetch = FetchRequest(max_wait_ms=500, min_bytes=1, topics=[])
     writer.write(framed(fetch, 4, 1) + framed(MetadataRequest(topics=[]), 1, 2))
     writer.write_eof()
-    await until(lambda: busy.line and busy.line[0]._has_ended)
+    await until(lambda: busy.line and busy.line[0]._state == HALF_CLOSED)
     scene.listener.scheduler = scheduler
     scheduler.enqueue(busy.line[0])
     await until(lambda: scene.started == [1])
