@@ -33,8 +33,8 @@ _CONTROL_CHARS: Final = {chr(code) for code in range(32)} - set("\t\n\r\x1b")
 _PREFIX_BYTES: Final = 5
 """The length of the schema registry prefix: a zero magic byte and a four-byte schema ID."""
 _JSON_TOKEN: Final = re.compile(
-    r"""(?P<name>"(?:[^"\\]|\\.)*+"(?=:))
-    |(?P<string>"(?:[^"\\]|\\.)*+"?)
+    r"""(?P<name>"(?>[^"\\]|\\.)*+"(?=:))
+    |(?P<string>"(?>[^"\\]|\\.)*+"?)
     |(?P<number>-?[0-9][0-9.eE+-]*)
     |(?P<literal>true|false|null)
     |….*
