@@ -76,7 +76,7 @@ async def apply_changes(
                 raise RequestFailed(ErrorCode.REQUEST_TIMED_OUT, "waiting for the new configs")
 
     with suppress(RequestFailed):  # a broker may normalize the value, so it may never match
-        await cluster.patient(PROPAGATION_TIMEOUT_S).retry(attempt)
+        await cluster.with_timeouts(PROPAGATION_TIMEOUT_S).retry(attempt)
     return {key: display_value(settings[key]) if key in settings else None for key in changes}
 
 

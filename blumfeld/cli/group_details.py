@@ -91,7 +91,7 @@ async def show_group(cluster: ClusterClient, group: ListGroupsResponse.Group, *,
     if is_for_people or (as_json and verbose):
         unread = {}
         with suppress(ClientError, NodeConnectionError):  # the ages are then unknown
-            lags = await partition_lags(cluster.patient(0, TIMEOUT_MS), name, group.group_type)
+            lags = await partition_lags(cluster.with_timeouts(0, TIMEOUT_MS), name, group.group_type)
             unread = {(lag.topic, lag.partition): lag for lag in lags}
     show_rows = partial(_show_with_ages, unread=unread, now_ms=cluster.env.clock.time_ms(), as_json=as_json)
     if group.group_type == SHARE:
@@ -105,7 +105,7 @@ async def show_group(cluster: ClusterClient, group: ListGroupsResponse.Group, *,
     if is_for_people and members:
         click.echo()
         _show_members(members, as_json=False)
-    waiting = [lag for lag in (unread or {}).values() if lag.next_ms is not None and not lag.is_held]
+    waiting = [lag for lag in (unread or {}).values() if lag.next_ms is not None and not lag.is_blocked_by_transaction]
     if is_for_people and waiting and group.group_type != SHARE:
         await _explain_oldest(cluster, name, min(waiting, key=lambda lag: lag.next_ms or 0), bool(members))
 
@@ -141,7 +141,7 @@ async def _explain_oldest(cluster: ClusterClient, group: str, lag: PartitionLag,
         return
     # The record is read because compaction or a transaction marker can put it after the committed offset.
     with suppress(ClientError, NodeConnectionError, ValueError):
-        if (offset := await next_record(cluster.patient(0, TIMEOUT_MS), topic, index, lag.next)) is None:
+        if (offset := await next_record(cluster.with_timeouts(0, TIMEOUT_MS), topic, index, lag.next)) is None:
             return
         skip = advice("groups", group, f"--reset --topic {topic}:{index} --to-offset {offset + 1}")
         click.echo(
@@ -213,7 +213,8 @@ async def show_members(cluster: ClusterClient, group: str, *, as_json: bool) -> 
 def _show_members(members: Collection[Member], *, as_json: bool) -> None:
     rows = []
     for member in sorted(members, key=lambda member: member.id):
-        by_topic = {topic: [index for _, index in has] for topic, has in groupby(member.has, key=lambda at: at[0])}
+        runs = groupby(member.assignment, key=lambda at: at[0])
+        by_topic = {topic: [index for _, index in partitions] for topic, partitions in runs}
         text = " ".join(f"{topic}:{','.join(map(str, indexes))}" for topic, indexes in by_topic.items())
         cells = [member.id, member.instance_id, member.client_id, member.host]
         rows.append([*cells, by_topic] if as_json else [printable(cell or EMPTY_CELL) for cell in (*cells, text)])
@@ -234,7 +235,7 @@ async def _members(cluster: ClusterClient, group: str) -> tuple[Member, ...]:
 
 
 def _assigned(members: Collection[Member]) -> set[Partition]:
-    return {partition for member in members for partition in member.has}
+    return {partition for member in members for partition in member.assignment}
 
 
 def _total(backlogs: Mapping[Partition, Backlog]) -> int | str:

@@ -26,7 +26,7 @@ class TopicUsage:
 
     async def read(self, cluster: ClusterClient, topics: Sequence[MetadataResponse.Topic]) -> TopicUsage:
         """Ask each leader once about the partitions of `topics`. A leader that fails leaves its values unknown."""
-        cluster, led = cluster.patient(0, TIMEOUT_MS), dict[int, dict[str, list[int]]]()
+        cluster, led = cluster.with_timeouts(0, TIMEOUT_MS), dict[int, dict[str, list[int]]]()
         for topic in topics:
             for each in topic.partitions:
                 led.setdefault(each.leader_id, {}).setdefault(topic.name or "", []).append(each.partition_index)

@@ -129,7 +129,7 @@ class ClusterClient:
         """The environment that provides the clock and the network."""
         return self._env
 
-    def patient(self, timeout_s: float, request_timeout_ms: int | None = None) -> ClusterClient:
+    def with_timeouts(self, timeout_s: float, request_timeout_ms: int | None = None) -> ClusterClient:
         """Return a copy of this client with a different retry timeout and, optionally, request timeout.
 
         The copy shares broker addresses and connections with this client, so only one of them needs to be closed.
@@ -138,6 +138,8 @@ class ClusterClient:
         other.timeout_s = timeout_s
         other.request_timeout_ms = request_timeout_ms or self.request_timeout_ms
         return other
+
+    patient = with_timeouts  # the name in releases up to 0.3.0
 
     def _new_connection(self, host: str, port: int) -> NodeClient:
         return NodeClient(

@@ -51,7 +51,7 @@ async def diagnose_group(visit: Visit, group: Group, offsets: Sequence[Partition
     """Return messages that explain why a group is stalled or has rebalanced, most severe first."""
     waiting, blocked, client_problems, rebalanced = await asyncio.gather(
         _waiting_records(visit, group, offsets),
-        _transactions(visit, [partition for partition in offsets if partition.is_held and group.members]),
+        _transactions(visit, [at for at in offsets if at.is_blocked_by_transaction and group.members]),
         _clients(visit, group),
         _rebalances(visit, group),
     )
@@ -65,7 +65,7 @@ async def _waiting_records(visit: Visit, group: Group, offsets: Sequence[Partiti
     """
     now_ms, progress, stalled, old = visit.cluster.env.clock.time_ms(), visit.overview.progress, [], []
     for at in offsets:
-        if at.next is not None and at.lag and not at.is_held:
+        if at.next is not None and at.lag and not at.is_blocked_by_transaction:
             age_s = 0 if at.next_ms is None else (now_ms - at.next_ms) / 1000
             if seconds := progress.stalled_s(group.id, (at.topic, at.partition), at.next):
                 text = f"{at.topic}-{at.partition} has made no progress for at least {duration(seconds)}"
@@ -98,7 +98,7 @@ def _unassigned(group: Group, offsets: Sequence[PartitionLag]) -> list[Diagnosis
         )
     if group.kind == SHARE:
         return []
-    assigned = {partition for member in group.members for partition in member.has}
+    assigned = {partition for member in group.members for partition in member.assignment}
     unassigned = [partition for partition in lagging if (partition.topic, partition.partition) not in assigned]
     if not unassigned:
         return []

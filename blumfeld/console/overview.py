@@ -136,7 +136,7 @@ class Overview:
 
     def __init__(self, cluster: ClusterClient) -> None:
         self._cluster = cluster
-        self._batch_client = cluster.patient(RETRY_TIMEOUT_S, BATCH_TIMEOUT_MS)
+        self._batch_client = cluster.with_timeouts(RETRY_TIMEOUT_S, BATCH_TIMEOUT_MS)
         self._clock: Clock = cluster.env.clock
         self._refresh_task: asyncio.Task[None] | None = None
         self._refresh_requested = asyncio.Event()

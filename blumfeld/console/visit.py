@@ -100,8 +100,8 @@ class Visit:
         the last overview refresh failed.
         """
         if not self.is_reading:
-            return self.console.cluster.patient(WRITE_RETRY_S)
-        return self.console.cluster.patient(0.0 if self.overview.failure else READ_RETRY_S, READ_TIMEOUT_MS)
+            return self.console.cluster.with_timeouts(WRITE_RETRY_S)
+        return self.console.cluster.with_timeouts(0.0 if self.overview.failure else READ_RETRY_S, READ_TIMEOUT_MS)
 
     @property
     def overview(self) -> Overview:

@@ -174,7 +174,7 @@ def _member_cells(member: Member | None) -> list[str]:
 
 
 async def _print_offsets(cluster: ClusterClient, group: Group) -> None:
-    owners = {partition: member for member in group.members for partition in member.has}
+    owners = {partition: member for member in group.members for partition in member.assignment}
     rows: list[Row] = []
     for lag in await Groups(cluster).lags(group.id, owners):
         committed, behind = (lag.committed, lag.lag) if lag.committed >= 0 else (_MISSING, _MISSING)
@@ -190,7 +190,7 @@ def _print_members(group: Group) -> None:
     if not group.members:
         return
     header, widths = ["GROUP", "CONSUMER-ID", "HOST", "CLIENT-ID", "#PARTITIONS"], [15] * 5
-    rows = [[group.id, *_member_cells(member), len(member.has), ""] for member in group.members]
+    rows = [[group.id, *_member_cells(member), len(member.assignment), ""] for member in group.members]
     if any(member.instance_id for member in group.members):
         header.insert(2, "GROUP-INSTANCE-ID")
         widths.insert(2, 17)

@@ -29,7 +29,7 @@ class Backlog(NamedTuple):
 async def topic_offsets(cluster: ClusterClient, name: str) -> Topic | None:
     """Return a topic with the offsets of its available partitions, or None if no request succeeds. Do not retry."""
     try:
-        return await describe_topic(cluster.patient(0, TIMEOUT_MS), name)
+        return await describe_topic(cluster.with_timeouts(0, TIMEOUT_MS), name)
     except (ClientError, NodeConnectionError):
         return None
 

@@ -34,7 +34,7 @@ class Member(NamedTuple):
     """The `group.instance.id` of a static member."""
     client_id: str
     host: str
-    has: tuple[Partition, ...]
+    assignment: tuple[Partition, ...]
     """The partitions that are currently assigned to the member."""
     is_settled: bool = True
     """Whether the current assignment equals the target assignment."""

@@ -53,7 +53,7 @@ class PartitionLag(NamedTuple):
     """Whether the lag consists of transaction markers, so that there is no record to consume."""
 
     @property
-    def is_held(self) -> bool:
+    def is_blocked_by_transaction(self) -> bool:
         """Whether an open transaction blocks the group's read_committed consumers in this partition."""
         return self.next is not None and self.next == self.stable and self.stable != self.end
 

@@ -67,7 +67,7 @@ async def load_group(visit: Visit, name: str) -> GroupDetails:
 
     async def load(cluster: ClusterClient) -> GroupDetails:
         found = await group(cluster, name)
-        assignees = {row: member for member in found.members for row in member.has}
+        assignees = {row: member for member in found.members for row in member.assignment}
         offsets = {(at.topic, at.partition): at for at in await partition_lags(cluster, name, found.kind)}
         backlogs = {} if found.kind == SHARE else await Backlogs(cluster).of(assignees, offsets)
         for key, backlog in backlogs.items():
@@ -107,7 +107,7 @@ def _partition_table(visit: Visit, details: GroupDetails) -> Table[PartitionRow]
         return "" if row.unread is None else record_url(name, row.offsets, row.unread)
 
     def can_skip(row: PartitionRow) -> bool:
-        return row.unread is not None and not is_shared and not row.offsets.is_held
+        return row.unread is not None and not is_shared and not row.offsets.is_blocked_by_transaction
 
     def action(row: PartitionRow) -> str:
         if can_skip(row):
@@ -118,7 +118,7 @@ def _partition_table(visit: Visit, details: GroupDetails) -> Table[PartitionRow]
         return None if row.offsets.next_ms is None else max(now_ms - row.offsets.next_ms, 0) / 1000
 
     def is_blocked(row: PartitionRow) -> bool:
-        return row.offsets.is_held and row.assignee is not None and not is_shared
+        return row.offsets.is_blocked_by_transaction and row.assignee is not None and not is_shared
 
     def status(row: PartitionRow) -> texts.Status | None:
         at, backlog = row.offsets, row.backlog and row.backlog.size
@@ -180,7 +180,7 @@ def _member_table(visit: Visit, details: GroupDetails) -> Table[Member]:
         Column("member", lambda member: member.instance_id or member.id, link=remove_url),
         Column("client", lambda member: member.client_id),
         Column("host", lambda member: member.host),
-        Column("assignment", lambda member: ranges(member.has) or "none"),
+        Column("assignment", lambda member: ranges(member.assignment) or "none"),
         Column("state", lambda member: "stable" if member.is_settled else "rebalancing"),
     )
     return Table(columns, details.group.members, visit.query, name="members")
@@ -242,7 +242,9 @@ async def member(visit: Visit) -> Response:
     """Ask for confirmation before removing a member from the group."""
     name, found = requested_group(visit), await _member(visit)
     cli_command = command(visit, "groups", name, "--remove-member", found.instance_id or found.id)
-    return visit.render("group_member.html", group=name, member=found, reads=ranges(found.has), command=cli_command)
+    return visit.render(
+        "group_member.html", group=name, member=found, reads=ranges(found.assignment), command=cli_command
+    )
 
 
 @page.post("/groups/member", on=member)

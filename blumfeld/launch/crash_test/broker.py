@@ -100,7 +100,9 @@ class Broker:
         for group in groups:
             with suppress(RequestFailed):
                 members += self._await(group_members.group(self._cluster, group)).members
-        return {member.id for member in members if any(topic in self.partition_counts for topic, _ in member.has)}
+        return {
+            member.id for member in members if any(topic in self.partition_counts for topic, _ in member.assignment)
+        }
 
     def abort_transactions(self, keep: Collection[str]) -> None:
         """Abort the open transactions apart from those in `keep`, as their timeout would."""

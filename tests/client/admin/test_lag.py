@@ -28,10 +28,13 @@ def test_timestamps_are_interpolated_within_a_batch(offset: int, append_time: in
 
 
 @pytest.mark.parametrize(
-    ("next_offset", "end", "stable", "is_held"),
+    ("next_offset", "end", "stable", "is_blocked_by_transaction"),
     [(5, 9, 5, True), (5, 9, 9, False), (9, 9, 9, False), (4, 9, 5, False), (None, None, None, False)],
 )
 def test_group_at_the_last_stable_offset_is_blocked_by_a_transaction(
-    next_offset: int, end: int, stable: int, is_held: bool
+    next_offset: int, end: int, stable: int, is_blocked_by_transaction: bool
 ) -> None:
-    assert PartitionLag("orders", 0, next_offset, end, stable, None, None, None).is_held is is_held
+    assert (
+        PartitionLag("orders", 0, next_offset, end, stable, None, None, None).is_blocked_by_transaction
+        is is_blocked_by_transaction
+    )
