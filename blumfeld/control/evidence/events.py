@@ -70,6 +70,8 @@ class Read(Event):
     offset: int
     end: int
     read_committed: bool
+    unverified: int = 0
+    """The number of offsets before `end` that may be missing from a response that was too large to scan."""
 
 
 @dataclass(slots=True, kw_only=True)

@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+import struct
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -51,11 +52,13 @@ from blumfeld.control.injection.error_injection import name_of
 from blumfeld.control.injection.fault import is_internal_client
 from blumfeld.control.injection.request_log import MAX_NAME_LENGTH
 from blumfeld.control.node import BadRequest
-from blumfeld.protocol.batch import CorruptBatch, RecordBatch, iterate_batches
+from blumfeld.protocol.batch import PREFIX_SIZE, CorruptBatch, RecordBatch
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.frame import EncodedResponse
 from blumfeld.protocol.keys import ApiKey, response_class
 from blumfeld.protocol.records import read_records
+from blumfeld.storage.errors import SliceLost
+from blumfeld.storage.segment.file_slice import FileSlice
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
@@ -74,8 +77,10 @@ SAMPLED_RECORDS: Final = 20
 MAX_KEY_BYTES: Final = 40
 MAX_SAMPLING_BYTES: Final = 32 << 20
 """The limit on the batches that wait for the worker thread, and on the decompressed size of one batch."""
-MAX_SCANNED_BYTES: Final = 32 << 10
-"""The size up to which fetched batches are scanned for their end offset. Larger reads report the high watermark."""
+MAX_SCANNED_BATCHES: Final = 500
+"""The number of fetched batches that are scanned for their end offset. Larger reads report the high watermark."""
+_BATCH_HEADER: Final = struct.Struct(">qi11xi")
+"""A batch's base offset, length and last offset delta."""
 _LATEST_TIMESTAMP: Final = -1
 _GROUP_RESOURCE: Final = 32
 _OWN_CLIENT_ID: Final = re.compile(r"blumfeld(-(testing|console|registry|cli|tools|seed|doctor|completion))?")
@@ -386,6 +391,7 @@ class Observer(Middleware):
                 key = topic, result.partition_index
                 if key in positions and (result.error_code or len(result.records or b"")):
                     found = self._broker.image.topics.get(topic)
+                    known_end, end = _end_offsets(result, positions[key])
                     self._add(
                         Read(
                             **common,
@@ -394,7 +400,8 @@ class Observer(Middleware):
                             topic_id=found.id.hex() if found else "",
                             partition=result.partition_index,
                             offset=positions.pop(key) if result.error_code else positions[key],
-                            end=_end_offset(result),
+                            end=end,
+                            unverified=end - known_end,
                             read_committed=bool(request.isolation_level),
                         )
                     )
@@ -540,13 +547,21 @@ def _error(result: Any) -> str:
     return ErrorCode(result.error_code).name if getattr(result, "error_code", 0) else ""
 
 
-def _end_offset(result: Any) -> int:
-    """Return the offset after the last record in a partition's fetch result."""
-    end: int = result.high_watermark
-    if isinstance(result.records, bytes | bytearray | memoryview) and len(result.records) <= MAX_SCANNED_BYTES:
-        with suppress(CorruptBatch):
-            return max((batch.next_offset for batch in iterate_batches(result.records, torn_tail=True)), default=end)
-    return end
+def _end_offsets(result: Any, offset: int) -> tuple[int, int]:
+    """Return the lowest and the highest possible end offset of a partition's fetch result that starts at `offset`."""
+    records, at, size = result.records or b"", 0, _BATCH_HEADER.size
+    with suppress(SliceLost, OSError):
+        for _ in range(MAX_SCANNED_BATCHES):
+            if at + size > len(records):
+                return offset, offset
+            header = records.read(at, size) if isinstance(records, FileSlice) else records[at : at + size]
+            if header is None or len(header) < size:  # reading it would block
+                break
+            base_offset, length, last_offset_delta = _BATCH_HEADER.unpack(header)
+            at += PREFIX_SIZE + length
+            if at <= len(records):
+                offset = base_offset + last_offset_delta + 1
+    return offset, max(offset, result.high_watermark)
 
 
 def _sample(event: Write, batch: RecordBatch) -> bool:

@@ -70,8 +70,6 @@ MAX_FACTS: Final = 20_000
 MAX_WRITERS_PER_KEY: Final = 8
 SHORT_LIVED_CONNECTIONS: Final = 10
 FEW_RECORDS: Final = 5
-SHORT_LIVED_WINDOW_MS: Final = 10_000
-"""The time within which the connections must open if no test is known, since each might belong to another test."""
 MIN_TYPO_LENGTH: Final = 4
 KAFKA_MINIMUMS_MS: Final = {
     "session.timeout.ms": 6_000,
@@ -142,9 +140,8 @@ class Audit:
         self._read_topics: _Table[tuple[str, str, str], Position] = _Table()
         self._created_topics: _Table[tuple[str, str], Created] = _Table()
         self._first_writes: _Table[tuple[_Place, str | None], Write] = _Table()
-        self._producers: _Table[tuple[str | None, str], tuple[Write, int, int]] = _Table()
-        """Each connection's first write, its number of records, and when a consumer of the topic last started."""
-        self._consumer_starts_ms: _Table[tuple[str, str], int] = _Table()
+        self._producers: _Table[tuple[str | None, str], tuple[Write, int]] = _Table()
+        """Each connection's first write and its number of records."""
         self._unsafe: _Table[tuple[str | None, str, str, int], Write] = _Table()
         self._keys: _Table[tuple[str, int, str], dict[tuple[str, str, int], Write]] = _Table()
         self._transactional: _Table[tuple[str, int, _Place | None], Write | Begin] = _Table()
@@ -205,7 +202,7 @@ class Audit:
             case Member() | Commit() if event.error:  # libraries do not leave a group that they may have lost
                 self._members.replace((connection, event.group), event)
             case Write() if event.error:  # the producer may reconnect, which does not make it short-lived
-                self._producers.replace((event.test, connection), (event, FEW_RECORDS + 1, 0))
+                self._producers.replace((event.test, connection), (event, FEW_RECORDS + 1))
                 self._written_topics.keep((cluster, event.topic), None)
             case End() if not event.error or event.api == "END_TXN":
                 self._ends.keep((connection, event.sequence), event)
@@ -223,10 +220,14 @@ class Audit:
                     self._joined.keep((cluster, event.group, member.member), None)
             case Position():
                 self._read_topics.keep((cluster, event.topic, event.client_id), event)
-                self._consumer_starts_ms.replace((cluster, event.topic), event.at_ms)
                 latest = self._latest.get(_consumer(event))
                 if latest and latest.offset == event.offset:
                     self._started_at_latest.keep(_consumer(event), (event, latest))
+            case Read() if event.unverified:
+                # Records that may have been fetched were not missed, but they must not count as aborted reads.
+                known_end = event.end - event.unverified
+                self._add(replace(event, end=known_end, unverified=0))
+                self._add(replace(event, offset=known_end, unverified=0, read_committed=True))
             case Read():
                 reader = connection, event.topic_id, event.partition, event.read_committed
                 earlier = self._reads.pop((*reader, event.offset), event)
@@ -261,9 +262,8 @@ class Audit:
             self._transactional.keep((event.connection, event.sequence, _place(event)), event)
         if event.own:
             return
-        start_ms = self._consumer_starts_ms.get((event.cluster_id, event.topic), 0)
-        first, count, start_ms = self._producers.keep((event.test, event.connection), (event, 0, start_ms))
-        self._producers[event.test, event.connection] = first, count + event.count, start_ms
+        first, count = self._producers.keep((event.test, event.connection), (event, 0))
+        self._producers[event.test, event.connection] = first, count + event.count
         if not event.idempotent:
             self._unsafe.keep((event.test, event.client_id, event.software, event.acks), event)
         for key in keys if event.partition_count > 1 else ():
@@ -305,15 +305,14 @@ class Audit:
 
     def _short_lived_producers(self) -> Iterator[Finding]:
         groups = defaultdict(list)
-        for event, count, start_ms in self._producers.values():
-            if count <= FEW_RECORDS and event.connection in self._closed:
+        for event, count in self._producers.values():
+            # Without test names, each connection may belong to another test.
+            if event.test and count <= FEW_RECORDS and event.connection in self._closed:
                 name = re.sub(r"(?<=producer-)\d+$", "", event.client_id)  # several libraries number their default IDs
-                # Without test names, a new consumer of the topic is the sign of a new test.
-                groups[event.test or start_ms, event.log, name, event.topic_id].append((event, count))
+                groups[event.test, event.log, name, event.topic_id].append((event, count))
         for found in groups.values():
-            first, times = found[0][0], [event.at_ms for event, _ in found]
-            spans = [last - start for start, last in zip(times, times[SHORT_LIVED_CONNECTIONS - 1 :], strict=False)]
-            if spans and (first.test or min(spans) <= SHORT_LIVED_WINDOW_MS):
+            if len(found) >= SHORT_LIVED_CONNECTIONS:
+                first = found[0][0]
                 yield _finding(
                     "short-lived-producers",
                     first,

@@ -8,7 +8,7 @@ COMMON = "connection client_id software version own at_ms sequence kind error"
 KEYS = {
     "write": "topic partition topic_id partition_count offset count acks idempotent transactional_id digests keys",
     "position": "topic partition offset",
-    "read": "topic topic_id partition offset end read_committed",
+    "read": "topic topic_id partition offset end read_committed unverified",
     "latest": "topic partition offset log_start_offset",
     "commit": "group member transactional_id topic partition offset",
     "committed": "group topic partition offset",

@@ -1,12 +1,16 @@
 """Tests of the facts that the observer takes from requests and responses."""
 
 import asyncio
+import struct
+from types import SimpleNamespace
 
 import pytest
 from aiokafka import AIOKafkaProducer
 
+from blumfeld.control.evidence import observer
 from blumfeld.control.evidence.libraries import named_events
 from blumfeld.protocol.messages.delete_records import DeleteRecordsRequest
+from blumfeld.protocol.messages.fetch import FetchRequest
 from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.protocol.messages.heartbeat import HeartbeatRequest
 from blumfeld.protocol.messages.join_group import JoinGroupRequest
@@ -54,6 +58,26 @@ def test_the_end_of_a_partition_comes_with_its_start(kafka, observed):
         raw.ask(ListOffsetsRequest(replica_id=-1, topics=[ListOffsetsRequest.Topic(name=topic, partitions=[end])]), 4)
     latest = observed("Latest")[-1]
     assert (latest.log_start_offset, latest.offset) == (2, 3)
+
+
+@pytest.mark.parametrize("size", [100, 20_000, 400_000])
+def test_a_fetch_ends_with_its_last_batch_and_not_at_the_high_watermark(kafka, observed, size):
+    topic = kafka.topic()
+    for _ in range(4):
+        kafka.produce(topic, bytes(size))
+    wanted = FetchRequest.Topic.Partition(partition=0, fetch_offset=0, partition_max_bytes=2 * size + 200)
+    with Raw(kafka.bootstrap_servers) as raw:
+        topics = [FetchRequest.Topic(topic=topic, partitions=[wanted])]
+        raw.ask(FetchRequest(max_wait_ms=0, min_bytes=0, topics=topics), 11)
+    read = observed("Read")[-1]
+    assert read.end - read.unverified <= 2 <= read.end
+    assert read.end == 2 or read.unverified  # the file may not be in the page cache
+
+
+def test_the_end_of_a_fetch_with_too_many_batches_is_a_range():
+    limit = observer.MAX_SCANNED_BATCHES
+    records = b"".join(struct.pack(">qi11xi", offset, 15, 0) for offset in range(limit + 1))
+    assert observer._end_offsets(SimpleNamespace(records=records, high_watermark=900), 0) == (limit, 900)
 
 
 def test_aiokafka_is_recognised_with_a_custom_client_id(kafka, observed):

@@ -70,6 +70,7 @@ FAULTY = {
     "slow Java consumer": ("max-poll-exceeded", [join(), leave(reason="consumer poll timeout has expired.")]),
     "abandoned transaction": ("open-transaction", [*OPEN, closed(connection="2")]),
     "read after a restart's abort": ("aborted-reads", [*OPEN, initialise(), read(read_committed=False)]),
+    "large read of an abort": ("aborted-reads", [*OPEN, initialise(), read(read_committed=False, unverified=1)]),
     "two libraries": ("mixed-partitioners", [*keyed("a", "librdkafka", x=0), *keyed("b", "sarama", x=1)]),
     "two hashes in one library": ("mixed-partitioners", [*keyed("a", "kgo", x=0, y=1), *keyed("b", "kgo", x=1, y=0)]),
     "numbered default client IDs": ("short-lived-producers", producers("producer-{}")),
@@ -97,6 +98,11 @@ CORRECT = {
     "commit without a response": [*OPEN, end(error="NO_RESPONSE"), closed(connection="2")],
     "restart after such a commit": [*OPEN, end(error="NO_RESPONSE"), initialise(), read(read_committed=False)],
     "reads only committed records": [*OPEN, end(committed=False), read()],
+    "stops after a large fetch": [
+        *(write(transactional_id="t", offset=2, count=1), end(committed=False)),
+        read(read_committed=False, unverified=1),
+    ],
+    "seeks back with a large fetch": [*LATE, read(read_committed=False, unverified=3)],
     "explicit partitions": [*keyed("a", "kgo", x=0, y=0), *keyed("b", "kgo", x=1, y=1)],
     "one test for each partition": [write(connection=str(index), keys=["x"], partition=index) for index in range(3)],
     "numbered services": producers("service-{}"),
@@ -117,9 +123,7 @@ def test_a_correct_client_gets_no_finding(case):
 
 
 def test_unnamed_tests_may_each_have_a_producer():
-    loop = producers("shop")
-    assert [finding["name"] for finding in audit([position(), *loop], test=None)] == ["short-lived-producers"]
-    assert audit([each for step in loop for each in (step, position())], test=None) == []
+    assert audit(producers("shop"), test=None) == []
 
 
 def test_a_dropped_event_may_be_the_missing_request():
