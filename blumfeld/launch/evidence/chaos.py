@@ -99,11 +99,12 @@ class ChaosRun:
 
     def _keep(self, part: Any) -> Any:
         if part:
+            part["evidence"]["topics"] = []  # only the audit needs them, and they would be kept once for each test
             self._evidence.append((self._turn, part))
-            self._kept += len(part["evidence"]["events"]) + 1
+            self._kept += _size(part["evidence"])
             while self._kept > MAX_KEPT_EVENTS:
                 oldest = self._evidence.popleft()[1]["evidence"]
-                self._kept -= len(oldest["events"]) + 1
+                self._kept -= _size(oldest)
                 self._dropped += len(oldest["events"]) + oldest["dropped"]
         return part
 
@@ -147,6 +148,10 @@ class ChaosRun:
             "missing": sorted({node_id for node_id, part in parts if not part}),
             "unfired": unfired(self._plan, faults),
         }
+
+
+def _size(log: Mapping[str, Any]) -> int:
+    return len(log["events"]) + len(log["api_versions"]) + 1
 
 
 def _analyse(parts: Sequence[Mapping[str, Any]]) -> Analysis:

@@ -53,7 +53,7 @@ CauseKind = Literal[
 MAX_FAILED_REQUESTS: Final = 500
 MAX_FOLLOWING_EVENTS: Final = 2_000
 MAX_RECORDS: Final = 20
-"""The number of redelivered records whose values can link a redelivery to a failure."""
+"""The number of redelivered or nearby records whose values can link an observation to a failure."""
 STOPPED_AFTER_MS: Final = 1_000
 """How long before the end of a test a consumer must have closed, so that the test's own cleanup did not close it."""
 SILENT_AFTER_MS: Final = 6_000
@@ -87,7 +87,10 @@ class Cause(NamedTuple):
     repeated: int = 0
     """The number of records that were stored or delivered again."""
     digests: Sequence[int] = ()
+    nearby_digests: Sequence[int] = ()
+    """The digests of other records in the partition, which a test may have expected in place of the affected ones."""
     keys: Sequence[str] = ()
+    """The keys of the affected and the nearby records."""
     uncommitted: int = 0
     """The offset of a failed commit that no later commit replaced."""
     has_stopped: bool = False
@@ -132,7 +135,8 @@ def analyse(logs: Sequence[Log], end_ms: int = 0) -> Analysis:
         }
         topic, group = getattr(event, "topic", ""), getattr(event, "group", "")
         later = [events[at] for at in sorted(following)]
-        for cause in _causes(event, later, events[:index], end_ms, event.connection in closed):
+        earlier = events[max(index - MAX_FOLLOWING_EVENTS, 0) : index]
+        for cause in _causes(event, later, earlier, end_ms, event.connection in closed):
             causes[cause.fact] = cause._replace(
                 request=index,
                 client_id=event.client_id,
@@ -230,7 +234,7 @@ def _explain_write(failed: Write, later: Sequence[Event]) -> Iterator[Cause]:
     retries = [write for write in writes if first in write.digests]
     written = next((write for write in retries if write.offset >= 0), None)
     fix = f"Set {setting(failed, 'idempotence')}. {_OWN_PRODUCER}"
-    records: dict[str, Any] = {"digests": failed.digests, "keys": failed.keys}
+    records = _records(failed.digests, [failed, *writes])
     if not retries:
         fate = "The records were written all the same" if failed.offset >= 0 else "The records were not written"
         is_closed = failed.error == NO_RESPONSE
@@ -265,6 +269,14 @@ def _explain_write(failed: Write, later: Sequence[Event]) -> Iterator[Cause]:
                 f"stored at offset {written.offset}, behind a later write at offset {ahead.offset}."
             )
             yield Cause("reordering", text, fix, **records)
+
+
+def _records(affected: Sequence[int], writes: Sequence[Write]) -> dict[str, Any]:
+    """Return the fields of a `Cause` that identify records. `writes` starts with the first affected batch."""
+    writes, affected = writes[:MAX_RECORDS], affected[:MAX_RECORDS]
+    nearby = [digest for write in writes for digest in write.digests if digest not in affected]
+    keys = list(dict.fromkeys(key for write in writes for key in write.keys))
+    return {"digests": affected, "nearby_digests": nearby[:MAX_RECORDS], "keys": keys[: 2 * MAX_RECORDS]}
 
 
 def _has_offset(writes: Iterable[Write], offset: int) -> bool:
@@ -338,20 +350,16 @@ def _explain_restart(failed: Commit, later: Sequence[Event], earlier: Sequence[E
                 fix = "Make the processing idempotent, for example by skipping IDs that it has seen."
                 if failed.transactional_id:
                     fix = "Abort the transaction, and keep all effects of the processing inside it."
-                writes = _in_partition(earlier[-MAX_FOLLOWING_EVENTS:], Write, failed)
-                writes = [write for write in writes if 0 <= write.offset < again.stop]
+                writes = _in_partition([*earlier, *later], Write, failed)
+                writes = [write for write in writes if write.offset >= 0 and write.offset + write.count > again.start]
+                digests = [d for write in writes for at, d in enumerate(write.digests, write.offset) if at in again]
                 yield Cause(
                     "redelivery",
                     f"{start[:-1]}, and consumer {client(read)} then received {offsets(again.start, again.stop)} of "
                     f"{partition(failed)} again.",
                     f"{fix} {_OWN_CONSUMER}",
                     repeated=len(again),
-                    digests=[d for w in writes for at, d in enumerate(w.digests, w.offset) if at in again][
-                        :MAX_RECORDS
-                    ],
-                    keys=[key for write in writes if write.offset + write.count > again.start for key in write.keys][
-                        :MAX_RECORDS
-                    ],
+                    **_records(digests, writes),
                 )
                 return
         for reset in _by_client(after, Latest, resumed):

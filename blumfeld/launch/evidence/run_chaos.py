@@ -216,8 +216,12 @@ class RunChaos:
 def _with_results(report: Mapping[str, Any]) -> list[dict[str, Any]]:
     """Return a report's faults, and add `test_failed` to those that belong to a test."""
     failed = {test["name"] for test in report["failed_tests"]}
+    is_complete = len(report["failed_tests"]) < chaos.MAX_FAILED_TESTS  # otherwise any other test may have failed too
     return [
-        fault | {"test_failed": fault["test"] in failed} if "test" in fault else fault for fault in report["faults"]
+        fault | {"test_failed": fault["test"] in failed}
+        if fault.get("test") in failed or ("test" in fault and is_complete)
+        else fault
+        for fault in report["faults"]
     ]
 
 

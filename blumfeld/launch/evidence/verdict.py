@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 from zlib import crc32
 
 from blumfeld.launch.evidence.explanations import RANKING, Analysis, Cause
-from blumfeld.launch.evidence.failure import MAX_CHARACTERS, Failure, read_failure
+from blumfeld.launch.evidence.failure import MAX_CHARACTERS, NOTHING, Failure, read_failure
 
 MAX_SHOWN: Final = 3
 MAX_SUMMARISED: Final = 10
@@ -50,6 +50,8 @@ def explain(analysis: Analysis, message: str = "", log: str = "", statement: str
     if likely is not None:
         cause, link = likely
         lines = [f"Likely cause: {cause.fact} {cause.fix}", f"Evidence: {link.reason}."]
+        if link.strength < _VALUE:
+            lines[1] += " This can be a coincidence if the test also fails without chaos."
         causes = [other for other in causes if other.request != cause.request]
     elif causes:
         lines = ["No cause is named, because the failure points to no single observation. Shrinking finds its faults."]
@@ -97,8 +99,8 @@ def _likely(causes: Sequence[Cause], failure: Failure, log: str) -> tuple[Cause,
     links = [(cause, link) for cause in causes if (link := _link(cause, failure, message, log, repeats.total()))]
     # The commit of a consumer that the test closes comes too late to change what the test received.
     kinds = {cause.kind for cause in causes if cause.kind != "consumer stopped" or cause.has_stopped}
-    if not links and failure.is_about_records and kinds - {"unread duplicate"} == {"duplicate"}:
-        return causes[0], _Link(_SHAPE, "the assertion is about received records, and only duplicates changed them")
+    if not links and failure.is_wrong_record and kinds - {"unread duplicate"} == {"duplicate"}:
+        return causes[0], _Link(_SHAPE, "the test got an unexpected record, and only duplicates changed the records")
     strongest = max((link.strength for _, link in links), default=0)
     links = [(cause, link) for cause, link in links if link.strength == strongest]
     if strongest == _ERROR:  # an exception ends the work, so it comes from the last request with that error
@@ -119,7 +121,8 @@ def _link(cause: Cause, failure: Failure, message: str, log: str, repeated: int)
     if cause.kind == "reordering":
         if failure.is_reordered:
             return _Link(_NAME, "the test got the expected items in another order")
-        is_swapped = failure.unexpected and failure.missing and _contains(cause, failure.unexpected + failure.missing)
+        pairs = (failure.unexpected, failure.missing), (failure.missing, failure.unexpected)
+        is_swapped = any(_contains(cause, own) and _contains(cause, other, nearby=True) for own, other in pairs)
         return _Link(_VALUE, "the delayed record is not where the test expected it") if is_swapped else None
     if cause.repeated:
         return _link_repeat(cause, failure, repeated)
@@ -127,7 +130,8 @@ def _link(cause: Cause, failure: Failure, message: str, log: str, repeated: int)
     if actual < expected == cause.uncommitted > 0 and (actual < 0 or "commit" in message):
         return _Link(_VALUE, "the test expected the offset that was not committed")
     if cause.has_stopped and (failure.is_short or not failure.message):
-        if re.search(cause.symptom, log):
+        # A consumer that has finished its work can log the error of its last commit and close normally.
+        if re.search(cause.symptom, log) and (cause.has_backlog or "traceback" in log):
             return _Link(_VALUE, "the error was logged, and the consumer stopped while the test was still running")
         if cause.has_backlog or failure.names(cause.group):
             return _Link(_NAME, "the consumer stopped with work left while the test was still running")
@@ -141,31 +145,35 @@ def _link(cause: Cause, failure: Failure, message: str, log: str, repeated: int)
 def _link_repeat(cause: Cause, failure: Failure, repeated: int) -> _Link | None:
     is_read = cause.kind in _REPEATS
     if is_read and _contains(cause, failure.unexpected):
-        return _Link(_VALUE, "the test got the value of this record where it did not expect it")
+        is_extra = failure.is_repeated or (failure.missing and set(failure.missing) <= NOTHING)
+        if is_extra or _contains(cause, failure.missing, nearby=True):
+            return _Link(_VALUE, "the test got the value of this record where it did not expect it")
+    elif _contains(cause, failure.matching):  # the application has dropped this repeat
+        return None
     strength = _NAME if failure.names(cause.topic) else _SHAPE
     if is_read and failure.is_repeated:
         return _Link(strength, "the test got the expected items, but some of them twice")
     actual, expected = failure.numbers or (0, 0)
-    # A number above the topic's size is neither a count of its records nor an offset.
-    if 0 < failure.excess <= repeated and actual <= cause.records + repeated:
+    # Any number can be too high by chance, so it must be an offset or a count of records.
+    is_size = max(cause.records - repeated, 1) <= expected <= cause.records
+    is_count = is_read and (is_size or failure.mentions_records or strength == _NAME)
+    if (is_count or failure.mentions_offsets) and 0 < failure.excess <= repeated and actual <= cause.records + repeated:
         return _Link(strength, f"the test got {failure.excess} more than it expected")
-    if (
-        is_read
-        and actual == 2 * expected > 0
-        and cause.repeated == cause.records - (cause.kind == "duplicate") * repeated
-    ):
+    distinct = cause.records - repeated if cause.kind == "duplicate" else cause.records
+    if is_read and actual == 2 * expected > 0 and cause.repeated == distinct:
         return _Link(strength, "every record arrived twice, and the test got twice what it expected")
     return None
 
 
-def _contains(cause: Cause, values: Iterable[str]) -> bool:
-    """Return whether one of `values` is the value of an affected record, as text or as a JSON string."""
+def _contains(cause: Cause, values: Iterable[str], *, nearby: bool = False) -> bool:
+    """Return whether one of `values` is the value of an affected or a `nearby` record, as text or as a JSON string."""
+    digests = cause.nearby_digests if nearby else cause.digests
     keys = [0]
     for key in cause.keys:
         with suppress(UnicodeError):
             keys.append(crc32(key[1:-1].encode().decode("unicode_escape").encode("latin-1")))
     texts = (text for value in [*values][:MAX_VALUES] if value for text in (value, f'"{value}"'))
-    return any(crc32(text.encode(errors="replace"), key) in cause.digests for text in texts for key in keys)
+    return any(crc32(text.encode(errors="replace"), key) in digests for text in texts for key in keys)
 
 
 def _letters(text: str) -> str:

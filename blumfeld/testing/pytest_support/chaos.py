@@ -11,11 +11,14 @@ because they share the cluster.
 from __future__ import annotations
 
 import os
+import re
 import shlex
 import sys
 from collections.abc import Generator, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
+from functools import reduce
+from itertools import accumulate
 from traceback import format_exception_only
 from typing import TYPE_CHECKING, Any, Final, cast
 from zlib import crc32
@@ -33,9 +36,9 @@ if TYPE_CHECKING:
     from blumfeld.testing.cluster import BrokerHandle
 
 MAX_EXCEPTIONS: Final = 10
-MAX_COMPARED_ITEMS: Final = 1_000
-MAX_COMPARISON_LENGTH: Final = 8_000
-"""A longer comparison loses its start and is ignored, which leaves room for pytest's own message."""
+MAX_COMPARISON_LENGTH: Final = 5_000
+"""A longer comparison is ignored, which leaves room for pytest's own message."""
+_COUNT: Final = r"\s*assert (?:len\((?P<list>\w+)\)|(?P<mock>[\w.]+\.call_count)) == (?P<expected>\d+)(?:,|$)"
 _REPORT: Final = pytest.StashKey[dict[str, Any]]()
 _SHARED_WARNING: Final = (
     "Warning: the pytest-xdist workers share the cluster of `blumfeld run`, so its faults cannot be attributed to "
@@ -170,11 +173,10 @@ class _ChaosPlugin:
     def pytest_assertrepr_compare(self, op: str, left: object, right: object) -> None:
         self._comparison = ""
         with suppress(Exception):  # a test's `__repr__` can raise anything
-            if all(
-                isinstance(side, str | bytes | list | tuple) and len(side) <= MAX_COMPARED_ITEMS
-                for side in (left, right)
-            ):
-                self._comparison = f"assert {left!r} {op} {right!r}\n"[-MAX_COMPARISON_LENGTH:]
+            if isinstance(left, str | bytes | list | tuple) and isinstance(right, str | bytes | list | tuple):
+                lengths = accumulate(len(repr(item)) for side in (left, right) for item in side)
+                if all(length <= MAX_COMPARISON_LENGTH for length in lengths):
+                    self._comparison = f"assert {left!r} {op} {right!r}\n"
 
     def pytest_runtest_setup(self, item: pytest.Item) -> None:
         self._comparison = ""
@@ -232,10 +234,15 @@ class _ChaosPlugin:
     def _failure(self, report: Any, raised: pytest.ExceptionInfo[BaseException] | None) -> tuple[str, str, str]:
         """Return the messages of a test's exception and its causes, the test's log, and the failed statement."""
         message, statement = _messages(raised.value) if raised else str(report.longrepr), ""
-        if "..." in message and message.startswith("AssertionError: assert "):
+        # The comparison of an earlier assertion, which the test has caught, starts differently.
+        if "..." in message and message.startswith(f"AssertionError: {self._comparison[:12]}"):
             message = self._comparison + message
         with suppress(Exception):  # there is no traceback, or its source cannot be read
-            statement = str(raised.traceback[-1].statement) if raised else ""
+            if raised:
+                entry = [each for each in raised.traceback if "__unittest" not in each.frame.f_globals][-1]
+                statement = str(entry.statement)
+                if re.fullmatch(r"AssertionError(: \d+)?", message):
+                    message = _compared_count(statement, entry.locals) or message
         return message, report.caplog + report.capstderr, statement
 
     def _failure_section(self, injected: Mapping[str, Any], test: str, failure: tuple[str, str, str]) -> str:
@@ -328,6 +335,15 @@ def _messages(error: BaseException) -> str:
         inner = found.exceptions if isinstance(found, BaseExceptionGroup) else [found.__cause__ or found.__context__]
         errors += [each for each in inner if each is not None][: MAX_EXCEPTIONS - len(errors)]
     return "".join(line for each in errors for line in format_exception_only(each)).rstrip()
+
+
+def _compared_count(statement: str, variables: Mapping[str, Any]) -> str:
+    """Return the message of an assertion about a length or a mock's calls, in a module that pytest did not rewrite."""
+    if found := re.match(_COUNT, statement):
+        name, *attributes = (found["list"] or found["mock"]).split(".")
+        value = reduce(getattr, attributes, variables[name])
+        return f"assert {len(value) if found['list'] else value} == {found['expected']}"
+    return ""
 
 
 def _merge(plan: ChaosPlan, first: Mapping[str, Any], second: Mapping[str, Any]) -> dict[str, Any]:

@@ -9,8 +9,9 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 from blumfeld.control.evidence.chaos_plan import ChaosPlan
 from blumfeld.control.evidence.observer import MAX_EVENTS, MAX_ITEMS
-from blumfeld.launch.evidence.chaos import ChaosRun, format_report
+from blumfeld.launch.evidence.chaos import MAX_FAILED_TESTS, ChaosRun, format_report
 from blumfeld.launch.evidence.explanations import analyse
+from blumfeld.launch.evidence.run_chaos import _with_results
 from blumfeld.launch.evidence.verdict import explain
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.testing import Cluster
@@ -47,7 +48,7 @@ def produce(cluster, topic, *values, **config):
 def test_a_resent_write_is_a_duplicate(cluster, first_line):
     fail_once(cluster, error="REQUEST_TIMED_OUT", applied=True)
     produce(cluster, "orders", "two coffees")
-    assert first_line("assert 2 == 1").startswith(
+    assert first_line("got offset 2, want offset 1").startswith(
         "Likely cause: Offsets 0 and 1 of orders-0 are the same record, resent after REQUEST_TIMED_OUT by producer "
         "`till`, which is not idempotent. No consumer fetched the second copy. Set enable.idempotence=true and acks=all"
     )
@@ -61,7 +62,7 @@ async def test_a_lost_response(cluster, first_line, is_idempotent, expected):
     async with AIOKafkaProducer(bootstrap_servers=cluster.bootstrap_servers, **options) as producer:
         await asyncio.to_thread(fail_once, cluster, close="reply")
         await producer.send_and_wait("payments", b"12.50")
-    assert expected in first_line("assert 1 == 0")
+    assert expected in first_line("got offset 1, want offset 0")
 
 
 def test_a_retry_behind_a_later_write_is_a_reordering(cluster, first_line):
@@ -145,7 +146,7 @@ def test_dropped_evidence_is_stated():
 def test_a_large_compressed_batch_is_recognised(cluster, first_line):
     fail_once(cluster, close="reply")
     produce(cluster, "scans", b"page" * 200_000, **{"compression.type": "zstd"})
-    assert "Offsets 0 and 1 of scans-0 are the same record" in first_line("assert 2 == 1")
+    assert "Offsets 0 and 1 of scans-0 are the same record" in first_line("got offset 2, want offset 1")
 
 
 @pytest.mark.slow
@@ -158,3 +159,19 @@ def test_a_broker_counts_the_events_that_it_drops(cluster, first_line):
     assert len(log["events"]) == MAX_EVENTS
     assert log["dropped"] >= MAX_ITEMS
     assert cluster.control().call("evidence", cursor=log["cursor"])["dropped"] == 0
+
+
+def test_a_run_keeps_no_list_of_topics_for_each_test(cluster):
+    cluster.kafka.topic()
+    chaos = ChaosRun(ChaosPlan(0))
+    chaos.add(1, 1, cluster.control())
+    chaos.begin_test("test_shop")
+    kept = [part["evidence"]["topics"] for _, part in chaos._evidence]
+    chaos.stop()
+    assert kept == [[]]
+
+
+def test_a_failed_test_beyond_the_limit_is_not_logged_as_passed():
+    failed = [{"name": str(number)} for number in range(MAX_FAILED_TESTS)]
+    faults = _with_results({"failed_tests": failed, "faults": [{"test": "older"}, {"test": "0"}]})
+    assert faults == [{"test": "older"}, {"test": "0", "test_failed": True}]

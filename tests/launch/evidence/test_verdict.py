@@ -41,7 +41,7 @@ def cause(*events, **options):
         "AssertionError: assert [b'A1', b'A1', b'A2'] == [b'A1', b'A2']",
         "AssertionError: assert [b'A1', b'A1'] == [b'A1', b'A2']",
         "assert [{'id': 1}, {'id': 1}, {'id': 2}] == [{'id': 1}, {'id': 2}]",
-        "assert [Order(...), Order(...)] == [Order(...)]\n  \n  Left contains one more item: Order(id=2)",
+        "assert [Record(...), Record(...)] == [Record(...)]\n  \n  Left contains one more item: Record(id=2)",
         "AssertionError: assert b'A1' == b'A2'",
         "assert [0, 0, 1, 2] == [0, 1, 2, 3]",
         "AssertionError: orders has 2 records with JSON value {'id': 0} (expected 1); the matching records are",
@@ -80,7 +80,11 @@ def test_a_result_with_a_repeat_points_to_the_duplicate(failure):
         "assert [b'A2', b'A1'] == [b'A1', b'A2']",
         "assert [True, True] == [True, False]",
         "ConnectionRefusedError: the database is down",
+        "assert b'A1' == b'a1'",
+        "assert [b'A1', b'A2', b'A2'] == [b'A1', b'A2']\n  \n  Left contains one more item: b'A2'",
+        "expected: <[A1, A2, A3]> but was: <[A1, A1, A2",
         "expected: " * MAX_CHARACTERS,
+        "got x want x " * MAX_CHARACTERS,
     ],
     ids=lambda failure: failure[:50],
 )
@@ -89,17 +93,47 @@ def test_a_harmless_duplicate_is_only_an_observation(failure):
     assert lines(*duplicate(), failure=failure)[1].startswith("Observed: Offsets 0 and 1 of orders-0")
 
 
+@pytest.mark.parametrize(
+    ("statement", "is_linked"),
+    [
+        ("assert consumer.poll() == messages[1]", True),
+        ("assert received.empty()", True),
+        ("assert response.ok", False),
+        ("assert consumer.poll().value == b'paid'", False),
+        ("assert messages[0]['total'] == 450", False),
+        ("assert len(messages) == limit", False),
+        ("assert error_queue.empty()", False),
+    ],
+)
 @pytest.mark.parametrize("failure", ["AssertionError", "assert False\n +  where False = empty()"])
-def test_an_assertion_that_shows_no_values_is_judged_by_its_source(failure):
-    assert cause(*duplicate(), failure=failure, statement="assert consumer.poll() == messages[1]")
-    assert not cause(*duplicate(), failure=failure, statement="assert response.ok")
-    assert not cause(*duplicate(), *REDELIVERY, failure=failure, statement="assert consumer.poll() == messages[1]")
-    assert not cause(*duplicate(), failure="assert 1 == 2", statement="assert len(messages) == 2")
+def test_an_assertion_that_shows_no_values_must_be_about_the_next_record(failure, statement, is_linked):
+    assert bool(cause(*duplicate(), failure=failure, statement=statement)) is is_linked
+    assert not cause(*duplicate(), *REDELIVERY, failure=failure, statement=statement)
+
+
+@pytest.mark.parametrize(
+    ("failure", "statement", "is_linked"),
+    [
+        ("assert 3 == 2", "assert len(received) == 2", True),
+        ("assert 10 == 9", "assert counter == 9", True),
+        ("assert 3 == 2", "assert invoice.lines == 2", False),
+        ("assert 3 == 2", "assert 3 == len(received)", False),
+        ("AssertionError: 3 != 2", "self.assertEqual(3, len(received))", False),
+        ("assert ['a', 'b'] == ['a']\n  \n  Left contains one more item: 'b'", "assert roles == ['a']", False),
+    ],
+)
+def test_an_excess_must_be_a_count_of_records(failure, statement, is_linked):
+    assert bool(cause(*duplicate(), READ | {"end": 10}, failure=failure, statement=statement)) is is_linked
+
+
+def test_a_duplicate_that_nobody_fetched_can_change_only_offsets():
+    assert not cause(*duplicate()[:-1], failure="assert 3 == 2", statement="assert len(received) == 2")
+    assert cause(*duplicate()[:-1], failure="assert 3 == 2", statement="assert high == 2")
 
 
 def test_a_count_is_not_taken_for_a_value():
     assert not cause(*duplicate(b"0"), failure="assert 0 == 2")
-    assert cause(*duplicate(b"0"), failure="AssertionError: b'0' != b'1'")
+    assert cause(*duplicate(b"0"), failure="AssertionError: b'0' != b'A2'")
 
 
 def test_the_largest_share_of_an_excess_comes_first():
@@ -141,10 +175,11 @@ def test_a_consumer_that_ran_until_the_end_is_not_accused(after):
     assert not cause(READ, REJECTED, *after, failure=TIMEOUT, log=log, end_ms=5_000)
 
 
-def test_a_consumer_without_work_left_needs_a_logged_error():
+def test_a_consumer_without_work_left_needs_a_logged_exception():
     events = READ | {"end": 1}, REJECTED, CLOSED
     assert not cause(*events, failure=TIMEOUT, end_ms=5_000)
-    assert cause(*events, failure=TIMEOUT, log="CommitFailedError: Commit cannot be completed", end_ms=5_000)
+    assert not cause(*events, failure=TIMEOUT, log="WARNING Auto commit failed: UnknownMemberIdError", end_ms=5_000)
+    assert cause(*events, failure=TIMEOUT, log="Traceback (most recent call last):\nCommitFailedError", end_ms=5_000)
 
 
 def test_a_rejected_last_commit_does_not_hide_the_duplicate():
@@ -179,6 +214,7 @@ def test_a_reordering_needs_a_result_in_another_order():
     assert "out of order" in cause(*events, failure="assert ['A2', 'A1'] == ['A1', 'A2']")
     assert "out of order" in cause(*events, failure="assert 'A2' == 'A1'")
     assert not cause(*events, failure=TIMEOUT)
+    assert not cause(*events, failure="assert 'A1' == 'a1'")
 
 
 def test_a_lost_write_needs_a_result_that_lacks_something():

@@ -93,7 +93,9 @@ def test_a_failure_shows_the_faults_and_the_seed(tmp_path: Path, workers: str) -
 
 
 LINKED_SUITE = """
-    import pytest
+    import unittest
+
+    import plain
     from confluent_kafka import Producer
 
     ORDERS = [f"order {number} of a customer with a long name".encode() for number in range(4)]
@@ -117,17 +119,29 @@ LINKED_SUITE = """
 
     def test_unrelated(kafka):
         assert len(read_back(kafka)) > 10
+
+    def test_not_rewritten(kafka):
+        plain.expect_four(read_back(kafka))
+
+    def test_not_rewritten_and_too_few(kafka):
+        plain.expect_four(read_back(kafka)[:3])
+
+    def test_expected_first(kafka):
+        unittest.TestCase().assertEqual(5, len(set(read_back(kafka))))
 """
 
 
 @pytest.mark.slow
 def test_a_cause_needs_a_link_to_the_failure(tmp_path: Path) -> None:
     (tmp_path / "test_suite.py").write_text(dedent(LINKED_SUITE))
+    (tmp_path / "plain.py").write_text("def expect_four(messages):\n    assert len(messages) == 4\n")
     output = run(tmp_path, "--kafka-chaos-replay=timeout-after-write:PRODUCE:orders:1")
-    shortened, wrapped, unrelated = re.findall(r"- Kafka chaos -+\n(.*)", output)
+    shortened, wrapped, unrelated, too_many, *too_few = re.findall(r"- Kafka chaos -+\n(.*)", output)
     assert shortened.startswith("Likely cause: Offsets 0 and 1 of orders-0"), output
     assert wrapped.startswith("Likely cause: A write to orders-0"), output
     assert unrelated.startswith("No cause is named"), output
+    assert too_many.startswith("Likely cause: Offsets 0 and 1 of orders-0"), output
+    assert [line[:17] for line in too_few] == ["No cause is named"] * 2, output
 
 
 SHRUNK_SUITE = """
