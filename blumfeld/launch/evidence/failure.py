@@ -44,6 +44,7 @@ _NEXT_RECORD: Final = (
 )
 _OFFSETS: Final = r"(?i)offset|position|(?<![a-z])high|watermark"
 _RECORDS: Final = r"(?i)record|messag|msg|consum|receiv|poll|call(?:ed|s\b|_count)|awaited"
+_JEST_LABELS: Final = r"expect\(received\)|\bReceived\b"
 NOTHING: Final = frozenset({"set", "None", "nil", "null", "undefined"})
 
 
@@ -89,7 +90,7 @@ def read_failure(message: str, statement: str = "") -> Failure:
     failure.is_wrong_record = bool(re.match(_WITHOUT_VALUES, message) and re.match(_NEXT_RECORD, statement))
     failure.is_wrong_record |= bool(re.search(_EXPECTED_END, message))
     failure.mentions_offsets = bool(re.search(_OFFSETS, message + statement))
-    failure.mentions_records = bool(re.search(_RECORDS, message + statement))
+    failure.mentions_records = bool(re.search(_RECORDS, re.sub(_JEST_LABELS, "", message) + statement))
     return failure
 
 

@@ -117,6 +117,7 @@ def test_an_assertion_that_shows_no_values_must_be_about_the_next_record(failure
         ("assert 3 == 2", "assert len(received) == 2", True),
         ("assert 10 == 9", "assert counter == 9", True),
         ("assert 3 == 2", "assert invoice.lines == 2", False),
+        ("expect(received).toBe(expected)\n\nExpected: 2\nReceived: 3", "", False),
         ("assert 3 == 2", "assert 3 == len(received)", False),
         ("AssertionError: 3 != 2", "self.assertEqual(3, len(received))", False),
         ("assert ['a', 'b'] == ['a']\n  \n  Left contains one more item: 'b'", "assert roles == ['a']", False),
