@@ -159,8 +159,9 @@ def _link_repeat(cause: Cause, failure: Failure, repeated: int) -> _Link | None:
     is_count = is_read and (is_size or failure.mentions_records or strength == _NAME)
     if (is_count or failure.mentions_offsets) and 0 < failure.excess <= repeated and actual <= cause.records + repeated:
         return _Link(strength, f"the test got {failure.excess} more than it expected")
+    # A total is doubled only if this observation repeats the whole topic and nothing else was repeated.
     distinct = cause.records - repeated if cause.kind == "duplicate" else cause.records
-    if is_read and actual == 2 * expected > 0 and cause.repeated == distinct:
+    if is_read and actual == 2 * expected > 0 and cause.repeated == repeated == distinct:
         return _Link(strength, "every record arrived twice, and the test got twice what it expected")
     return None
 

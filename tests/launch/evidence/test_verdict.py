@@ -205,6 +205,11 @@ def test_a_redelivery_explains_a_doubled_total():
     assert not cause(*events, failure="assert 700 == 450")
 
 
+def test_repeats_in_another_topic_do_not_double_a_total():
+    other = *duplicate(topic="invoices"), READ | {"topic": "invoices", "end": 9}
+    assert not cause(*duplicate(), *other, failure="assert 20 == 10")
+
+
 def test_an_offset_that_was_not_committed():
     assert cause(REJECTED, failure="AssertionError: None != 1")
     assert not cause(REJECTED, failure="AssertionError: None != 2")
