@@ -9,9 +9,10 @@ from typing import Any, cast
 
 from blumfeld.env.net import Listener, RealNetwork
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.protocol.frame import FrameReader, decode_request_header, encode_response
+from blumfeld.protocol.frame import decode_request_header, encode_response
 from blumfeld.protocol.keys import ApiKey, request_class
 from blumfeld.protocol.messages.api_versions import ApiVersionsResponse
+from tests.protocol.frame_reader import FrameReader
 
 Handler = Callable[[Any], Any]
 """A request handler. Returns a response or a future of one, None for no response, or `CUT` to disconnect."""

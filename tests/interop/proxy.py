@@ -11,7 +11,7 @@ import threading
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from blumfeld.protocol.frame import FrameReader
+from tests.protocol.frame_reader import FrameReader
 
 FRAME_LIMIT = 100 << 20
 KEPT_BYTES = 16 << 10

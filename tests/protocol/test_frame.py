@@ -11,7 +11,6 @@ from hypothesis import strategies as st
 
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.frame import (
-    FrameReader,
     decode_request_header,
     decode_response,
     encode_request,
@@ -24,6 +23,7 @@ from blumfeld.protocol.messages.api_versions import ApiVersionsRequest, ApiVersi
 from blumfeld.protocol.messages.header import RequestHeader, ResponseHeader
 from blumfeld.protocol.messages.produce import ProduceRequest, ProduceResponse
 from blumfeld.protocol.primitives import Buffer
+from tests.protocol.frame_reader import FrameReader
 
 
 def frame_of(parts: list[Buffer]) -> bytes:
