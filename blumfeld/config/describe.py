@@ -38,11 +38,6 @@ class ConfigEntry(NamedTuple):
     synonyms: tuple[Synonym, ...]
     documentation: str
 
-    @property
-    def is_default(self) -> bool:
-        """Whether the option has its default value because no source sets it."""
-        return self.source is Source.DEFAULT
-
 
 _EQUIVALENT_PROPERTIES = {
     name: tuple(other for other, _ in option.synonyms)

@@ -21,12 +21,10 @@ from blumfeld.config.options import BROKER_OPTIONS, LISTENER_PREFIX, find_option
 from blumfeld.config.properties import parse_properties
 from blumfeld.config.replication_targets import TARGET_MIN_ISR
 from blumfeld.config.rules import rule_violations
-from blumfeld.config.tables.own import PREFIX as OWN_PREFIX
 from blumfeld.config.values import (
     COMMENT_HINT,
     HIDDEN,
     ConfigError,
-    Option,
     Value,
     format_value,
     has_trailing_comment,
@@ -390,8 +388,3 @@ def parse_settings(settings: Sequence[str]) -> dict[str, str]:
             raise ConfigError(named or "a property", None, "--set", "written as name=value")
         properties[name.strip()] = value
     return properties
-
-
-def is_blumfeld_option(option: Option) -> bool:
-    """Return whether the option is specific to Blumfeld."""
-    return option.name.startswith(OWN_PREFIX)

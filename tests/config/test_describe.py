@@ -20,7 +20,7 @@ def topic(config: Config, overrides: dict[str, str], name: str) -> ConfigEntry:
 def test_broker_config_lists_synonyms_in_precedence_order() -> None:
     config = load(settings=["max.connections=100"]).with_dynamic({"max.connections": "50"}, {"max.connections": "20"})
     entry = broker(config, "max.connections")
-    assert (entry.value, entry.source, entry.is_default) == ("20", Source.DYNAMIC_BROKER, False)
+    assert (entry.value, entry.source) == ("20", Source.DYNAMIC_BROKER)
     assert (entry.read_only, entry.sensitive, entry.type) == (False, False, Type.INT)
     assert entry.synonyms == (
         Synonym("max.connections", "20", Source.DYNAMIC_BROKER),
@@ -33,7 +33,7 @@ def test_broker_config_lists_synonyms_in_precedence_order() -> None:
 
 def test_unset_config_is_described_as_default() -> None:
     entry = broker(Config(), "num.partitions")
-    assert (entry.value, entry.source, entry.is_default, entry.read_only) == ("1", Source.DEFAULT, True, True)
+    assert (entry.value, entry.source, entry.read_only) == ("1", Source.DEFAULT, True)
     unset = broker(Config(), "log.retention.ms")
     assert (unset.value, unset.source, unset.synonyms) == (None, Source.DEFAULT, ())
 
@@ -59,7 +59,7 @@ def test_topic_config_lists_its_override_and_the_broker_value() -> None:
         Synonym("log.retention.hours", "5", Source.STATIC_BROKER),
     ), "like Apache Kafka, omit the default of log.retention.hours"
     plain = topic(config, {}, "retention.ms")
-    assert (plain.value, plain.source, plain.is_default) == ("18000000", Source.STATIC_BROKER, False)
+    assert (plain.value, plain.source) == ("18000000", Source.STATIC_BROKER)
 
 
 def test_configs_in_other_units_are_synonyms_of_a_set_config() -> None:

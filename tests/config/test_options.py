@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from blumfeld.config.kafka_config import is_blumfeld_option
 from blumfeld.config.options import BROKER_OPTIONS, SECTIONS, TOPIC_OPTIONS, is_known
 from blumfeld.config.values import Dynamic, Type, format_value
 
@@ -64,7 +63,7 @@ def test_effect_flag_matches_whether_the_source_reads_the_option() -> None:
 
 
 def test_blumfeld_specific_options_are_in_their_own_section() -> None:
-    own = {row.name for row in BROKER_OPTIONS.values() if is_blumfeld_option(row)}
+    own = {row.name for row in BROKER_OPTIONS.values() if row.name.startswith("blumfeld.")}
     assert own == {row.name for row in SECTIONS["Blumfeld-specific properties"]}
 
 

@@ -10,7 +10,7 @@ from blumfeld.broker.network.connection_limits import ConnectionLimits
 from blumfeld.cluster.controller.config_rules import ConfigRules
 from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType
 from blumfeld.cluster.metadata.image import MetadataImage
-from blumfeld.config.kafka_config import Config, Layer, is_blumfeld_option
+from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.config.listeners import check_roles, parse_bootstrap, parse_listeners
 from blumfeld.config.options import BROKER_OPTIONS, TOPIC_OPTIONS
 from blumfeld.config.rules import check_rules
@@ -91,7 +91,7 @@ def test_broker_property_values_are_validated_as_in_apache_kafka(java: JavaConfi
     for name, option in BROKER_OPTIONS.items():
         for text in texts(option):
             ours, theirs = validation_error({**NODE, name: text}), None
-            if not is_blumfeld_option(option):
+            if not option.name.startswith("blumfeld."):
                 theirs = java.validation_error({**NODE, name: text})
                 if (ours is None) is not (theirs is None):
                     differences[name, text] = (ours, theirs)
