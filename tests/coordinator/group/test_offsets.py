@@ -129,12 +129,21 @@ def test_offset_of_an_aborted_transaction_is_discarded() -> None:
     world.machine.replay_end_transaction(7, committed=True)  # a marker without a transaction
 
 
-def test_later_commit_overrides_a_transactional_offset() -> None:
+def test_transactional_commit_can_rewind_an_offset() -> None:
+    world = GroupHarness()
+    world.commit({T0: 11})
+    committed_in_transaction(world, 0, 3, producer_id=7)
+    world.machine.replay_end_transaction(7, committed=True)
+    assert world.offsets(require_stable=True) == {T0: 3}
+
+
+@pytest.mark.parametrize("later", [11, 3])
+def test_later_commit_overrides_a_transactional_offset(later: int) -> None:
     world = GroupHarness()
     committed_in_transaction(world, 0, 9, producer_id=7)
-    world.commit({T0: 11})
+    world.commit({T0: later})
     world.machine.replay_end_transaction(7, committed=True)
-    assert world.offsets() == {T0: 11}
+    assert world.offsets() == {T0: later}
 
 
 def test_a_deleted_offset_is_deleted_from_open_transactions_too() -> None:
