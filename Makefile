@@ -9,7 +9,7 @@ FRAMES ?= 100000
 # Set CONSTRAINTS= to install the newest versions instead of the pinned ones.
 CONSTRAINTS ?= constraints.txt
 
-.PHONY: help constraints docs run test test-system test-interop test-full test-install test-compiled wheel test-containers test-frameworks test-kafka smoke check check-platforms accidents bench bench-cluster chaos churn fuzz fuzz-compiled sim sim-cluster sim-full-disk sim-groups sim-raft sim-shares sim-storage sim-transactions clean venv
+.PHONY: help constraints docs run test test-system test-interop test-full test-install test-compiled wheel test-containers test-frameworks test-kafka smoke check check-platforms accidents bench bench-cluster chaos churn fuzz fuzz-compiled mutants sim sim-cluster sim-full-disk sim-groups sim-raft sim-shares sim-storage sim-transactions clean venv
 
 venv: $(VENV)/.installed  ## install all extras and the development tools
 
@@ -131,6 +131,11 @@ SEED ?= 0
 
 accidents: venv  ## lose or corrupt disks and apply the documented repairs (SEED=7 ARGS="--simulated 'static-*'")
 	$(BIN)/python -m tests.sim.accidents --seed $(SEED) $(ARGS)
+
+COUNT ?= 100
+
+mutants: venv  ## measure which share of random changes to the core fails a test; needs Linux (SEED=7 COUNT=50 ARGS=--retry)
+	$(BIN)/python -m tests.mutants --seed $(SEED) --count $(COUNT) --workers $(WORKERS) $(ARGS)
 
 SECONDS ?= 180
 

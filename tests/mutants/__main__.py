@@ -1,0 +1,96 @@
+"""Draws a uniform random sample of mutants, and runs the covering tests on each until one fails.
+
+Results are kept in `build/mutants/` for as long as the mutated packages do not change, so a repeated command resumes.
+"""
+
+import argparse
+import json
+import random
+
+from tests.mutants import PACKAGES
+from tests.mutants.operators import list_mutants
+from tests.mutants.selection import digest, measure, select
+from tests.mutants.workspace import ROOT, Workspace
+
+OUTPUT = ROOT / "build" / "mutants"
+
+
+def parse_options():
+    parser = argparse.ArgumentParser(prog="python -m tests.mutants", description=__doc__)
+    parser.add_argument("--seed", type=int, default=0)
+    parser.add_argument("--count", type=positive, default=100)
+    parser.add_argument("--workers", type=positive, default=1)
+    parser.add_argument("--budget", type=positive, default=5, help="the CPU seconds of tests for each mutant")
+    parser.add_argument("--retry", action="store_true", help="run the survivors again, after you have added tests")
+    return parser.parse_args()
+
+
+def positive(text):
+    if int(text) < 1:
+        raise argparse.ArgumentTypeError("must be at least 1")
+    return int(text)
+
+
+def run_trials(workspace, trials, workers):
+    (workspace.directory / "trials.json").write_text(json.dumps(trials))
+    files = sorted({name.partition("::")[0] for trial in trials for name, _ in trial["tests"]})
+    options = ("--trials=trials.json", f"--trial-workers={workers}", "--capture=sys", "--tb=no", "--timeout=0")
+    return workspace.pytest("-p", "tests.mutants.trials", *options, *files)
+
+
+def judge(workspace, mutants, tests, options):
+    """Write a verdict to the file of each mutant. `mutants` maps the mutants to these files."""
+
+    def trial(mutant, is_on_disk):
+        selected = [(name, tests[name]["cpu_s"]) for name in select(mutant, tests, options.budget)]
+        return {"mutant": mutant, "tests": selected, "result": str(mutants[mutant]), "is_on_disk": is_on_disk}
+
+    for mutant, file in mutants.items():
+        if not select(mutant, tests, options.budget):
+            file.write_text(json.dumps({"verdict": "uncovered", "test": None}))
+    in_functions = [mutant for mutant, file in mutants.items() if mutant.statement_line and not file.exists()]
+    if in_functions:
+        done = run_trials(workspace, [trial(mutant, False) for mutant in in_functions], options.workers)
+        if done.returncode:
+            raise SystemExit(f"{done.stdout}\nThe tests could not be run.")
+    for mutant, file in mutants.items():
+        if not file.exists():
+            with workspace.mutated(mutant):
+                done = run_trials(workspace, [trial(mutant, True)], 1)
+            if done.returncode and not file.exists():  # The mutant breaks an import.
+                file.write_text(json.dumps({"verdict": "killed", "test": select(mutant, tests, options.budget)[0]}))
+            elif not file.exists():
+                raise SystemExit(f"{done.stdout}\nThe tests could not be run.")
+
+
+def main():
+    options = parse_options()
+    files = sorted(file for package in PACKAGES for file in (ROOT / package).rglob("*.py"))
+    sources = {file.relative_to(ROOT).as_posix(): file.read_bytes() for file in files}
+    population = [mutant for path, source in sources.items() for mutant in list_mutants(path, source)]
+    sample = random.Random(options.seed).sample(population, min(options.count, len(population)))
+    descriptions = {mutant: mutant.describe(sources[mutant.path]) for mutant in sample}
+
+    state = OUTPUT / digest(b"".join(sources.values()))
+    workspace = Workspace(OUTPUT / "tree")
+    tests = measure(workspace, state / "coverage")
+    results = {mutant: state / f"{digest(text.encode())}.json" for mutant, text in descriptions.items()}
+    for file in results.values():
+        if options.retry and file.exists() and not json.loads(file.read_text())["test"]:
+            file.unlink()
+    remaining = {mutant: file for mutant, file in results.items() if not file.exists()}
+    print(f"Running the tests on {len(remaining)} mutants", flush=True)
+    judge(workspace, remaining, tests, options)
+
+    verdicts = {mutant: json.loads(file.read_text()) for mutant, file in results.items()}
+    for mutant in sorted(sample, key=lambda mutant: (verdicts[mutant]["verdict"], descriptions[mutant])):
+        print(f"{verdicts[mutant]['verdict']:9} {descriptions[mutant]}", flush=True)
+    killers = [verdict["test"] for verdict in verdicts.values() if verdict["test"]]
+    # A test that also fails without a mutant, for example on a busy machine, would count as a kill.
+    if (known := sorted(tests.keys() & killers)) and (done := workspace.pytest(*known)).returncode:
+        raise SystemExit(f"{done.stdout}\nThese tests fail without a mutant. Fix them, and delete {state}.")
+    print(f"Killed {len(killers)} of {len(sample)} mutants, drawn from {len(population)} with seed {options.seed}.")
+
+
+if __name__ == "__main__":
+    main()

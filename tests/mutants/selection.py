@@ -1,0 +1,57 @@
+"""Measures which tests run each line, and selects the tests for a mutant."""
+
+import hashlib
+import json
+from bisect import bisect
+from itertools import accumulate
+from pathlib import Path, PurePosixPath
+
+from tests.mutants.operators import Mutant
+from tests.mutants.workspace import ROOT, Workspace
+
+TEST_FILES = (
+    "tests/broker/api/test_*.py",
+    "tests/broker/produce/test_*.py",
+    "tests/broker/share/test_*.py",
+    "tests/cluster/replica/test_*.py",
+    "tests/cluster/test_*.py",
+    "tests/cluster_e2e/test_simulated_*.py",
+    "tests/coordinator/**/test_*.py",
+    "tests/sim/test_seeds.py",
+    "tests/storage/**/test_*.py",
+)
+
+
+def digest(data: bytes) -> str:
+    return hashlib.sha256(data).hexdigest()[:12]
+
+
+def measure(workspace: Workspace, cache: Path) -> dict[str, dict]:
+    """Return the CPU time and the covered lines of each test. Only new and changed test files are run."""
+    files = sorted(file for pattern in TEST_FILES for file in ROOT.glob(pattern))
+    entries = {file.relative_to(ROOT).as_posix(): cache / f"{digest(file.read_bytes())}.json" for file in files}
+    if missing := [name for name, entry in entries.items() if not entry.exists()]:
+        print(f"Measuring the coverage of {len(missing)} test files", flush=True)
+        done = workspace.pytest("-p", "tests.mutants.recorder", "--record-lines=lines.json", *missing)
+        if done.returncode not in (0, 5):  # 5: the files have no quick tests.
+            raise SystemExit(f"{done.stdout}\nThe tests fail without a mutant. Fix them first.")
+        tests = json.loads((workspace.directory / "lines.json").read_text())
+        cache.mkdir(parents=True, exist_ok=True)
+        for name in missing:
+            entries[name].write_text(json.dumps({test: tests[test] for test in tests if test.startswith(f"{name}::")}))
+    return {name: test for entry in entries.values() for name, test in json.loads(entry.read_text()).items()}
+
+
+def select(mutant: Mutant, tests: dict[str, dict], budget_s: float) -> list[str]:
+    """Return the tests that run the mutated statement: those of its own directory first, and then the cheapest.
+
+    A statement that runs on import, such as a constant, gets all tests that run any line of its module.
+    The list ends with the test that exhausts `budget_s` of CPU time.
+    """
+    names = [name for name, test in tests.items() if mutant.path in test["lines"]]
+    if mutant.statement_line is not None:
+        lines = set(range(mutant.statement_line, mutant.end[0] + 1))
+        names = [name for name in names if not lines.isdisjoint(tests[name]["lines"][mutant.path])]
+    nearest = f"{PurePosixPath('tests', *PurePosixPath(mutant.path).parts[1:-1])}/"
+    names.sort(key=lambda name: (not name.startswith(nearest), tests[name]["cpu_s"]))
+    return names[: bisect(list(accumulate(tests[name]["cpu_s"] for name in names)), budget_s) + 1]

@@ -1,0 +1,127 @@
+"""A pytest plugin that collects the tests once, and then runs each mutant's tests in a forked process.
+
+The forked process replaces the code of the mutated module's functions in memory, which saves the imports.
+"""
+
+import gc
+import json
+import mmap
+import os
+import resource
+import signal
+import sys
+import traceback
+from importlib import import_module
+from pathlib import Path
+from types import CodeType, FunctionType
+
+import pytest
+
+from tests.mutants.operators import Mutant
+
+MEMORY_LIMIT_BYTES = 4 << 30
+HANG_FACTOR = 10
+HANG_CPU_S = 3
+"""A test hangs if it uses this CPU time plus `HANG_FACTOR` times its normal CPU time."""
+HANG_WAIT_FACTOR = 10
+"""A test also hangs if it takes this many times that limit on the clock, which leaves room for a busy machine."""
+PASSED, FAILED, NOT_APPLIED = 0, 1, 2
+
+
+def pytest_addoption(parser):
+    parser.addoption("--trials", type=Path, help="A JSON file with the mutants, their tests and their result files")
+    parser.addoption("--trial-workers", type=int, default=1)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtestloop(session):
+    if session.testsfailed:
+        return None  # pytest reports the errors of the collection.
+    trials, workers = json.loads(session.config.option.trials.read_text()), session.config.option.trial_workers
+    for trial in trials:
+        import_module(trial["mutant"][0].removesuffix(".py").replace("/", "."))
+    gc.unfreeze()
+    functions = [each for each in gc.get_objects() if type(each) is FunctionType]
+    gc.freeze()
+    session.config._tmp_path_factory.getbasetemp()  # Otherwise each process would empty this directory.
+    items = {item.nodeid: item for item in session.items}
+
+    def work(index):
+        for trial in trials[index::workers]:
+            _judge(trial, items, functions)
+        return PASSED
+
+    session.testsfailed = sum(_wait(child) != PASSED for child in [_fork(work, index) for index in range(workers)])
+    return True
+
+
+def _judge(trial, items, functions):
+    tests = [(items[name], cpu_s) for name, cpu_s in trial["tests"]]
+    position = memoryview(mmap.mmap(-1, 4)).cast("I")  # Shared with the child, which a hang ends without a report.
+
+    def run_mutated():
+        if not trial["is_on_disk"] and not _replace_code(Mutant(*trial["mutant"]), functions):
+            return NOT_APPLIED
+        return _run(tests, position)
+
+    code = _wait(_fork(run_mutated))
+    if code == NOT_APPLIED:
+        return
+    result = {"verdict": "survives", "test": None}
+    if code != PASSED:
+        verdict = "hangs" if code in (-signal.SIGPROF, -signal.SIGALRM) else "killed"
+        result = {"verdict": verdict, "test": tests[position[0]][0].nodeid}
+    Path(trial["result"]).write_text(json.dumps(result))
+
+
+def _run(tests, position):
+    resource.setrlimit(resource.RLIMIT_DATA, (MEMORY_LIMIT_BYTES, MEMORY_LIMIT_BYTES))
+    for index, (item, cpu_s) in enumerate(tests):
+        position[0] = index
+        limit_s = HANG_CPU_S + HANG_FACTOR * cpu_s
+        signal.setitimer(signal.ITIMER_PROF, limit_s)
+        signal.setitimer(signal.ITIMER_REAL, HANG_WAIT_FACTOR * limit_s)
+        following = tests[index + 1][0] if index + 1 < len(tests) else None
+        item.config.hook.pytest_runtest_protocol(item=item, nextitem=following)
+        if item.session.testsfailed:
+            return FAILED
+    return PASSED
+
+
+def _replace_code(mutant, functions):
+    """Apply a mutant to the loaded functions, and return whether that was possible."""
+    file = Path(mutant.path).absolute()
+    codes = {_key(code): code for code in _nested(compile(mutant.apply(file.read_bytes()), str(file), "exec"))}
+    # Nested functions and lambdas come from the code of the function around them.
+    loaded = [each for each in functions if _key(each.__code__) in codes and "<" not in each.__code__.co_qualname]
+    try:
+        for function in loaded:
+            function.__code__ = codes[_key(function.__code__)]
+    except ValueError:  # The mutant has removed a call of `super()`.
+        return False
+    return bool(loaded)
+
+
+def _key(code):
+    return code.co_filename, code.co_qualname, code.co_firstlineno
+
+
+def _nested(code):
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield constant
+            yield from _nested(constant)
+
+
+def _fork(function, *arguments):
+    if child := os.fork():
+        return child
+    try:
+        os._exit(function(*arguments))
+    except BaseException:
+        traceback.print_exc(file=sys.__stderr__)
+        os._exit(NOT_APPLIED)
+
+
+def _wait(child):
+    return os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])

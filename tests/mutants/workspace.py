@@ -1,0 +1,52 @@
+"""A copy of the checkout in which pytest runs, with or without a mutant."""
+
+import os
+import shutil
+import subprocess
+import sys
+from contextlib import contextmanager
+from pathlib import Path
+from subprocess import PIPE, STDOUT
+
+from tests.mutants.operators import Mutant
+
+ROOT = Path(__file__).parents[2]
+COPIED = ("blumfeld", "tests", "bench", "docs")
+PYTEST = ("-m", "pytest", "-q", "--tb=line", "--tier=quick", "-p", "no:cacheprovider", "-p", "no:cov")
+
+
+class Workspace:
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        for name in COPIED:
+            shutil.rmtree(directory / name, ignore_errors=True)
+            shutil.copytree(ROOT / name, directory / name, ignore=shutil.ignore_patterns("__pycache__"))
+        shutil.copy2(ROOT / "pyproject.toml", directory)
+
+    @contextmanager
+    def mutated(self, mutant: Mutant):
+        file = self.directory / mutant.path
+        source = file.read_bytes()
+        try:
+            self._write(file, mutant.apply(source))
+            yield
+        finally:
+            self._write(file, source)
+
+    def _write(self, file, source):
+        # Python reuses bytecode if the source has the same size and was changed in the same second.
+        for bytecode in (self.directory / "bytecode" / file.parent.relative_to("/")).glob(f"{file.stem}.*"):
+            bytecode.unlink()
+        file.write_bytes(source)
+
+    def pytest(self, *arguments: str) -> subprocess.CompletedProcess[str]:
+        environment = os.environ | {
+            "PYTHONPATH": str(self.directory),
+            "PYTHONHASHSEED": "0",
+            "PYTHONDONTWRITEBYTECODE": "",
+            "PYTHONPYCACHEPREFIX": str(self.directory / "bytecode"),
+        }
+        command = [sys.executable, *PYTEST, f"--basetemp={self.directory / 'tmp'}", *arguments]
+        return subprocess.run(
+            command, cwd=self.directory, env=environment, stdout=PIPE, stderr=STDOUT, text=True, check=False
+        )
