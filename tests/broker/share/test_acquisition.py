@@ -50,3 +50,15 @@ def test_repeatedly_released_records_are_delivered_in_smaller_ranges() -> None:
         partition.write()
     assert sizes == [(16, 1), (16, 2), (16, 3), (8, 4), (1, 5)]
     assert partition.deliveries.start == 16
+
+
+def test_fetch_ends_before_a_batch_that_was_released_repeatedly() -> None:
+    partition = SharePartitionHarness((0, 1), (2, 3), (4, 5), max_deliveries=5)
+    partition.fetch("bob", most=2)
+    for deliveries in (1, 2, 3):
+        assert partition.fetch(most=2) == [(2, 3, deliveries)]
+        partition.acknowledge(2, 3, RELEASE)
+        partition.write()
+    partition.acknowledge(0, 1, RELEASE, member="bob")
+    partition.write()
+    assert partition.fetch() == [(0, 1, 2)]

@@ -85,6 +85,13 @@ async def test_write_is_retried_until_the_timeout_while_the_queue_has_no_leader(
     assert "partition dlq.t-0 has no leader" in caplog.text
 
 
+async def test_write_is_not_retried_if_the_topic_does_not_accept_dead_letters(writer, caplog) -> None:
+    writer.world.commit(ConfigRecord(resource_type=2, resource_name="dlq.t", name=TOPIC_ENABLE, value="false"))
+    await writer.reject("bad")
+    assert (writer.waits, writer.values) == ([], [])
+    assert "does not accept dead letters" in caplog.text
+
+
 async def test_timeout_does_not_run_while_the_broker_recovers_from_a_pause(writer, monkeypatch) -> None:
     async def sleep(delay_s):
         await writer.sleep(delay_s)

@@ -169,6 +169,7 @@ async def test_one_timer_serves_all_operations_and_stops_when_empty(purgatory: P
         timers.append(purgatory._timer)
     assert timers[0] is timers[1]
     assert timers[1] is not timers[2]
+    assert timers[1].cancelled()
     clock.advance(1)
     purgatory.expire()
     timers.append(purgatory._timer)
@@ -203,3 +204,10 @@ async def test_deferred_checks_yield_to_the_event_loop(purgatory):
     await asyncio.sleep(0)
     assert len(purgatory) == 1
     assert await futures[-1] == "yes"
+
+
+async def test_early_expiry_includes_deadlines_at_the_limit(purgatory: Purgatory) -> None:
+    at_limit, later = (purgatory.wait(["a"], timeout_ms, RecordingCallback()) for timeout_ms in (1000, 1001))
+    purgatory.expire_matching(lambda attempt: True, within_s=1.0)
+    assert (at_limit.done(), later.done()) == (True, False)
+    purgatory.close()

@@ -47,3 +47,10 @@ def test_only_in_sync_replicas_that_have_the_offset_are_selected(world: FakeClus
     assert (chosen(world, "south"), chosen(world, "west")) == (2, NO_PREFERRED_REPLICA), "out of sync"
     world.fence(2)
     assert chosen(world, "south") == NO_PREFERRED_REPLICA
+
+
+def test_leader_serves_its_own_rack_although_a_follower_shares_it(world: FakeCluster) -> None:
+    world.elect(2, [1, 2, 3, 4])
+    world.replicate()
+    assert chosen(world, "west", at=2) == 4
+    assert chosen(world, "south", at=2) == NO_PREFERRED_REPLICA

@@ -56,3 +56,15 @@ def test_in_sync_replica_is_never_throttled(world: FakeCluster) -> None:
         produce(world, 1)
         world.replicate()
         assert world[2].partition().log_end_offset == end
+
+
+@pytest.mark.parametrize("world", ["follower"], indirect=True)
+def test_removed_throttle_stops_delaying_the_follower_within_a_second(world: FakeCluster) -> None:
+    for _ in range(2):
+        world[1].produce("x" * 10_000)
+    world.replicate()
+    assert world[2].partition().log_end_offset == 1
+    world[2].replication(1)._options.throttle = None
+    world.clock.advance(1)
+    world.replicate()
+    assert world[2].partition().log_end_offset == 2

@@ -213,3 +213,18 @@ def test_pending_member_expires() -> None:
     world.advance(SESSION_MS)
     world.join(member_id=first_response.member_id).assert_error(ErrorCode.UNKNOWN_MEMBER_ID)
     assert not world.group().pending_joins
+
+
+def test_negative_rebalance_timeout_counts_as_zero() -> None:
+    world = GroupHarness()
+    world.join(rebalance_timeout_ms=-1, version=3)
+    assert [member.rebalance_timeout_ms for member in world.group().members.values()] == [0]
+
+
+def test_members_are_encoded_for_the_log_before_the_leader_syncs() -> None:
+    """Encoding all members of a large group in one step would block the event loop."""
+    world = GroupHarness()
+    world.consumer("ada").join()
+    world.settle()
+    assert world.state() == "CompletingRebalance"
+    assert [member.stored.protocol for member in world.group().members.values()] == ["range"]

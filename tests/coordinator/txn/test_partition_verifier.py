@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Collection, Mapping
 from typing import Any
 
+from blumfeld.coordinator.broker_pool import BrokerPool
 from blumfeld.coordinator.txn.markers import TopicPartition
 from blumfeld.coordinator.txn.partition_verifier import TransactionVerifier
 from blumfeld.protocol.errors import ErrorCode
@@ -155,3 +156,18 @@ async def test_verification_after_stop_leaves_no_task() -> None:
         TOPIC_PARTITIONS, ErrorCode.COORDINATOR_NOT_AVAILABLE
     )
     assert asyncio.all_tasks() == {asyncio.current_task()}
+
+
+async def test_stop_fails_a_pending_verification_and_waits_for_its_task(monkeypatch) -> None:
+    async def never_respond(*arguments):
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(BrokerPool, "send", never_respond)
+    world = FakeCluster(2)
+    world.create_topic([2], name="__transaction_state")
+    partition_verifier = verifier(world, FakeCoordinator())
+    reply = partition_verifier.verify("app", 7, 0, TOPIC_PARTITIONS, add=True)
+    await asyncio.sleep(0)
+    await partition_verifier.stop()
+    assert asyncio.all_tasks() == {asyncio.current_task()}
+    assert await asyncio.wait_for(reply, 5) == dict.fromkeys(TOPIC_PARTITIONS, ErrorCode.NETWORK_EXCEPTION)

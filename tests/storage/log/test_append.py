@@ -47,7 +47,7 @@ def test_a_writable_buffer_is_patched_in_place_and_a_read_only_one_left_alone(be
 
 def test_several_batches_in_one_append(bench: LogHarness) -> None:
     result = bench.append(batch(b"a", b"b") + batch(b"c") + batch(b"d", b"e", b"f"))
-    assert (result.base_offset, result.last_offset) == (0, 5)
+    assert (result.base_offset, result.last_offset, result.duplicate) == (0, 5, False)
     assert ranges(bench.read(0).records) == [(0, 1), (2, 2), (3, 5)]
 
 
@@ -263,3 +263,11 @@ def test_a_batch_as_large_as_the_segment(bench: LogHarness) -> None:
     bench.append(sized_batch(5000))
     bench.append(sized_batch(5000))
     assert [segment.base_offset for segment in bench.log.segments] == [0, 1]
+
+
+def test_only_the_batches_with_another_codec_are_recompressed(bench: LogHarness) -> None:
+    bench.configure(compression_type="gzip")
+    bench.append(batch(b"a", codec=Codec.GZIP) + batch(b"b") + batch(b"c", codec=Codec.GZIP))
+    written = list(iterate_batches(bench.read(0).records))
+    assert [each.codec for each in written] == [Codec.GZIP] * 3
+    assert [record.value for each in written for record in read_records(each)] == [b"a", b"b", b"c"]

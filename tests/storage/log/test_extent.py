@@ -13,6 +13,7 @@ from blumfeld.storage.errors import IncompleteLog
 from blumfeld.storage.log import extent, leader_epoch_cache
 from blumfeld.storage.log.extent import Extent
 from blumfeld.storage.log.leader_epoch_cache import MalformedCheckpoint
+from blumfeld.storage.segment.scan import scan_checked
 from tests.storage.builders import batch
 from tests.storage.manager_harness import (
     ID_A,
@@ -213,3 +214,16 @@ def test_deleted_segment_does_not_hinder_its_own_removal(harness):
         harness.advance(5 * MINUTE_MS)
     log.truncate_and_start_at(20)
     assert harness.kill().get("t", 0).log_start_offset == 20
+
+
+def test_search_for_gaps_reads_only_the_indexed_end_of_intact_segments(harness, monkeypatch):
+    def record_position(file, position, size):
+        positions.append(position)
+        return scan_checked(file, position, size)
+
+    positions = []
+    four_segments(harness, {"index.interval.bytes": "1"})
+    monkeypatch.setattr(extent, "scan_checked", record_position)
+    assert damage(harness.restart()) is None
+    assert positions
+    assert 0 not in positions

@@ -11,6 +11,7 @@ from blumfeld.env.disk import RealDisk
 from blumfeld.env.real_file import RealFile
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.errors import CorruptLog, IncompleteLog
+from blumfeld.storage.log import segment_check
 from tests.storage.builders import read, sized_batch
 from tests.storage.manager_harness import ID_A, ID_B, MINUTE_MS, LogManagerHarness, ManualExecutor, all_offsets, fill
 
@@ -147,3 +148,18 @@ def test_error_from_a_concurrent_deletion_is_not_reported(harness, monkeypatch):
     harness.advance(5 * MINUTE_MS)
     assert log.deleted
     assert not log.log_dir.offline
+
+
+@pytest.mark.parametrize("deleted", ["segment", "log"])
+def test_late_check_ignores_a_file_that_the_broker_has_deleted(harness, deleted):
+    log = filled(harness)
+    log.roll()
+    fill(log, clock=harness.clock)
+    segment = log.active
+    if deleted == "segment":
+        log.truncate_to(1)
+    else:
+        harness.manager.delete("t", 0)
+    segment.close_handles()
+    Path(segment.data.path).unlink(missing_ok=True)  # The broker removes the renamed file later.
+    segment_check.check(log, segment)  # Raises if it reports the file.

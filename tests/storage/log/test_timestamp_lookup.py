@@ -288,6 +288,18 @@ def test_threaded_lookup_works_without_a_corrupt_index(cold: LogHarness, name: s
         assert offset_of(work(cold.log.offset_for_timestamp(NOW + wanted))()) == offset
 
 
+def test_lookup_without_a_time_index_finds_a_largest_timestamp_in_an_early_batch(cold: LogHarness) -> None:
+    cold.configure(segment_bytes=1500)
+    cold.log.roll()
+    for times in ((150, 110), (120, 130), (160, 170)):
+        cold.append(timed(*times), epoch=3)
+    cold.commit()
+    cold.restart()
+    assert [each.base_offset for each in cold.log.segments[-2:]] == [9, 13]
+    cold.overwrite("00000000000000000009.timeindex", 0, b"\xff" * 24)
+    assert offset_of(work(cold.log.offset_for_timestamp(NOW + 140))()) == 9
+
+
 @pytest.mark.parametrize("batches", [0, 1, 2])
 def test_lookup_does_not_use_indexes_during_their_rebuild(
     cold: LogHarness, monkeypatch: pytest.MonkeyPatch, batches: int

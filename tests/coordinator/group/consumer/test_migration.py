@@ -245,3 +245,25 @@ def _assigned(own: dict[str, list[int]]) -> bytes:
     part = ConsumerProtocolAssignment.TopicPartition
     assignment = ConsumerProtocolAssignment(assigned_partitions=[part(topic=t, partitions=p) for t, p in own.items()])
     return encode_versioned(assignment, 1)
+
+
+def test_classic_member_with_an_old_generation_is_rejected(world: GroupHarness) -> None:
+    ada = ClassicConsumer(world, "ada")
+    run_clients(world, ada, Member(world, "eve"))
+    assert kind(world) == "consumer"
+    world.heartbeat(ada.member_id, ada.generation).ok()
+    world.heartbeat(ada.member_id, ada.generation - 1).assert_error(ErrorCode.ILLEGAL_GENERATION)
+    world.sync(ada.member_id, ada.generation - 1).assert_error(ErrorCode.ILLEGAL_GENERATION)
+
+
+@pytest.mark.parametrize(("sent", "kept"), [("north", "north"), ("", None)])
+def test_converted_member_keeps_its_rack(world: GroupHarness, sent: str, kept: str | None) -> None:
+    subscription = encode_versioned(ConsumerProtocolSubscription(topics=["orders"], rack_id=sent), 3)
+    ada = world.consumer("ada", protocols=(("range", subscription),))
+    ada.join()
+    world.settle()
+    ada.apply_join_response()
+    ada.sync({}).ok()
+    Member(world, "eve").join().ok()
+    racks = {member.member_id: member.rack_id for member in world.machine.consumer.describe("g").members}
+    assert racks[ada.member_id] == kept

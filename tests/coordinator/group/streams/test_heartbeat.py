@@ -178,6 +178,7 @@ def test_standby_tasks_go_to_other_processes() -> None:
     ada.leave()
     settle(bob)
     assert (bob.active, bob.standby) == ({"0": [0, 1, 2, 3]}, {})
+    assert world.machine.streams.get_or_raise("g").standby_owners == {}
 
 
 def test_threads_of_one_process_share_no_task() -> None:
@@ -400,3 +401,28 @@ def test_stale_transactional_commit_has_the_error_of_its_version(
     ticket = CapturedResponse()
     world.apply_decision(world.machine.commit_in_transaction(request, version, ticket, world.now_ms), ticket, 7)
     assert ticket.response.topics[0].partitions[0].error_code == error
+
+
+def test_description_has_the_partition_counts_of_internal_topics_once_they_exist(world: GroupHarness) -> None:
+    def described_count() -> int:
+        [described] = world.machine.streams.describe("g").topology.subtopologies
+        return described.state_changelog_topics[0].partitions
+
+    ada = Member(world, "ada", STATEFUL)
+    ada.join()
+    assert described_count() == 0
+    world.topics.put("g-counts", 4)
+    settle(ada)
+    assert described_count() == 4
+
+
+def test_status_codes_have_the_numbers_that_clients_expect() -> None:
+    assert {code.value: code.name for code in StatusCode} == {
+        0: "STALE_TOPOLOGY",
+        1: "MISSING_SOURCE_TOPICS",
+        2: "INCORRECTLY_PARTITIONED_TOPICS",
+        3: "MISSING_INTERNAL_TOPICS",
+        4: "SHUTDOWN_APPLICATION",
+        5: "ASSIGNMENT_DELAYED",
+        6: "MISSING_CLIENT_TAGS",
+    }
