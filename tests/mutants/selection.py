@@ -45,13 +45,14 @@ def measure(workspace: Workspace, cache: Path) -> dict[str, dict]:
 def select(mutant: Mutant, tests: dict[str, dict], budget_s: float) -> list[str]:
     """Return the tests that run the mutated statement: those of its own directory first, and then the cheapest.
 
-    A statement that runs on import, such as a constant, gets all tests that run any line of its module.
+    A statement that runs on import, such as a constant, gets those of its directory and all that use its module.
     The list ends with the test that exhausts `budget_s` of CPU time.
     """
-    names = [name for name, test in tests.items() if mutant.path in test["lines"]]
-    if mutant.statement_line is not None:
-        lines = set(range(mutant.statement_line, mutant.end[0] + 1))
-        names = [name for name in names if not lines.isdisjoint(tests[name]["lines"][mutant.path])]
     nearest = f"{PurePosixPath('tests', *PurePosixPath(mutant.path).parts[1:-1])}/"
+    if mutant.statement_line is None:
+        names = [name for name, test in tests.items() if mutant.path in test["lines"] or name.startswith(nearest)]
+    else:
+        lines = set(range(mutant.statement_line, mutant.end[0] + 1))
+        names = [name for name, test in tests.items() if not lines.isdisjoint(test["lines"].get(mutant.path, ()))]
     names.sort(key=lambda name: (not name.startswith(nearest), tests[name]["cpu_s"]))
     return names[: bisect(list(accumulate(tests[name]["cpu_s"] for name in names)), budget_s) + 1]
