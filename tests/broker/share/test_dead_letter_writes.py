@@ -14,7 +14,7 @@ from blumfeld.broker.share import dead_letter_queue
 from blumfeld.broker.share.dead_letter_queue import RETRY_TIMEOUT_S, DeadLetterQueues
 from blumfeld.broker.share.delivery_state import DeadLetters
 from blumfeld.broker.share.share_partition_manager import SharePartitionManager
-from blumfeld.config.dead_letters import COPY_RECORDS, TOPIC_ENABLE
+from blumfeld.config.dead_letters import AUTO_CREATE, COPY_RECORDS, TOPIC_ENABLE
 from blumfeld.config.group_options import DEAD_LETTER_TOPIC
 from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.coordinator.broker_pool import BrokerPool
@@ -90,6 +90,23 @@ async def test_write_is_not_retried_if_the_topic_does_not_accept_dead_letters(wr
     await writer.reject("bad")
     assert (writer.waits, writer.values) == ([], [])
     assert "does not accept dead letters" in caplog.text
+
+
+async def test_write_creates_a_missing_queue_and_waits_for_its_metadata(writer) -> None:
+    async def create(request, timeout_ms):
+        [topic] = request.topics
+        world.create_topic([2], name=topic.name)
+        for config in topic.configs:
+            world.commit(ConfigRecord(resource_type=2, resource_name=topic.name, name=config.name, value=config.value))
+        return SimpleNamespace(topics=[SimpleNamespace(error_code=ErrorCode.NONE)])
+
+    world, writer.broker.controller = writer.world, SimpleNamespace(send=create)
+    world.commit(
+        ConfigRecord(resource_type=4, resource_name="", name=AUTO_CREATE, value="true"),
+        ConfigRecord(resource_type=32, resource_name="g", name=DEAD_LETTER_TOPIC, value="dlq.new"),
+    )
+    await writer.reject("bad")
+    assert (len(writer.waits), writer.values) == (1, [b"bad"])
 
 
 async def test_timeout_does_not_run_while_the_broker_recovers_from_a_pause(writer, monkeypatch) -> None:

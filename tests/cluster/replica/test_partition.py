@@ -604,3 +604,12 @@ def test_the_low_watermark_waits_for_live_replicas(world: FakeCluster) -> None:
     world.replicate(rounds=2)
     assert world[2].partition().log_start_offset == 1
     assert world[1].partition().leader_state.low_watermark == 1
+
+
+def test_metadata_completes_a_reassignment_whose_isr_change_is_already_applied(world: FakeCluster) -> None:
+    """The AlterPartition response has the new partition epoch, but not the new replicas."""
+    world.create_topic([1, 2, 3])
+    partition = world[1].partition()
+    known = world.image.topics.partition_by_name("t", 0)
+    partition.become_leader(known._replace(replicas=(1, 2), isr=(1, 2)), 0.0)
+    assert set(partition.followers) == {2}

@@ -13,7 +13,7 @@ import pytest
 from blumfeld.broker.api.fetch import fetch
 from blumfeld.broker.api.list_offsets import list_offsets
 from blumfeld.cluster.replica.partition import Partition
-from blumfeld.cluster.replica.replica_fetcher_manager import ReplicaFetcherManager
+from blumfeld.cluster.replica.replica_fetcher_manager import IDLE_WAIT_MS, ReplicaFetcherManager, _idle_wait_ms
 from blumfeld.concurrency import budgets
 from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.env.clock import SystemClock
@@ -300,3 +300,11 @@ async def test_stopping_leaves_no_task_behind(world: ListeningCluster) -> None:
         await until(lambda: len(world[1].broker.fetch_sessions) == 1)
     await asyncio.sleep(0)
     assert asyncio.all_tasks() == {asyncio.current_task()}
+
+
+@pytest.mark.parametrize(
+    ("settings", "wait_ms"),
+    [({}, IDLE_WAIT_MS), ({"replica.lag.time.max.ms": "5000"}, 1_000), ({"replica.fetch.wait.max.ms": "200"}, 200)],
+)
+def test_idle_follower_fetches_well_within_the_lag_limit(settings: dict[str, str], wait_ms: int) -> None:
+    assert _idle_wait_ms(Config([Layer("test", settings)])) == wait_ms

@@ -103,3 +103,10 @@ def test_costs_are_linear_in_the_number_of_members() -> None:
     small = count_calls(lambda n: joined(GroupHarness(), n), 250)
     large = count_calls(lambda n: joined(GroupHarness(), n), 1_000)
     assert large < 5 * small
+
+
+@pytest.mark.parametrize(("max_size", "state"), [(2, "Stable"), (1, "PreparingRebalance")])
+def test_loaded_group_rebalances_only_if_it_exceeds_the_maximum_size(max_size: int, state: str) -> None:
+    world = GroupHarness()
+    world.stable("g", "ada", "bob")
+    assert world.restarted(max_size=max_size).state() == state

@@ -6,6 +6,7 @@ import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -13,6 +14,7 @@ from blumfeld.env.clock import ManualClock
 from blumfeld.env.disk import Disk
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.storage.log.flush import GroupCommit
+from blumfeld.storage.log.log_config import FOREVER
 from blumfeld.storage.producer_state.snapshots import Snapshots
 from blumfeld.storage.segment.log_segment import Segment
 from tests.storage.builders import NOW, LogHarness, batch, sized_batch
@@ -292,3 +294,23 @@ def test_appends_continue_during_a_flush(bench: LogHarness, executor: ThreadPool
     for offset, future in futures:
         assert future.result(TIMEOUT_S) >= offset
     assert bench.read_all() == list(range(200))
+
+
+def test_flush_closes_the_files_that_it_replaces(bench: LogHarness, monkeypatch: pytest.MonkeyPatch) -> None:
+    def open_and_record(path, **options):
+        files[path] = Mock(wraps=open_file(path, **options)) if path.endswith(".tmp") else open_file(path, **options)
+        return files[path]
+
+    bench.append(epoch=3)
+    files, open_file = {}, bench.disk.open
+    monkeypatch.setattr(type(bench.disk), "open", staticmethod(open_and_record))
+    bench.log.flush()
+    files[f"{bench.directory}/leader-epoch-checkpoint.tmp"].close.assert_called_once()
+
+
+def test_changed_flush_interval_applies_to_records_that_are_not_yet_flushed(bench: LogHarness) -> None:
+    bench.append()
+    bench.configure(flush_ms=1000)
+    assert bench.log in bench.log.log_dir.dirty
+    bench.configure(flush_ms=FOREVER)
+    assert bench.log not in bench.log.log_dir.dirty

@@ -321,3 +321,26 @@ def test_opening_twice_gives_the_same_log(bench: LogHarness) -> None:
         )
     assert states[0] == states[1] == states[2]
     assert states[0][0] == 19
+
+
+def test_missing_offset_index_is_rebuilt_at_startup(bench: LogHarness) -> None:
+    bench.configure(segment_bytes=3000, index_interval_bytes=100)
+    bench.fill(6)
+    bench.log.close()
+    name = "00000000000000000000.index"
+    written = bench.bytes_of(name)
+    bench.disk.remove(f"{bench.directory}/{name}")
+    bench.open(clean=True)
+    assert bench.bytes_of(name) == written != b""
+
+
+def test_recovered_segment_gets_the_same_indexes_as_a_rolled_one(bench: LogHarness) -> None:
+    names = ["00000000000000000000.index", "00000000000000000000.timeindex"]
+    bench.configure(segment_bytes=3000, index_interval_bytes=1500)
+    for _ in range(4):
+        bench.clock.advance(1)
+        bench.fill(1)
+    bench.log.close()
+    written = [bench.bytes_of(name) for name in names]
+    bench.open(recovery_point=0)
+    assert [bench.bytes_of(name) for name in names] == written

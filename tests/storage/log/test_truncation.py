@@ -6,6 +6,7 @@ import pytest
 
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.faulty_disk import FaultyDisk
+from blumfeld.storage.directories.quarantine import Quarantine
 from blumfeld.storage.errors import CorruptLog
 from blumfeld.storage.log.unified_log import Log
 from tests.storage.builders import NOW, LogHarness, batch, keeps_deleted_files, sized_batch
@@ -279,3 +280,13 @@ def test_a_corrupt_base_offset_at_the_end_is_damage_even_without_checkpoints(ben
     overwrite_base_offset(bench, log.active.data.path, 2000, -1)
     with pytest.raises(CorruptLog, match="before the segment begins"):
         Log.open(log.directory, log.config, bench.disk, ManualClock(), clean=True)
+
+
+@pytest.mark.parametrize("offset", [0, 3])
+def test_wholly_truncated_segment_is_moved_instead_of_copied(bench: LogHarness, monkeypatch, offset: int) -> None:
+    """A copy would block for longer, and needs free space."""
+    bench.configure(segment_bytes=3000)
+    bench.fill(6)
+    monkeypatch.setattr(Quarantine, "copy", lambda *_: pytest.fail("copied"))
+    assert bench.log.truncate_to(offset)
+    assert bench.read_all() == list(range(offset))

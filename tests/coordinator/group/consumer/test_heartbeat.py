@@ -8,6 +8,7 @@ from blumfeld.concurrency import budgets
 from blumfeld.config.kafka_config import load
 from blumfeld.coordinator.group.config import GroupConfig
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.offsets_log import ConsumerGroupTargetAssignmentMemberKey
 from tests.coordinator.group.consumer.members import Member, heartbeat, settle
 from tests.coordinator.group.harness import FakeTopics, GroupHarness
 
@@ -347,3 +348,24 @@ def test_departed_static_member_has_no_rebalance_timeout(world: GroupHarness, *,
     again = Member(world, "ada-2", instance_id="ada")
     again.join().ok()
     assert again.assignment == {"orders": [0, 1]}
+
+
+FULL_REQUEST = {"rebalance_timeout_ms": 60_000, "subscribed_topic_names": ["orders"], "topic_partitions": []}
+
+
+@pytest.mark.parametrize("omitted", [None, *FULL_REQUEST])
+def test_unchanged_assignment_is_repeated_only_for_a_full_request(world: GroupHarness, omitted: str | None) -> None:
+    ada = Member(world, "ada")
+    ada.join()
+    fields = {name: value for name, value in FULL_REQUEST.items() if name != omitted}
+    response = ada.heartbeat(report_owned=False, **fields).ok()
+    assert (response.assignment is not None) is (omitted is None)
+
+
+def test_only_changed_target_assignments_are_written(world: GroupHarness) -> None:
+    ada, bob = Member(world, "ada", "orders"), Member(world, "bob", "users")
+    ada.join()
+    start = len(world.log)
+    bob.join()
+    keys = [record.key for record in world.log[start:]]
+    assert [key.member_id for key in keys if isinstance(key, ConsumerGroupTargetAssignmentMemberKey)] == ["bob"]

@@ -160,3 +160,11 @@ def test_partition_in_two_targets_ends_up_with_one_member(others: list[bytes]) -
     partitions = [sorted(own.get(topic(1), ())) for own in assigned.values()]
     assert sorted(p for own in partitions for p in own) == list(range(6))
     assert sorted(map(len, partitions)) == ([2, 2, 2] if are_alike else [0, 3, 3])
+
+
+def test_number_of_pauses_does_not_grow_with_the_members_of_a_small_group() -> None:
+    def pauses(members: int) -> int:
+        group = {f"member-{n}": MemberSpec([topic(2)], {}) for n in range(members)}
+        return len(list(assign_uniformly(GroupSpec(group, {topic(2): 12}, is_homogeneous=True))))
+
+    assert pauses(12) == pauses(2)

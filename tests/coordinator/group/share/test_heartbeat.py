@@ -225,3 +225,15 @@ def test_topic_deleted_while_the_group_had_no_coordinator_is_removed(world: Grou
     written = len(again.log)
     ada.heartbeat().ok()
     assert len(again.log) == written, "the group must be stable"
+
+
+def test_leaving_member_raises_the_group_epoch_by_one(world: GroupHarness) -> None:
+    ada, bob = Member(world, "ada"), Member(world, "bob")
+    ada.heartbeat().ok()
+    bob.heartbeat().ok()
+    group = world.machine.share.group("g")
+    epoch = group.epoch
+    ada.heartbeat(member_epoch=-1).ok()
+    assert (group.epoch, group.assignment_epoch) == (epoch + 1, epoch), "bob's new assignment is not computed yet"
+    bob.heartbeat(member_epoch=-1).ok()
+    assert (group.epoch, group.assignment_epoch) == (epoch + 2, epoch + 2)

@@ -9,6 +9,7 @@ from blumfeld.coordinator.group.config import SETTINGS
 from blumfeld.coordinator.group.streams.statuses import StatusCode
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest
+from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
 from tests.coordinator.group.harness import CapturedResponse, GroupHarness
 from tests.coordinator.group.streams.members import (
     Member,
@@ -410,6 +411,7 @@ def test_description_has_the_partition_counts_of_internal_topics_once_they_exist
 
     ada = Member(world, "ada", STATEFUL)
     ada.join()
+    ada.heartbeat().ok()
     assert described_count() == 0
     world.topics.put("g-counts", 4)
     settle(ada)
@@ -426,3 +428,20 @@ def test_status_codes_have_the_numbers_that_clients_expect() -> None:
         5: "ASSIGNMENT_DELAYED",
         6: "MISSING_CLIENT_TAGS",
     }
+
+
+@pytest.mark.parametrize(
+    ("member_id", "epoch", "error"),
+    [
+        (None, -1, ErrorCode.NONE),
+        ("ada", 2, ErrorCode.NONE),
+        ("ada", 1, ErrorCode.STALE_MEMBER_EPOCH),
+        ("ghost", 2, ErrorCode.UNKNOWN_MEMBER_ID),
+    ],
+)
+def test_offset_fetch_of_a_member_needs_its_current_epoch(world: GroupHarness, member_id, epoch, error) -> None:
+    Member(world, "ada").join().ok()
+    ticket = CapturedResponse()
+    request = OffsetFetchRequest.Group(group_id="g", member_id=member_id, member_epoch=epoch, topics=None)
+    world.apply_decision(world.machine.fetch(request, ticket, require_stable=False), ticket)
+    assert ticket.response.groups[0].error_code == error
