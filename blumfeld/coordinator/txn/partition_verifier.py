@@ -159,6 +159,9 @@ class TransactionVerifier:
             task.cancel()
         if tasks:
             await asyncio.wait(tasks)
+        for queue in self._queues.values():  # A task that was cancelled before it started has not failed its queue.
+            for verification in queue:
+                verification.fail(ErrorCode.NETWORK_EXCEPTION)
         self._brokers.close()
 
     def _submit(

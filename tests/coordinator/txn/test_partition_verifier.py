@@ -6,6 +6,8 @@ import asyncio
 from collections.abc import Collection, Mapping
 from typing import Any
 
+import pytest
+
 from blumfeld.coordinator.broker_pool import BrokerPool
 from blumfeld.coordinator.txn.markers import TopicPartition
 from blumfeld.coordinator.txn.partition_verifier import TransactionVerifier
@@ -158,7 +160,8 @@ async def test_verification_after_stop_leaves_no_task() -> None:
     assert asyncio.all_tasks() == {asyncio.current_task()}
 
 
-async def test_stop_fails_a_pending_verification_and_waits_for_its_task(monkeypatch) -> None:
+@pytest.mark.parametrize("is_sent", [True, False])
+async def test_stop_fails_a_pending_verification_and_waits_for_its_task(monkeypatch, is_sent) -> None:
     async def never_respond(*arguments):
         await asyncio.Event().wait()
 
@@ -167,7 +170,8 @@ async def test_stop_fails_a_pending_verification_and_waits_for_its_task(monkeypa
     world.create_topic([2], name="__transaction_state")
     partition_verifier = verifier(world, FakeCoordinator())
     reply = partition_verifier.verify("app", 7, 0, TOPIC_PARTITIONS, add=True)
-    await asyncio.sleep(0)
+    if is_sent:
+        await asyncio.sleep(0)
     await partition_verifier.stop()
     assert asyncio.all_tasks() == {asyncio.current_task()}
     assert await asyncio.wait_for(reply, 5) == dict.fromkeys(TOPIC_PARTITIONS, ErrorCode.NETWORK_EXCEPTION)
