@@ -71,7 +71,7 @@ class CoordinatorRuntime(Generic[M]):
         clock: Clock,
         make_machine: Callable[[ShardLog, Timers], M],
         *,
-        write_timeout_ms: int = 5000,
+        write_timeout_ms: int,
         load_buffer_bytes: int = 1 << 20,
         codec: int = 0,
     ) -> None:

@@ -183,7 +183,9 @@ class TickingClock(ManualClock):
 
 async def tell_all(setup: Setup, count: int) -> tuple[list[asyncio.Future[HeartbeatResponse]], list[int]]:
     """Complete `count` pending requests in one decision. Return their futures and the indexes completed so far."""
-    setup.runtime = CoordinatorRuntime("__words", TickingClock(), lambda _log, timers: WordMachine(timers))
+    setup.runtime = CoordinatorRuntime(
+        "__words", TickingClock(), lambda _log, timers: WordMachine(timers), write_timeout_ms=WRITE_TIMEOUT_MS
+    )
     setup.lead()
     tickets: list[Ticket] = []
     told: list[int] = []
@@ -632,7 +634,9 @@ def test_latest_schedule_or_cancel_wins(actions: list[tuple[str, int, int]]) -> 
 async def test_timers_fire_with_the_system_clock() -> None:
     from blumfeld.env.clock import SystemClock
 
-    runtime = CoordinatorRuntime("__words", SystemClock(), lambda _log, timers: WordMachine(timers))
+    runtime = CoordinatorRuntime(
+        "__words", SystemClock(), lambda _log, timers: WordMachine(timers), write_timeout_ms=WRITE_TIMEOUT_MS
+    )
     runtime.elected(0, FakeLog())
     ((machine, _),) = runtime.machines()
     machine.timers.schedule(("soon",), 20)
