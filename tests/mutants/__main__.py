@@ -20,7 +20,7 @@ def parse_options():
     parser.add_argument("--seed", type=int, default=0)
     parser.add_argument("--count", type=positive, default=100)
     parser.add_argument("--workers", type=positive, default=1)
-    parser.add_argument("--budget", type=positive, default=5, help="the CPU seconds of tests for each mutant")
+    parser.add_argument("--budget", type=positive, default=10, help="the CPU seconds of tests for each mutant")
     parser.add_argument("--retry", action="store_true", help="run the survivors again, after you have added tests")
     return parser.parse_args()
 

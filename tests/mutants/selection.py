@@ -46,7 +46,7 @@ def select(mutant: Mutant, tests: dict[str, dict], budget_s: float) -> list[str]
     """Return the tests that run the mutated statement: those of its own directory first, and then the cheapest.
 
     A statement that runs on import, such as a constant, gets those of its directory and all that use its module.
-    The list ends with the test that exhausts `budget_s` of CPU time.
+    The second half of `budget_s` goes to the cheapest remaining tests, which slow nearer tests would displace.
     """
     nearest = f"{PurePosixPath('tests', *PurePosixPath(mutant.path).parts[1:-1])}/"
     if mutant.statement_line is None:
@@ -54,5 +54,10 @@ def select(mutant: Mutant, tests: dict[str, dict], budget_s: float) -> list[str]
     else:
         lines = set(range(mutant.statement_line, mutant.end[0] + 1))
         names = [name for name, test in tests.items() if not lines.isdisjoint(test["lines"].get(mutant.path, ()))]
-    names.sort(key=lambda name: (not name.startswith(nearest), tests[name]["cpu_s"]))
-    return names[: bisect(list(accumulate(tests[name]["cpu_s"] for name in names)), budget_s) + 1]
+
+    def within_half(ordered):
+        return ordered[: bisect(list(accumulate(tests[name]["cpu_s"] for name in ordered)), budget_s / 2) + 1]
+
+    names.sort(key=lambda name: tests[name]["cpu_s"])
+    first = dict.fromkeys(within_half(sorted(names, key=lambda name: not name.startswith(nearest))))
+    return [*first, *within_half([name for name in names if name not in first])]
