@@ -14,10 +14,10 @@ HERE = Path(__file__).parent
 CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "blumfeld-kafka-suite"
 RELEASE, PREVIOUS_RELEASE = "4.4.0", "4.3.1"
 NEEDS_PREVIOUS_RELEASE = re.compile(
-    r"\.connect\.mirror\.|\.SmokeTestDriver"
+    r"\.connect\.mirror\.|\.streams\.integration\."
     r"|\.clients\.\w+\.(ConsumerBounce|ShareConsumer|DeleteTopic|Producer(FailureHandling|IdExpiration|SendWhileDeletion))Test"
 )
-"""The classes from test jars of the previous release that do not link against the current one."""
+"""The classes from test jars of the previous release that do not link against the current one, or test its libraries."""
 STARTS_CLUSTER = re.compile(
     rb"test/api/Cluster(Test|Template)|KafkaClusterTestKit|Embedded(Kafka|Connect)(Cluster|Standalone)"
     rb"|server/QuorumTestHarness"

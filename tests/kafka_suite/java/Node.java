@@ -224,9 +224,9 @@ final class Node {
         List<Endpoint> ends = scala.jdk.javaapi.CollectionConverters.asJava(config.listeners()).stream()
             .filter(end -> asBroker || isControllers(end)).toList();
         boolean authorizes = !settings.getOrDefault("authorizer.class.name", "").isEmpty();
-        Class<?> builder = config.getClass("principal.builder.class");
-        boolean relayed = builder.getName().contains("Test") && ends.stream().allMatch(end -> end.securityProtocol() == SecurityProtocol.PLAINTEXT);
-        if (relayed) settings.remove("principal.builder.class");
+        boolean relayed = ends.stream().anyMatch(end -> principalBuilder(end.listener()).getName().contains("Test"))
+            && ends.stream().allMatch(end -> end.securityProtocol() == SecurityProtocol.PLAINTEXT);
+        if (relayed) settings.keySet().removeIf(name -> name.endsWith("principal.builder.class"));
         settings.forEach((name, value) -> {
             if (name.matches(".*(class|class.name|reporters|assignors|providers)") && value.matches(".*(\\$|Test|Mock|Custom|NoOp|RackAwareAssignor).*"))
                 plugins.add(name);
@@ -254,7 +254,7 @@ final class Node {
                 settings.put(prefix(name) + "sasl.enabled.mechanisms", "OAUTHBEARER");
                 settings.put(prefix(name) + "oauthbearer.sasl.jaas.config",
                     "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required unsecuredLoginStringClaim_sub=\"harness\";");
-                relays.add(Wire.relay(port, bound, () -> user(builder, name)));
+                relays.add(Wire.relay(port, bound, () -> user(name)));
             } else {
                 HARNESS_CONTROLLERS.remove(port);
                 if (probePort == 0 && !authorizes && end.securityProtocol() == SecurityProtocol.PLAINTEXT && isControllers(end) != asBroker) probePort = port;
@@ -321,9 +321,13 @@ final class Node {
         return "listener.name." + listener.toLowerCase(Locale.ROOT) + ".";
     }
 
-    private String user(Class<?> builder, String listener) {
+    private Class<?> principalBuilder(String listener) {
+        return (Class<?>) config.valuesWithPrefixOverride(prefix(listener)).get("principal.builder.class");
+    }
+
+    private String user(String listener) {
         try {
-            KafkaPrincipal principal = ((KafkaPrincipalBuilder) builder.getConstructor().newInstance())
+            KafkaPrincipal principal = ((KafkaPrincipalBuilder) principalBuilder(listener).getConstructor().newInstance())
                 .build(new PlaintextAuthenticationContext(InetAddress.getLoopbackAddress(), listener));
             if (principal.getClass() != KafkaPrincipal.class || !principal.getPrincipalType().equals(KafkaPrincipal.USER_TYPE))
                 plugins.add("principal.builder.class");

@@ -7,6 +7,8 @@ import java.nio.file.*;
 import java.util.*;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.regex.Pattern;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.platform.commons.support.*;
 import org.junit.platform.engine.TestExecutionResult;
@@ -73,7 +75,8 @@ public final class Runner {
             Pattern wanted = Pattern.compile(plan.get("pattern").asText()), excluded = Pattern.compile(plan.get("excluded").asText());
             Set<String> locks = strings(entry.get("locks")), omitted = strings(entry.get("omit"));
             Map<String, List<TestIdentifier>> units = new LinkedHashMap<>();
-            boolean sharesCluster = AnnotationSupport.findAnnotatedMethods(loaded, BeforeAll.class, HierarchyTraversalMode.TOP_DOWN).stream()
+            boolean sharesCluster = Stream.of(BeforeAll.class, AfterAll.class) // some classes start their cluster in the first test
+                .flatMap(hook -> AnnotationSupport.findAnnotatedMethods(loaded, hook, HierarchyTraversalMode.TOP_DOWN).stream())
                 .anyMatch(method -> !method.getDeclaringClass().getSimpleName().equals("QuorumTestHarness"));
             for (TestIdentifier id : all)
                 if (wanted.matcher(type + "." + method(id)).find() && !excluded.matcher(type + "." + method(id)).find() && !omitted.contains(method(id)))
