@@ -97,9 +97,11 @@ def main():
             for name in classes
             if (omit := plan_class(name, journal, expectations, options)) is not None
         ]
-        for release in (jars.RELEASE, jars.PREVIOUS_RELEASE):
-            part = [entry for entry in plan if jars.release_for(entry["name"]) == release]
-            if part and not (options.out / "stop").exists():
+        parts = {}
+        for entry in plan:
+            parts.setdefault(jars.jvm_for(entry["name"]), []).append(entry)
+        for (release, _), part in parts.items():
+            if not (options.out / "stop").exists():
                 run(release, part, expectations, options)
     found = tally(Journal(journal_file.read_text().splitlines()), classes, expectations, options.tests)
     (options.out / "report.txt").write_text(found.report())

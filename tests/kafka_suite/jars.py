@@ -18,6 +18,8 @@ NEEDS_PREVIOUS_RELEASE = re.compile(
     r"|\.clients\.\w+\.(ConsumerBounce|ShareConsumer|DeleteTopic|Producer(FailureHandling|IdExpiration|SendWhileDeletion))Test"
 )
 """The classes from test jars of the previous release that do not link against the current one, or test its libraries."""
+NEEDS_OWN_JVM = re.compile(r"\.IdentityReplicationIntegrationTest")
+"""MirrorMaker's tests count metrics in a static map that is never cleared, and this class uses other topic names."""
 STARTS_CLUSTER = re.compile(
     rb"test/api/Cluster(Test|Template)|KafkaClusterTestKit|Embedded(Kafka|Connect)(Cluster|Standalone)"
     rb"|server/QuorumTestHarness"
@@ -48,6 +50,11 @@ def libraries(release):
 def release_for(name):
     """Return the release on whose jars a test class runs."""
     return PREVIOUS_RELEASE if NEEDS_PREVIOUS_RELEASE.search(name) else RELEASE
+
+
+def jvm_for(name):
+    """Return a key that is equal for the test classes that can share a JVM. Its first item is their release."""
+    return release_for(name), name if NEEDS_OWN_JVM.search(name) else ""
 
 
 def class_path(release):
