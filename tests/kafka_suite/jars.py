@@ -17,7 +17,7 @@ NEEDS_PREVIOUS_RELEASE = re.compile(
     r"\.connect\.mirror\.|\.streams\.integration\."
     r"|\.clients\.\w+\.(ConsumerBounce|ShareConsumer|DeleteTopic|Producer(FailureHandling|IdExpiration|SendWhileDeletion))Test"
 )
-"""The classes from test jars of the previous release that do not link against the current one, or test its libraries."""
+"""The classes from test jars of the previous release that do not link or pass with the current libraries."""
 NEEDS_OWN_JVM = re.compile(r"\.IdentityReplicationIntegrationTest")
 """MirrorMaker's tests count metrics in a static map that is never cleared, and this class uses other topic names."""
 STARTS_CLUSTER = re.compile(
