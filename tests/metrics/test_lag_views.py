@@ -42,7 +42,8 @@ async def test_all_views_show_the_same_lag(broker: Cluster, committed: int, expe
     async with Surfer(broker.bootstrap_servers) as surfer:
         await surfer.until(f"/groups?q={group}", lambda page: [row["lag"] for row in page.rows()] == [str(expected)])
         page = await surfer.get(f"/groups/group?id={group}")
-        assert [row["lag"] for row in page.rows("partitions")] == [str(expected)]
+        # The second partition has records but no committed offset, so it is listed without a lag.
+        assert [row["lag"] for row in page.rows("partitions")] == [str(expected), "–"]
 
 
 def test_a_partition_without_a_committed_offset_has_no_lag(broker: Cluster) -> None:
