@@ -424,12 +424,11 @@ class BrokerServer:
         The wait ends early if no other broker can take over or the controller does not respond.
         """
         shutdown = asyncio.ensure_future(self._lifecycle.controlled_shutdown(CONTROLLED_SHUTDOWN_S))
-        while (
-            not shutdown.done()
-            and not self._is_last()
-            and self._lifecycle.seconds_since_response < CONTROLLER_SILENCE_TIMEOUT_S
-        ):
+        while not shutdown.done() and not self._is_last():
             await asyncio.wait([shutdown], timeout=SHUTDOWN_POLL_S)
+            # Until the task has started, this time includes the normal pause between two heartbeats.
+            if self._lifecycle.seconds_since_response >= CONTROLLER_SILENCE_TIMEOUT_S:
+                break
         shutdown.cancel()
         await asyncio.wait([shutdown])
 
