@@ -89,10 +89,10 @@ class BrokerSessions:
 
     Args:
         timeout_s: The time without a heartbeat after which a session expires.
-        own_id: The ID of the local node.
+        own_id: The ID of the broker in the controller's own process, or None if that process has no broker role.
     """
 
-    def __init__(self, timeout_s: float, own_id: int) -> None:
+    def __init__(self, timeout_s: float, own_id: int | None) -> None:
         self._timeout_s = timeout_s
         self._own_id = own_id
         self._sessions: dict[int, BrokerSession] = {}

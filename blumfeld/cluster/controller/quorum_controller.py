@@ -319,7 +319,8 @@ class QuorumController:
         self._settings = self._with_quorum()
         self._image = self._loader.image
         self._last_appended = self._quorum.log_end_offset - 1
-        sessions = BrokerSessions(self._settings.session_timeout_s, own_id=self._settings.node_id)
+        own_broker_id = self._settings.node_id if self._settings.replication.is_broker else None
+        sessions = BrokerSessions(self._settings.session_timeout_s, own_id=own_broker_id)
         sessions.start(self._image.cluster, now)
         self._term = _Term(epoch, sessions, PeriodicTasks(self._settings, sessions, now), EventLog(self._image))
         _log.info("Controller %d is active in epoch %d", self._settings.node_id, epoch)
@@ -339,7 +340,7 @@ class QuorumController:
         if self._registration is not None and self._term is not None:
             self._register_self(self._term, self._registration)
         for broker in self._image.cluster.brokers.values():
-            if not broker.fenced and broker.id != self._settings.node_id:
+            if not broker.fenced and broker.id != own_broker_id:
                 self._liveness_probe.probe(broker.id)
         self._schedule_timer()
 

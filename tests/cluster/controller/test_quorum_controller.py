@@ -293,6 +293,19 @@ async def test_timer_fences_a_broker_whose_session_expired() -> None:
     await harness.controller.stop()
 
 
+@pytest.mark.parametrize("after_failover", [False, True])
+async def test_a_node_that_gave_up_its_broker_role_fences_its_former_broker(after_failover: bool) -> None:
+    harness = Harness(broker_session_timeout_ms="50", process_roles="controller")
+    await harness.active().with_broker(9)
+    if after_failover:
+        harness.quorum.depose(2)
+        harness.quorum.elect(3)
+    assert not harness.is_fenced(9)
+    harness.clock.advance(0.06)
+    await until(lambda: harness.is_fenced(9))
+    await harness.controller.stop()
+
+
 async def test_failing_periodic_task_does_not_stop_the_others(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
