@@ -10,7 +10,7 @@ from blumfeld.testing.simulation import SimulatedCluster, Universe
 
 
 def simulate(scenario):
-    """Run `scenario` on the nodes of a cluster with brokers 1 and 2, which lead one partition each, and controller 3."""
+    """Run `scenario` on brokers 1 and 2, which lead one partition each, and controller 3."""
     universe = Universe(0)
     cluster = SimulatedCluster(universe, brokers=2, controllers=1, properties={"broker.heartbeat.interval.ms": "2000"})
 
