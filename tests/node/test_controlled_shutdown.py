@@ -42,9 +42,13 @@ def test_leaderships_move_before_the_broker_exits_at_any_time_between_two_heartb
     simulate(scenario)
 
 
-def test_a_broker_stops_early_if_no_controller_responds():
+@pytest.mark.parametrize("refuses_connections", [True, False])
+def test_a_broker_stops_early_if_no_controller_responds(refuses_connections):
     async def scenario(nodes):
-        nodes[3].kill()
+        if refuses_connections:
+            nodes[3].kill()
+        else:
+            nodes[3].host.pause()
         async with asyncio.timeout(CONTROLLED_SHUTDOWN_S / 2):  # simulated time
             await nodes[1].stop()
         assert not nodes[1].is_up

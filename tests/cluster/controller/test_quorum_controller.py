@@ -382,12 +382,13 @@ async def test_heartbeat_on_a_new_connection_cancels_the_probe(harness: Harness)
     assert not harness.is_fenced()
 
 
-async def test_brokers_inherited_from_a_former_controller_are_probed() -> None:
-    harness = Harness()
-    await harness.active().with_broker(1, port=1)  # a closed port
+@pytest.mark.parametrize("broker_id", [1, 9], ids=["another node", "the former broker of this node"])
+async def test_brokers_inherited_from_a_former_controller_are_probed(broker_id: int) -> None:
+    harness = Harness(process_roles="controller")
+    await harness.active().with_broker(broker_id, port=1)  # a closed port
     harness.quorum.depose(2)
     harness.quorum.elect(3)
     await until(lambda: not harness.controller._liveness_probe._probes)
     harness.clock.advance(0.101)
-    await until(harness.is_fenced, timeout_s=3)  # before the session times out
+    await until(lambda: harness.is_fenced(broker_id), timeout_s=3)  # before the session times out
     await harness.controller.stop()
