@@ -11,9 +11,9 @@ import pytest
 
 from blumfeld.env.clock import SystemClock
 from blumfeld.env.disk import DiskBusy, RealDisk
-from blumfeld.launch.recovery.log_verification import verify
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.records import Record, build_batch
+from blumfeld.recovery.log_verification import verify
 from blumfeld.storage.cleaner.compaction import CompactionLimits, CompactionRound, find_cleanable_range
 from blumfeld.storage.log.log_config import LogConfig
 from blumfeld.storage.log.unified_log import Log

@@ -13,7 +13,20 @@ from pathlib import Path
 import pytest
 
 _PACKAGE = Path(__file__).parents[2] / "blumfeld"
-_EXEMPT = {"env", "console", "registry", "schemas", "web", "launch", "node", "testing", "cli", "kernel", "__main__.py"}
+_EXEMPT = {
+    "env",
+    "console",
+    "registry",
+    "schemas",
+    "web",
+    "recovery",
+    "launch",
+    "node",
+    "testing",
+    "cli",
+    "kernel",
+    "__main__.py",
+}
 """The exempt packages: `env` itself, those that run above the broker or in another process, and the kernel loader."""
 
 _PURE = {

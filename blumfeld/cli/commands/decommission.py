@@ -27,9 +27,9 @@ from blumfeld.client.admin.topology import describe_brokers, unregister_broker
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError, NodeConnectionError, RequestFailed
 from blumfeld.cluster.metadata.features import KRAFT_VERSION
-from blumfeld.launch.recovery.node_removal import check_node, remove_node
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 from blumfeld.protocol.messages.metadata import MetadataRequest
+from blumfeld.recovery.node_removal import check_node, remove_node
 
 FENCING_TIMEOUT_S: Final = 20.0
 """The maximum wait for the controller to fence an unresponsive broker. The default session timeout is 9 s."""

@@ -13,7 +13,7 @@ import click
 from blumfeld.cli.progress import BYTES, ProgressBar
 from blumfeld.env import paths
 from blumfeld.env.disk import RealDisk
-from blumfeld.launch.recovery.log_files import Item, NotALogFileError, UnreadableFileError, read
+from blumfeld.recovery.log_files import Item, NotALogFileError, UnreadableFileError, read
 
 _MAX_SHOWN_BYTES = 200
 _MAX_NAMED_DIRECTORIES = 8
@@ -105,7 +105,7 @@ def _dump(path: str, records: bool, values: str, as_json: bool) -> None:
 
 
 def _verify(files: list[str], as_json: bool) -> None:
-    from blumfeld.launch.recovery.log_verification import data_bytes, verify
+    from blumfeld.recovery.log_verification import data_bytes, verify
 
     problems = 0
     with ProgressBar("verifying", data_bytes(files), BYTES) as bar:

@@ -1,4 +1,4 @@
-"""`blumfeld recover`: offline repairs of stopped nodes. The logic is in `launch/recovery/`."""
+"""`blumfeld recover`: offline repairs of stopped nodes. The logic is in `recovery/`."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from blumfeld.cli.commands.format import check_cluster_id
 from blumfeld.cli.startup_errors import report_startup_errors
 
 if TYPE_CHECKING:
-    from blumfeld.launch.recovery.nodes import StoppedNode
-    from blumfeld.launch.recovery.repair import Repair
     from blumfeld.node.plan import Plan
+    from blumfeld.recovery.nodes import StoppedNode
+    from blumfeld.recovery.repair import Repair
 
 _COMMON = (
     click.option(
@@ -51,10 +51,10 @@ def _locked(execute: bool, data: str | None, config_file: str | None, settings: 
     import logging
 
     from blumfeld.env.environment import Env
-    from blumfeld.launch.recovery.nodes import stopped_nodes
     from blumfeld.launch.settings.planning import StartOptions
     from blumfeld.launch.settings.resolution import resolve, resolve_planned
     from blumfeld.node.plan import PLAN_FILE, Plan, has_security_files, is_cluster_directory
+    from blumfeld.recovery.nodes import stopped_nodes
     from blumfeld.storage.errors import StorageError
 
     context, loading = click.get_current_context(), logging.getLogger("blumfeld.storage.loading")
@@ -166,8 +166,8 @@ def quorum(node: int | None, metadata: str | None, execute: bool, **where: Any) 
     """
     import asyncio
 
-    from blumfeld.launch.recovery.former_quorum import require_quorum_down
-    from blumfeld.launch.recovery.rebuild import plan_rebuild
+    from blumfeld.recovery.former_quorum import require_quorum_down
+    from blumfeld.recovery.rebuild import plan_rebuild
 
     with _locked(execute, **where) as target:
         asyncio.run(require_quorum_down(target.nodes))
@@ -192,7 +192,7 @@ def rejoin(node: int | None, cluster_id: str | None, execute: bool, **where: Any
     Example:
       blumfeld recover rejoin --config server.properties
     """
-    from blumfeld.launch.recovery.rebuild import plan_rejoin
+    from blumfeld.recovery.rebuild import plan_rejoin
 
     with _locked(execute, **where) as target:
         nodes = [stopped_node for stopped_node in target.nodes if node in (None, stopped_node.id)]
@@ -222,7 +222,7 @@ def strays(topics: tuple[str, ...], new_name: str | None, execute: bool, **where
     Example:
       blumfeld recover strays --data ./data --topic orders
     """
-    from blumfeld.launch.recovery.strays import plan_restore
+    from blumfeld.recovery.strays import plan_restore
 
     if new_name is not None and len(topics) != 1:
         raise click.UsageError("--as requires exactly one --topic")
@@ -243,7 +243,7 @@ def copy(port: int | None, cluster_id: str | None, execute: bool, **where: Any) 
     Example:
       blumfeld recover copy --data ./data --execute
     """
-    from blumfeld.launch.recovery.cluster_copy import plan_copy, require_inside
+    from blumfeld.recovery.cluster_copy import plan_copy, require_inside
 
     with _locked(execute, **where) as target:
         if port is not None and target.cluster_directory is None:
@@ -270,7 +270,7 @@ def upgrade(execute: bool, **where: Any) -> None:
     Example:
       blumfeld recover upgrade --config server.properties --execute
     """
-    from blumfeld.launch.recovery.upgrade import plan_upgrade
+    from blumfeld.recovery.upgrade import plan_upgrade
 
     with _locked(execute, **where) as target:
         _finish(plan_upgrade(target.nodes), execute)

@@ -72,15 +72,15 @@ class Simulated:
             await client.close()
 
     def recover_quorum(self, node: int, backup: str | None) -> None:
-        from blumfeld.launch.recovery.nodes import stopped_nodes
-        from blumfeld.launch.recovery.rebuild import plan_rebuild
+        from blumfeld.recovery.nodes import stopped_nodes
+        from blumfeld.recovery.rebuild import plan_rebuild
 
         with stopped_nodes(self._nodes[node].host.env(), {node: self._nodes[node].config}) as nodes:
             plan_rebuild(nodes, source=backup).apply()
 
     def recover_rejoin(self, node: int) -> None:
-        from blumfeld.launch.recovery.nodes import stopped_nodes
-        from blumfeld.launch.recovery.rebuild import plan_rejoin
+        from blumfeld.recovery.nodes import stopped_nodes
+        from blumfeld.recovery.rebuild import plan_rejoin
 
         with stopped_nodes(self._nodes[node].host.env(), {node: self._nodes[node].config}) as nodes:
             plan_rejoin(nodes).apply()

@@ -15,21 +15,21 @@ from typing import TYPE_CHECKING, Any
 from blumfeld.cluster.controller.topic_names import invalid_topic_name
 from blumfeld.cluster.raft.core.voters import VoterSet
 from blumfeld.env.times import compact_utc
-from blumfeld.launch.recovery.draft import Draft, preference, preferred
-from blumfeld.launch.recovery.partition_logs import reset_leader_epochs
-from blumfeld.launch.recovery.progress import interrupted_decisions, track
-from blumfeld.launch.recovery.rebuild import survey
-from blumfeld.launch.recovery.repair import Repair
-from blumfeld.launch.recovery.rewrite import add_backups, add_rewrite
 from blumfeld.node.errors import StartError
+from blumfeld.recovery.draft import Draft, preference, preferred
+from blumfeld.recovery.partition_logs import reset_leader_epochs
+from blumfeld.recovery.progress import interrupted_decisions, track
+from blumfeld.recovery.rebuild import survey
+from blumfeld.recovery.repair import Repair
+from blumfeld.recovery.rewrite import add_backups, add_rewrite
 from blumfeld.storage.directories.strays import CAUSE_FILE, expiry_ms
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
 
-    from blumfeld.launch.recovery.nodes import StoppedNode
-    from blumfeld.launch.recovery.partition_logs import PartitionLog
-    from blumfeld.launch.recovery.rebuild import Survey
+    from blumfeld.recovery.nodes import StoppedNode
+    from blumfeld.recovery.partition_logs import PartitionLog
+    from blumfeld.recovery.rebuild import Survey
 
     _Holders = Mapping[int, Sequence[tuple[StoppedNode, PartitionLog]]]
     """The stray logs of one topic by partition index, as (node, log) pairs."""

@@ -24,25 +24,25 @@ from blumfeld.cluster.metadata.features import (
 )
 from blumfeld.cluster.metadata.releases import release_of
 from blumfeld.cluster.raft.io.backups import BACKUPS
-from blumfeld.launch.recovery.progress import interrupted_decisions, track
-from blumfeld.launch.recovery.repair import Repair
-from blumfeld.launch.recovery.rewrite import add_backups
-from blumfeld.launch.recovery.stored_metadata import (
+from blumfeld.node.errors import StartError
+from blumfeld.node.formatting import bootstrap_records
+from blumfeld.protocol.messages.metadata_log import FeatureLevelRecord
+from blumfeld.recovery.progress import interrupted_decisions, track
+from blumfeld.recovery.repair import Repair
+from blumfeld.recovery.rewrite import add_backups
+from blumfeld.recovery.stored_metadata import (
     committed_records,
     next_position,
     read_metadata,
     replay,
     write_metadata,
 )
-from blumfeld.node.errors import StartError
-from blumfeld.node.formatting import bootstrap_records
-from blumfeld.protocol.messages.metadata_log import FeatureLevelRecord
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from blumfeld.launch.recovery.nodes import StoppedNode
     from blumfeld.protocol.schema import Record
+    from blumfeld.recovery.nodes import StoppedNode
 
 _UPGRADABLE = {
     **SUPPORTED_FEATURES,

@@ -8,18 +8,18 @@ from typing import TYPE_CHECKING, NamedTuple
 from blumfeld.cluster.raft.core.voters import VoterSet
 from blumfeld.cluster.raft.io import backups
 from blumfeld.cluster.raft.io.salvage import salvage
-from blumfeld.launch.recovery.draft import Draft, preferred
-from blumfeld.launch.recovery.progress import interrupted_decisions, track
-from blumfeld.launch.recovery.repair import Repair
-from blumfeld.launch.recovery.rewrite import add_backups, add_rewrite
-from blumfeld.launch.recovery.stored_metadata import StoredMetadata, next_position, read_metadata, replay
 from blumfeld.node.errors import StartError
+from blumfeld.recovery.draft import Draft, preferred
+from blumfeld.recovery.progress import interrupted_decisions, track
+from blumfeld.recovery.repair import Repair
+from blumfeld.recovery.rewrite import add_backups, add_rewrite
+from blumfeld.recovery.stored_metadata import StoredMetadata, next_position, read_metadata, replay
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from blumfeld.cluster.raft.listener import OffsetAndEpoch
-    from blumfeld.launch.recovery.nodes import StoppedNode
+    from blumfeld.recovery.nodes import StoppedNode
 
 
 class Survey(NamedTuple):

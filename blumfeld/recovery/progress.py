@@ -16,8 +16,8 @@ from blumfeld.node.plan import REPAIR_FILE
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from blumfeld.launch.recovery.nodes import StoppedNode
-    from blumfeld.launch.recovery.repair import Repair
+    from blumfeld.recovery.nodes import StoppedNode
+    from blumfeld.recovery.repair import Repair
 
 
 class Progress(NamedTuple):

@@ -11,18 +11,18 @@ from typing import TYPE_CHECKING
 from blumfeld.cluster.raft.history import leader_query
 from blumfeld.cluster.raft.rpc import apis
 from blumfeld.config.listeners import is_wildcard_address, parse_bootstrap, parse_listeners
-from blumfeld.launch.recovery.stored_metadata import read_metadata
 from blumfeld.node.errors import StartError
 from blumfeld.node.inter_broker_security import access_to_controllers
 from blumfeld.node.plan import LOOPBACK
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
+from blumfeld.recovery.stored_metadata import read_metadata
 from blumfeld.rpc.connection_pool import AddressPool
 from blumfeld.rpc.node_client import NodeConnectionError, probe
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from blumfeld.launch.recovery.nodes import StoppedNode
+    from blumfeld.recovery.nodes import StoppedNode
 
 TIMEOUT_MS = 3_000
 

@@ -7,15 +7,15 @@ from typing import TYPE_CHECKING, NamedTuple
 from blumfeld.cluster.metadata.configs import ConfigResource, ConfigsImage
 from blumfeld.cluster.metadata.directories import UNASSIGNED_DIRECTORY
 from blumfeld.cluster.metadata.topics import NO_LEADER, PartitionRegistration, TopicImage, TopicsImage
-from blumfeld.launch.recovery import partition_logs
+from blumfeld.recovery import partition_logs
 from blumfeld.registry import SCHEMAS_TOPIC
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from blumfeld.cluster.metadata.image import MetadataImage
-    from blumfeld.launch.recovery.nodes import StoppedNode
-    from blumfeld.launch.recovery.partition_logs import PartitionLog
+    from blumfeld.recovery.nodes import StoppedNode
+    from blumfeld.recovery.partition_logs import PartitionLog
     from blumfeld.storage.log_manager import LogManager
 
 _RETENTION_CONFIGS = ("retention.ms", "retention.bytes")

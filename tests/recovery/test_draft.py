@@ -6,7 +6,7 @@ import pytest
 
 from blumfeld.cluster.metadata.configs import ConfigResource
 from blumfeld.cluster.metadata.image import EMPTY_IMAGE
-from blumfeld.launch.recovery.draft import Draft
+from blumfeld.recovery.draft import Draft
 
 UNLIMITED = {"retention.ms": "-1", "retention.bytes": "-1"}
 

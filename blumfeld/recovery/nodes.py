@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING
 from blumfeld.cluster.raft.core.voters import Endpoint, ReplicaKey, Voter, VoterSet
 from blumfeld.config.listeners import controllers_listener, is_wildcard_address, parse_listeners, parse_voters
 from blumfeld.env.disk import DiskBusy
-from blumfeld.launch.recovery.partition_logs import PartitionLog, live_logs, stray_logs
-from blumfeld.launch.recovery.progress import read_progress
 from blumfeld.node.errors import StartError
 from blumfeld.node.formatting import former_directory_id, metadata_directory, separate_metadata_root
 from blumfeld.node.plan import LOOPBACK
 from blumfeld.protocol.primitives import uuid_from_text
+from blumfeld.recovery.partition_logs import PartitionLog, live_logs, stray_logs
+from blumfeld.recovery.progress import read_progress
 from blumfeld.storage.directories import checkpoint
 from blumfeld.storage.log_manager import LogManager
 

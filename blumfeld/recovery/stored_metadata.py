@@ -38,8 +38,8 @@ if TYPE_CHECKING:
     from blumfeld.cluster.metadata.cluster import VersionRange
     from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.cluster.raft.core.voters import VoterSet
-    from blumfeld.launch.recovery.nodes import StoppedNode
     from blumfeld.protocol.schema import Record
+    from blumfeld.recovery.nodes import StoppedNode
 
 OFFSET_MARGIN = 1_000_000
 """The amount by which a repair advances the metadata log's offset when it writes the new snapshot.

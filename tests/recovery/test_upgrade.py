@@ -23,9 +23,9 @@ from blumfeld.cli.main import cli
 from blumfeld.cluster.raft.io.salvage import salvage
 from blumfeld.env.disk import RealDisk, RealFile
 from blumfeld.env.environment import Env
-from blumfeld.launch.recovery.stored_metadata import StoredMetadata, replay
 from blumfeld.node.plan import REPAIR_FILE
 from blumfeld.node.ports import free_port
+from blumfeld.recovery.stored_metadata import StoredMetadata, replay
 from tests.launch.brokers import START_TIMEOUT_S, contents, failed_start_output, running
 from tests.launch.dockerfile import image_environment
 

@@ -19,10 +19,6 @@ from blumfeld.cluster.raft.core.voters import NO_VOTERS, VoterSet
 from blumfeld.config.addresses import metrics_address
 from blumfeld.config.kafka_config import PLAN
 from blumfeld.config.listeners import parse_listeners
-from blumfeld.launch.recovery.progress import interrupted_decisions, track
-from blumfeld.launch.recovery.rebuild import compensate_for_lost_metadata, require_controller, survey
-from blumfeld.launch.recovery.repair import Repair
-from blumfeld.launch.recovery.rewrite import add_backups, add_rewrite
 from blumfeld.launch.settings import saved_settings
 from blumfeld.launch.settings.planning import StartOptions
 from blumfeld.launch.settings.resolution import resolve
@@ -30,14 +26,18 @@ from blumfeld.node.errors import StartError
 from blumfeld.node.plan import LOOPBACK, PLAN_FILE
 from blumfeld.node.ports import free_port
 from blumfeld.protocol.primitives import uuid_to_text
+from blumfeld.recovery.progress import interrupted_decisions, track
+from blumfeld.recovery.rebuild import compensate_for_lost_metadata, require_controller, survey
+from blumfeld.recovery.repair import Repair
+from blumfeld.recovery.rewrite import add_backups, add_rewrite
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from blumfeld.config.kafka_config import Config
     from blumfeld.config.listeners import Endpoint
-    from blumfeld.launch.recovery.nodes import StoppedNode
     from blumfeld.node.plan import Plan
+    from blumfeld.recovery.nodes import StoppedNode
 
 _LISTENERS = ("listeners", "advertised.listeners")
 _QUORUM = ("controller.quorum.voters", "controller.quorum.bootstrap.servers")

@@ -12,7 +12,10 @@ from typing import NamedTuple
 
 from blumfeld.env import paths
 from blumfeld.env.disk import RealDisk
-from blumfeld.launch.recovery.log_files import (
+from blumfeld.protocol.batch import CorruptBatch, RecordBatch
+from blumfeld.protocol.primitives import uuid_from_text
+from blumfeld.protocol.records import ControlType, control_type, read_records
+from blumfeld.recovery.log_files import (
     Item,
     NotALogFileError,
     UnreadableFileError,
@@ -20,9 +23,6 @@ from blumfeld.launch.recovery.log_files import (
     read,
     suffix_of,
 )
-from blumfeld.protocol.batch import CorruptBatch, RecordBatch
-from blumfeld.protocol.primitives import uuid_from_text
-from blumfeld.protocol.records import ControlType, control_type, read_records
 from blumfeld.storage.directories import checkpoint
 from blumfeld.storage.log import max_timestamps
 from blumfeld.storage.log.log_config import LogConfig

@@ -7,17 +7,17 @@ from typing import TYPE_CHECKING
 
 from blumfeld.cluster.metadata.cluster import BrokerRegistration, ClusterImage
 from blumfeld.cluster.raft.io import backups
-from blumfeld.launch.recovery.leaders import choose_leaders
-from blumfeld.launch.recovery.stored_metadata import back_up, write_metadata
+from blumfeld.recovery.leaders import choose_leaders
+from blumfeld.recovery.stored_metadata import back_up, write_metadata
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
     from blumfeld.cluster.raft.core.voters import VoterSet
     from blumfeld.cluster.raft.listener import OffsetAndEpoch
-    from blumfeld.launch.recovery.draft import Draft
-    from blumfeld.launch.recovery.nodes import StoppedNode
-    from blumfeld.launch.recovery.repair import Repair
+    from blumfeld.recovery.draft import Draft
+    from blumfeld.recovery.nodes import StoppedNode
+    from blumfeld.recovery.repair import Repair
 
 PRODUCER_ID_MARGIN = 1_000_000
 """The amount by which a repair increases the next producer ID.

@@ -15,10 +15,10 @@ from click.testing import CliRunner
 from blumfeld.cli.commands import recover
 from blumfeld.cli.main import cli
 from blumfeld.env.disk import RealDisk, RealFile
-from blumfeld.launch.recovery.repair import Repair
-from blumfeld.launch.recovery.stored_metadata import read_metadata, replay
 from blumfeld.node.plan import REPAIR_FILE
 from blumfeld.node.ports import free_port
+from blumfeld.recovery.repair import Repair
+from blumfeld.recovery.stored_metadata import read_metadata, replay
 from blumfeld.testing import Cluster
 from tests.launch.brokers import failed_start_output
 

@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
 
     from blumfeld.cluster.metadata.topics import PartitionRegistration
-    from blumfeld.launch.recovery.draft import Draft
-    from blumfeld.launch.recovery.nodes import StoppedNode
+    from blumfeld.recovery.draft import Draft
+    from blumfeld.recovery.nodes import StoppedNode
 
 EPOCH_MARGIN = 1_000
 """The amount by which a repair increases leader epochs and partition epochs.
