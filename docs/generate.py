@@ -18,7 +18,7 @@ import click
 
 from blumfeld import testing
 from blumfeld.cli.main import COMMAND_GROUPS, cli
-from blumfeld.launch.cluster_control import client as control_client
+from blumfeld.control import client as control_client
 from blumfeld.storage.causes import EXPIRING, DeletionCause, StrayCause
 from blumfeld.testing import plugin, simulation
 from blumfeld.testing.pytest_support.options import name as option_name

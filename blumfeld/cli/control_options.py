@@ -16,7 +16,7 @@ from typing import Any, TypeAlias
 
 import click
 
-from blumfeld.launch.cluster_control.client import Control, ControlRefused
+from blumfeld.control.client import Control, ControlRefused
 from blumfeld.launch.healthcheck import READY_FILE
 from blumfeld.node.ready_file import DATA_READY_FILE, Ready
 

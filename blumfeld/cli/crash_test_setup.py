@@ -12,6 +12,8 @@ from typing import Any, NamedTuple
 
 import click
 
+from blumfeld.checks.crash.broker import Broker
+from blumfeld.checks.crash.inputs import MAX_INPUTS, MAX_PARTITIONS, PARTITIONS, Input
 from blumfeld.cli.client_config import build_client_security, read_client_config
 from blumfeld.cli.input_lines import AmbiguousInputError, InputLines, InvalidLine
 from blumfeld.cli.temporary_broker import UpProcess, command_environment, open_control_port
@@ -21,11 +23,9 @@ from blumfeld.client.record_json import InvalidRecordJson
 from blumfeld.config.kafka_config import load
 from blumfeld.config.topics import topic_name_error
 from blumfeld.config.values import ConfigError
+from blumfeld.control.client import Control
 from blumfeld.env.environment import Env
-from blumfeld.launch.cluster_control.client import Control
 from blumfeld.launch.container.mounted import mounted_data
-from blumfeld.launch.crash_test.broker import Broker
-from blumfeld.launch.crash_test.inputs import MAX_INPUTS, MAX_PARTITIONS, PARTITIONS, Input
 from blumfeld.launch.processes.broker import StartFailed
 from blumfeld.launch.settings.inputs import read_inputs
 from blumfeld.launch.text_files import MAX_FILE_BYTES

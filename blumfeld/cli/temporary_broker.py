@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from blumfeld.launch.evidence import AUDIT_VARIABLE, run_chaos
+from blumfeld.checks.audit import AUDIT_VARIABLE
+from blumfeld.checks.chaos import run_chaos
 from blumfeld.launch.healthcheck import READY_FILE
 from blumfeld.launch.processes.proxy_bypass import loopback_bypass
 from blumfeld.launch.processes.registry_environment import OWN_URL, with_registry

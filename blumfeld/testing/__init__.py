@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from blumfeld.client.errors import ClientError as ClientError
     from blumfeld.client.errors import NoBroker as NoBroker
     from blumfeld.client.errors import RequestFailed as RequestFailed
-    from blumfeld.launch.cluster_control.client import ControlError as ControlError
-    from blumfeld.launch.cluster_control.client import ControlRefused as ControlRefused
+    from blumfeld.control.client import ControlError as ControlError
+    from blumfeld.control.client import ControlRefused as ControlRefused
     from blumfeld.launch.processes.broker import StartFailed as StartFailed
     from blumfeld.protocol.errors import ErrorCode as ErrorCode
     from blumfeld.schemas.registry_client import RegistryError as RegistryError
@@ -43,8 +43,8 @@ _MODULES = {
     "Clients": "blumfeld.testing.clients",
     "Cluster": "blumfeld.testing.cluster",
     "Consumed": "blumfeld.client.consumer.consumer",
-    "ControlError": "blumfeld.launch.cluster_control.client",
-    "ControlRefused": "blumfeld.launch.cluster_control.client",
+    "ControlError": "blumfeld.control.client",
+    "ControlRefused": "blumfeld.control.client",
     "DecodedRecord": "blumfeld.testing.registry",
     "ErrorCode": "blumfeld.protocol.errors",
     "Kafka": "blumfeld.testing.kafka",

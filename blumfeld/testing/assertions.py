@@ -15,11 +15,11 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
+from blumfeld.checks.events import printable
 from blumfeld.client import waiting
 from blumfeld.client.consumer.blocked import blocked_records
 from blumfeld.client.consumer.consumer import LATEST, Consumer
 from blumfeld.client.errors import RequestFailed
-from blumfeld.launch.evidence.events import printable
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.rpc.errors import UnsupportedByPeer
 from blumfeld.testing.helpers.matching.differences import Difference, distance, is_mismatch

@@ -37,7 +37,7 @@ from blumfeld.testing.helpers.names import unique_name
 from blumfeld.testing.kafka import DEFAULT_TIMEOUT_S, Kafka
 
 if TYPE_CHECKING:
-    from blumfeld.launch.cluster_control.client import Control
+    from blumfeld.control.client import Control
     from blumfeld.launch.cluster_control.port import ClusterPort
     from blumfeld.launch.processes.registry import RegistryProcess
     from blumfeld.launch.security.certificates import Fault as TlsFault
@@ -166,7 +166,7 @@ class BrokerHandle:
     @property
     def control(self) -> Control:
         """The client for this broker's control port."""
-        from blumfeld.launch.cluster_control.client import Control
+        from blumfeld.control.client import Control
 
         self._ready_broker()
         return Control(self._control, f"broker {self.id}", lambda: self.is_paused)
@@ -652,7 +652,7 @@ class Cluster:
         Other programs can call this API. The port is opened on first use, and the URL stays the same until `stop`.
         """
         if self._control_port is None:
-            from blumfeld.launch.cluster_control.client import ControlError
+            from blumfeld.control.client import ControlError
             from blumfeld.launch.cluster_control.port import ClusterPort
 
             brokers = list(self._started().values())

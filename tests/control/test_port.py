@@ -12,7 +12,7 @@ from urllib.request import urlopen
 
 import pytest
 
-from blumfeld.launch.cluster_control.client import Control, ControlRefused
+from blumfeld.control.client import Control, ControlRefused
 from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.testing import Cluster
 

@@ -17,7 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
-from blumfeld.launch.crash_test.inputs import ODDITIES
+from blumfeld.checks.crash.inputs import ODDITIES
 from tests.interop.java import QUICK
 
 SOURCES = Path(__file__).parent

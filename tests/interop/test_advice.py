@@ -22,7 +22,7 @@ from typing import NamedTuple
 import pytest
 from confluent_kafka import Producer
 
-from blumfeld.launch.evidence.audit import AuditRun
+from blumfeld.checks.audit.audit import AuditRun
 from blumfeld.testing import Cluster
 from tests.interop.java import java_command, require_java
 from tests.interop.node import require_kafkajs

@@ -2,7 +2,7 @@
 
 import pytest
 
-from blumfeld.launch.evidence.explanations import analyse
+from blumfeld.checks.chaos.explanations import analyse
 from blumfeld.testing import Cluster
 from tests.interop.node import run_node
 

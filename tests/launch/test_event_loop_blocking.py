@@ -14,7 +14,7 @@ from urllib.request import urlopen
 import pytest
 
 from bench.neighbour_workloads import GROUP, next_generation
-from blumfeld.launch.cluster_control.client import Control
+from blumfeld.control.client import Control
 from blumfeld.node.server import Node
 from blumfeld.protocol.batch import set_offset_and_epoch
 from blumfeld.protocol.messages.describe_groups import DescribeGroupsRequest

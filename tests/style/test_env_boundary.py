@@ -20,6 +20,7 @@ _EXEMPT = {
     "schemas",
     "web",
     "recovery",
+    "checks",
     "launch",
     "node",
     "testing",
@@ -56,6 +57,7 @@ _PURE = {
     "types",
     "typing",
     "unicodedata",
+    "urllib.parse",
     "weakref",
     "zlib",
 }

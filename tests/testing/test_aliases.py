@@ -10,7 +10,7 @@ from blumfeld.client.cluster import ClusterClient
 from blumfeld.console import texts
 from blumfeld.console.tables import Table
 from blumfeld.console.visit import Visit
-from blumfeld.launch.cluster_control.client import Control
+from blumfeld.control.client import Control
 from blumfeld.testing import Cluster, Kafka, simulation
 from blumfeld.testing.faults.disk import Disk
 from blumfeld.testing.simulation.network import Network

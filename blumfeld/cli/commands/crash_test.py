@@ -1,4 +1,4 @@
-"""`blumfeld crash-test`: the options of the command. `launch/crash_test/` does the work."""
+"""`blumfeld crash-test`: the options of the command. `checks/crash/` does the work."""
 
 from __future__ import annotations
 
@@ -122,11 +122,11 @@ def command(
     """
     if os.name != "posix":
         raise click.ClickException("crash-test needs POSIX signals and process groups. On Windows, run it under WSL.")
+    from blumfeld.checks.crash.baseline import Service
+    from blumfeld.checks.crash.check import Check
     from blumfeld.cli import crash_test_setup as setup
     from blumfeld.cli.kafka_tools.scripts import install_client_tools
     from blumfeld.cli.session import parse_pair
-    from blumfeld.launch.crash_test.baseline import Service
-    from blumfeld.launch.crash_test.check import Check
 
     selected, accepted = _parse_scenarios(scenarios or (), "--scenario"), _parse_accepted(accept)
     setup.refuse_data_directories(broker_options["settings"])
@@ -172,8 +172,8 @@ def _exit_once(number: int, frame: FrameType | None) -> None:
 
 def _parse_scenarios(texts: Sequence[str], option: str) -> list[str]:
     """Return the named scenarios in the order in which they run, or all of them if none is named."""
-    from blumfeld.launch.crash_test.inputs import ODD_INPUT, ODDITIES
-    from blumfeld.launch.crash_test.scenarios import SCENARIOS
+    from blumfeld.checks.crash.inputs import ODD_INPUT, ODDITIES
+    from blumfeld.checks.crash.scenarios import SCENARIOS
 
     names = {name.strip() for text in texts for name in text.split(",")}
     if unknown := sorted(names - {*SCENARIOS, ODD_INPUT}):
@@ -183,7 +183,7 @@ def _parse_scenarios(texts: Sequence[str], option: str) -> list[str]:
 
 
 def _parse_accepted(texts: Sequence[str]) -> set[tuple[str, str]]:
-    from blumfeld.launch.crash_test.verdict import KINDS
+    from blumfeld.checks.crash.verdict import KINDS
 
     accepted: set[tuple[str, str]] = set()
     for text in texts:

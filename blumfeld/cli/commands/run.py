@@ -20,10 +20,11 @@ from typing import Final
 
 import click
 
+from blumfeld.checks.audit import AUDIT_VARIABLE, run_audit
+from blumfeld.checks.chaos import run_chaos
 from blumfeld.cli.commands import up
 from blumfeld.cli.temporary_broker import UpProcess, command_environment, open_control_port, show_seed_warnings
 from blumfeld.env.platform import system
-from blumfeld.launch.evidence import AUDIT_VARIABLE, run_audit, run_chaos
 
 SETTINGS_TAIL_LINES: Final = 200
 NOT_FOUND, SIGNALLED = 127, 128

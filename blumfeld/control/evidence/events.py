@@ -1,4 +1,4 @@
-"""The events that `observer.py` records and `launch/evidence/` analyses, and their JSON form."""
+"""The events that `observer.py` records and `checks/` analyses, and their JSON form."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Request middleware that records what clients do, as evidence for chaos reports and the audit.
 
-The observer appends events to a bounded log and draws no conclusions; `launch/evidence/` analyses them. It is installed
+The observer appends events to a bounded log and draws no conclusions; `checks/` analyses them. It is installed
 only while chaos mode or an audit runs. It runs before injected faults, so an event's `error` is what the client saw. A
 second layer behind the faults notes the offsets of the writes that really happened.
 

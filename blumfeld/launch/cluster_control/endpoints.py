@@ -17,17 +17,17 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
+from blumfeld.checks.chaos.chaos import ChaosRun
 from blumfeld.control import routes
+from blumfeld.control.client import Control, ControlError
 from blumfeld.control.evidence.chaos_plan import ChaosPlan
 from blumfeld.control.node import BadRequest
 from blumfeld.launch.cluster_control import snapshots
-from blumfeld.launch.cluster_control.client import Control, ControlError
-from blumfeld.launch.evidence.chaos import ChaosRun
 from blumfeld.launch.processes.broker import StartFailed
 
 if TYPE_CHECKING:
-    from blumfeld.launch.evidence.audit import AuditRun
-    from blumfeld.launch.evidence.findings import Finding
+    from blumfeld.checks.audit.audit import AuditRun
+    from blumfeld.checks.audit.findings import Finding
     from blumfeld.launch.processes.broker import BrokerProcess
     from blumfeld.node.ready_file import Ready
 
@@ -273,7 +273,7 @@ class ClusterEndpoints:
 
     def start_audit(self) -> None:
         """Start the audit of client behaviour, and discard a running one."""
-        from blumfeld.launch.evidence.audit import AuditRun
+        from blumfeld.checks.audit.audit import AuditRun
 
         if self._audit is not None:
             self._audit.stop()
@@ -288,7 +288,7 @@ class ClusterEndpoints:
 
     def include_in_audit(self, *, findings: list[Any], has_clients: bool = False) -> None:
         """Include findings from other clusters in the audit's result, and whether those clusters had clients."""
-        from blumfeld.launch.evidence.audit import check_findings
+        from blumfeld.checks.audit.audit import check_findings
 
         try:
             check_findings(findings)

@@ -9,12 +9,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.client.admin import snapshots
-from blumfeld.launch.cluster_control.client import ControlError
+from blumfeld.control.client import ControlError
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from blumfeld.launch.cluster_control.client import Control
+    from blumfeld.control.client import Control
 
 
 def reset(nodes: Sequence[Control]) -> None:

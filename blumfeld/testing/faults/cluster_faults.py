@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.client.errors import NoBroker, RequestFailed
-from blumfeld.launch.cluster_control.client import ControlError
+from blumfeld.control.client import ControlError
 from blumfeld.testing.faults.request_faults import running_brokers
 from blumfeld.testing.faults.undo import UndoHandle
 from blumfeld.testing.helpers import arguments

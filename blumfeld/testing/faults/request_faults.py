@@ -8,7 +8,7 @@ from contextlib import suppress
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
-from blumfeld.launch.cluster_control.client import ControlError
+from blumfeld.control.client import ControlError
 from blumfeld.testing.faults.undo import UndoHandle, is_in_block
 from blumfeld.testing.helpers import arguments
 

@@ -7,7 +7,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, NamedTuple
 
-from blumfeld.launch.cluster_control.client import ControlError
+from blumfeld.control.client import ControlError
 from blumfeld.testing.faults.request_faults import join_api_names, running_brokers
 
 if TYPE_CHECKING:

@@ -14,11 +14,11 @@ from weakref import WeakKeyDictionary
 
 import pytest
 
-from blumfeld.launch.evidence import AUDIT_VARIABLE
+from blumfeld.checks.audit import AUDIT_VARIABLE
 from blumfeld.testing.faults import broker_events
 
 if TYPE_CHECKING:
-    from blumfeld.launch.evidence.audit import AuditReport
+    from blumfeld.checks.audit.audit import AuditReport
     from blumfeld.testing.cluster import BrokerHandle
 
 OPTIONS: Final[dict[str, dict[str, Any]]] = {
@@ -54,7 +54,7 @@ def configure(config: pytest.Config, *, is_external: bool) -> None:
 
 class _AuditPlugin:
     def __init__(self, config: pytest.Config, *, is_requested: bool) -> None:
-        from blumfeld.launch.evidence.audit import AuditRun, parse_names
+        from blumfeld.checks.audit.audit import AuditRun, parse_names
 
         try:
             self._ignored = parse_names(config.option.blumfeld_audit_ignore or ())
@@ -75,7 +75,7 @@ class _AuditPlugin:
         self._observed_pids[broker] = broker.pid
 
     def broker_stopping(self, broker: BrokerHandle) -> None:
-        from blumfeld.launch.evidence.findings import incomplete
+        from blumfeld.checks.audit.findings import incomplete
 
         self._audit.remove(broker)
         if broker.is_running and self._observed_pids.get(broker, broker.pid) != broker.pid:
@@ -85,7 +85,7 @@ class _AuditPlugin:
 
     def _call_run(self, endpoint: str, **arguments: Any) -> None:
         """Call the cluster of `blumfeld run --audit`, if there is one. Workers share it, so they name no tests."""
-        from blumfeld.launch.cluster_control.client import Control, ControlError
+        from blumfeld.control.client import Control, ControlError
 
         if self._run_url and not self._is_worker:
             try:
@@ -108,7 +108,7 @@ class _AuditPlugin:
     @pytest.hookimpl(optionalhook=True)
     def pytest_testnodedown(self, node: Any) -> None:
         """Receive the findings of a pytest-xdist worker."""
-        from blumfeld.launch.evidence.findings import incomplete
+        from blumfeld.checks.audit.findings import incomplete
 
         lost = [incomplete(f"Worker {node.gateway.id} crashed, so its findings are lost.")]
         output = getattr(node, "workeroutput", {})
@@ -116,8 +116,8 @@ class _AuditPlugin:
 
     @pytest.hookimpl(trylast=True)
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
-        from blumfeld.launch.evidence.audit import AuditReport
-        from blumfeld.launch.evidence.findings import incomplete
+        from blumfeld.checks.audit.audit import AuditReport
+        from blumfeld.checks.audit.findings import incomplete
 
         self._cleanup.close()
         if os.environ.get("BLUMFELD_CLUSTER_CONTROL") and not (self._run_url or self._is_worker):

@@ -25,14 +25,14 @@ from zlib import crc32
 
 import pytest
 
+from blumfeld.checks.chaos import chaos
 from blumfeld.control.evidence.chaos_plan import ChaosPlan
 from blumfeld.env.unpatched import real_time
-from blumfeld.launch.evidence import chaos
 from blumfeld.testing.faults import broker_events
 from blumfeld.testing.pytest_support import chaos_options, mocks, options
 
 if TYPE_CHECKING:
-    from blumfeld.launch.evidence.explanations import Analysis
+    from blumfeld.checks.chaos.explanations import Analysis
     from blumfeld.testing.cluster import BrokerHandle
 
 MAX_EXCEPTIONS: Final = 10
@@ -82,7 +82,7 @@ class _TestChaos(chaos.ChaosRun):
     """Chaos mode on all brokers that run during one test."""
 
     def broker_ready(self, broker: BrokerHandle) -> None:
-        from blumfeld.launch.cluster_control.client import ControlError
+        from blumfeld.control.client import ControlError
 
         if broker.control.url is not None:
             with suppress(ControlError):  # the broker has just crashed
@@ -127,7 +127,7 @@ class _ChaosPlugin:
 
     def _call_run_cluster(self, endpoint: str, **arguments: Any) -> Any:
         """Call the control port of `blumfeld run`. If that fails, add a warning to the summary and return None."""
-        from blumfeld.launch.cluster_control.client import Control, ControlError
+        from blumfeld.control.client import Control, ControlError
 
         try:
             return Control(self._run_url, "the cluster of `blumfeld run`").call(endpoint, **arguments)
@@ -246,7 +246,7 @@ class _ChaosPlugin:
         return message, report.caplog + report.capstderr, statement
 
     def _failure_section(self, injected: Mapping[str, Any], test: str, failure: tuple[str, str, str]) -> str:
-        from blumfeld.launch.evidence.verdict import explain, summarise
+        from blumfeld.checks.chaos.verdict import explain, summarise
 
         if self._is_shared and not injected["count"]:
             return _SHARED_WARNING
@@ -279,7 +279,7 @@ class _ChaosPlugin:
             self._shrink(real_time.monotonic() - started_s)
 
     def _shrink(self, duration_s: float) -> None:
-        from blumfeld.launch.evidence import chaos_shrink
+        from blumfeld.checks.chaos import chaos_shrink
 
         invocation = self._config.invocation_params
         arguments = [*map(str, invocation.args)]

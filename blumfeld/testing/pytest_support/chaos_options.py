@@ -11,8 +11,8 @@ from typing import Any, Final
 
 import pytest
 
+from blumfeld.checks.chaos.chaos import HELP, LIST_VARIABLES, RANDOM, SEED_VARIABLE, is_seed, parse_seed
 from blumfeld.control.evidence.chaos_plan import ChaosPlan, split
-from blumfeld.launch.evidence.chaos import HELP, LIST_VARIABLES, RANDOM, SEED_VARIABLE, is_seed, parse_seed
 from blumfeld.testing.pytest_support import options
 from blumfeld.testing.pytest_support.marks import MARKS, own_marks
 

@@ -6,11 +6,11 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Final
 
+from blumfeld.checks.events import printable
 from blumfeld.client.consumer.consumer import EARLIEST
 from blumfeld.client.errors import ClientError
+from blumfeld.control.client import ControlError
 from blumfeld.env.unpatched import real_time
-from blumfeld.launch.cluster_control.client import ControlError
-from blumfeld.launch.evidence.events import printable
 from blumfeld.rpc.errors import UnsupportedByPeer
 from blumfeld.testing.helpers.matching.decoding import RecordFormatter
 

@@ -61,7 +61,7 @@ class _SharedCluster:
             self._save()
 
     def _save(self) -> None:
-        from blumfeld.launch.cluster_control.client import ControlError
+        from blumfeld.control.client import ControlError
 
         with suppress(ControlError):  # `reset` then starts the cluster again
             self.cluster.snapshot(SNAPSHOT)
@@ -87,7 +87,7 @@ class _SharedCluster:
 
     def _call_brokers(self, endpoint: str, **arguments: Any) -> list[Any]:
         """Call a control endpoint on each broker that can respond, and return the responses."""
-        from blumfeld.launch.cluster_control.client import ControlError
+        from blumfeld.control.client import ControlError
 
         responses = []
         for node_id, broker in self.cluster.brokers.items():
@@ -103,7 +103,7 @@ class _SharedCluster:
         without its data. A data directory that the user supplied is never deleted, so in that case a failed restore
         fails the test.
         """
-        from blumfeld.launch.cluster_control.client import ControlError
+        from blumfeld.control.client import ControlError
         from blumfeld.launch.cluster_control.snapshots import restore
 
         cluster = self.cluster.start()
@@ -223,7 +223,7 @@ class Isolation:
             if _LEFTOVERS in item.stash:
                 del item.stash[_LEFTOVERS]  # another plugin may run the test again
         elif outcome.excinfo is None and outcome.get_result().failed and (lines := item.stash.get(_LEFTOVERS, [])):
-            from blumfeld.launch.evidence.events import printable
+            from blumfeld.checks.events import printable
 
             text = "\n".join([*map(printable, lines), _ADVICE])
             outcome.get_result().sections.append(("Kafka leftovers from earlier tests", text))

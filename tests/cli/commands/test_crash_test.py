@@ -17,7 +17,7 @@ from tests.waiting import wait_until
 
 ROOT = Path(__file__).parents[3]
 EXAMPLE = ROOT / "examples" / "crash_test"
-SERVICE = [sys.executable, str(ROOT / "tests" / "launch" / "crash_test" / "service.py")]
+SERVICE = [sys.executable, str(ROOT / "tests" / "checks" / "crash" / "service.py")]
 ORDERS = ["--input", "orders=orders.jsonl"]
 RESET = ["--reset", "rm -f state.db state.db-journal"]
 ROWS = "import sqlite3; [print(*row, sep='|') for row in sqlite3.connect('state.db').execute('select * from balance')]"

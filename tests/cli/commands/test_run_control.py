@@ -14,7 +14,7 @@ from tests.cli.shell import blumfeld
 PRELUDE = """
 import json, os, sys
 from blumfeld.testing import ControlError, Kafka
-from blumfeld.launch.cluster_control.client import Control
+from blumfeld.control.client import Control
 
 port, servers = Control(os.environ["BLUMFELD_CLUSTER_CONTROL"]), os.environ["KAFKA_BOOTSTRAP_SERVERS"]
 """

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from blumfeld.launch.cluster_control.client import Control
+from blumfeld.control.client import Control
 from blumfeld.testing import Cluster, unique_name
 from tests.waiting import until, wait_until
 

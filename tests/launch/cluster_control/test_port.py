@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from blumfeld.launch.cluster_control.client import Control
+from blumfeld.control.client import Control
 from blumfeld.testing import Cluster, ControlError
 
 

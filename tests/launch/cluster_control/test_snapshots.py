@@ -10,7 +10,7 @@ import pytest
 from confluent_kafka import Consumer
 from kafka import KafkaProducer
 
-from blumfeld.launch.cluster_control.client import ControlRefused
+from blumfeld.control.client import ControlRefused
 from blumfeld.testing import Cluster
 from tests.cli.shell import blumfeld
 from tests.testing import by_http

@@ -13,7 +13,7 @@ import pytest
 from confluent_kafka import Consumer, KafkaException, Producer
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 
-from blumfeld.launch.cluster_control.client import ControlRefused
+from blumfeld.control.client import ControlRefused
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import Kafka
 from tests.cli.shell import blumfeld

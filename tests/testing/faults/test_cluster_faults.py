@@ -11,7 +11,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from kafka import KafkaConsumer, KafkaProducer
 from kafka.errors import KafkaStorageError, NotEnoughReplicasError
 
-from blumfeld.launch.cluster_control.client import ControlRefused
+from blumfeld.control.client import ControlRefused
 from blumfeld.testing import Cluster, RequestFailed
 from blumfeld.testing.faults.undo import undo_all
 from blumfeld.testing.helpers.names import unique_name

@@ -10,7 +10,7 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from kafka import KafkaConsumer, KafkaProducer
 from kafka.errors import KafkaError
 
-from blumfeld.launch.cluster_control.client import ControlRefused
+from blumfeld.control.client import ControlRefused
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import Kafka
 from tests.testing import by_http

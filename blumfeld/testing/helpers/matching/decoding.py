@@ -7,8 +7,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
+from blumfeld.checks.events import printable
 from blumfeld.client.consumer.consumer import Consumed
-from blumfeld.launch.evidence.events import printable
 from blumfeld.schemas.wire_format import HEADER_NAMES, PARTS, read_frame
 from blumfeld.testing.helpers.matching.differences import show
 

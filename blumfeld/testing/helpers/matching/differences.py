@@ -20,8 +20,8 @@ from itertools import takewhile
 from typing import Any, Final, NamedTuple, cast
 from uuid import UUID
 
+from blumfeld.checks.events import printable
 from blumfeld.client.union_values import NamedBranch, without_branch_names
-from blumfeld.launch.evidence.events import printable
 from blumfeld.testing.helpers.matching import forms
 from blumfeld.testing.helpers.matching.patterns import (
     IS_SET,

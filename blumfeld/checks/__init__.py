@@ -1,0 +1,1 @@
+"""The checks of users' applications: `crash-test`, chaos mode and the audit."""

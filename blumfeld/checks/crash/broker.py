@@ -1,0 +1,145 @@
+"""The broker of one run, as the crash test sees it: feeding input, and reading effects, offsets and events."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import time
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from blumfeld.checks.crash import NotChecked
+from blumfeld.checks.crash.content import Content
+from blumfeld.checks.events import in_order
+from blumfeld.client import exact_json, record_json
+from blumfeld.client.admin import group_members
+from blumfeld.client.admin.transactions import Transactions
+from blumfeld.client.consumer.consumer import LATEST, Consumed, Consumer
+from blumfeld.client.errors import RequestFailed
+from blumfeld.client.groups import Groups
+from blumfeld.client.producing import Message, Producer
+
+if TYPE_CHECKING:
+    from blumfeld.client.cluster import ClusterClient
+    from blumfeld.control.client import Control
+    from blumfeld.control.evidence.events import Event
+    from blumfeld.schemas.serde import Serde
+
+Partition = tuple[str, int]
+
+MAX_OUTPUT_RECORDS: Final = 20_000
+MAX_OUTPUT_BYTES: Final = 64 << 20
+MAX_BATCH_BYTES: Final = 512 << 10
+_INTERNAL_TOPIC: Final = re.compile(r"__.*|_schemas|.*-(changelog|repartition)|(changelog|repartition)__.*")
+"""The topics of the broker, the registry and the state stores of stream processors, which are not effects."""
+
+
+class Broker:
+    """A new broker for one run. Its methods block, and raise `ClientError` or `NodeConnectionError`.
+
+    Args:
+        environment: The variables for the service.
+        serde: The decoder for schema-encoded records, if there is a registry.
+    """
+
+    def __init__(
+        self,
+        environment: Mapping[str, str],
+        control: Control,
+        cluster: ClusterClient,
+        runner: asyncio.Runner,
+        serde: Serde | None,
+    ) -> None:
+        self.environment = environment
+        self.control = control
+        self._cluster, self._await, self.serde = cluster, runner.run, serde
+        self._consumer = Consumer(cluster, read_committed=True)
+        self.partition_counts: dict[str, int] = {}
+        """The number of partitions of each input topic."""
+        self._cursor: list[int] | None = None
+        self._positions: dict[str, dict[int, int]] = {}
+        self._output: list[Content] = []
+        self._output_bytes = 0
+
+    def prepare(self, partitions: Mapping[str, int]) -> None:
+        """Create the input topics that the seed lacks, with these numbers of partitions, and start observing."""
+        seeded = self._topics()
+        for topic in seeded:
+            self._positions[topic] = self._await(self._consumer.offsets(topic, None, LATEST))
+        for topic in partitions.keys() - seeded:
+            self._await(self._cluster.create_topic(topic, partitions[topic]))
+        self.control.call("crash-test/start", topics=list(partitions))
+        self.control.call("evidence/start")
+        self.partition_counts = {topic: seeded.get(topic, count) for topic, count in partitions.items()}
+
+    def seeded_end(self, partition: Partition) -> int:
+        """Return the offset that the first input of a partition gets."""
+        return self._positions.get(partition[0], {}).get(partition[1], 0)
+
+    def feed(self, partition: Partition, messages: Sequence[Message]) -> int:
+        """Write records to a partition, in one batch if they are small, and return the offset of the first."""
+        size = sum(len(message.value or b"") + len(message.key or b"") for message in messages)
+        batches = [messages] if size <= MAX_BATCH_BYTES else [[message] for message in messages]
+        producer, now_ms = Producer(self._cluster), time.time_ns() // 1_000_000
+        return min(self._await(producer.append(*partition, batch, now_ms=now_ms)) for batch in batches)
+
+    def new_events(self) -> list[Event]:
+        """Return what the service's clients have done since the last call."""
+        log = self.control.call("evidence", cursor=self._cursor)
+        self._cursor = log["cursor"]
+        return [event for event in in_order([log]) if not event.own]
+
+    def committed(self, group: str) -> dict[Partition, int]:
+        """Return the committed offsets of a group."""
+        return self._await(Groups(self._cluster).committed(group))
+
+    def assigned_members(self, groups: Collection[str]) -> set[str]:
+        """Return the IDs of the members that have a partition of an input topic."""
+        members: list[group_members.Member] = []
+        for group in groups:
+            with suppress(RequestFailed):
+                members += self._await(group_members.group(self._cluster, group)).members
+        return {
+            member.id for member in members if any(topic in self.partition_counts for topic, _ in member.assignment)
+        }
+
+    def abort_transactions(self, keep: Collection[str]) -> None:
+        """Abort the open transactions apart from those in `keep`, as their timeout would."""
+        transactions = Transactions(self._cluster)
+        for found in self._await(transactions.list_all()):
+            if found.is_open and found.name not in keep:
+                self._await(transactions.abort(found))
+                self._await(transactions.wait_until_complete(found.name))
+
+    def output(self) -> list[Content]:
+        """Return the committed records that the service has written to other topics than its input."""
+        for topic in sorted(self._topics().keys() - self.partition_counts.keys()):
+            if not _INTERNAL_TOPIC.fullmatch(topic):
+                self._await(self._read(topic))
+        return list(self._output)
+
+    def content_of(self, topic: str, record: Consumed | Message) -> Content:
+        """Return the content of a record, decoded with its schemas if it has any."""
+        parts = {f"headers.{name}": record_json.text(value) for name, value in record.headers}
+        for part, data in ("key", record.key), ("value", record.value):
+            parts[part] = None if data is None else data.decode(errors="replace")
+            with suppress(ValueError):
+                if decoded := self.serde and self.serde.decode(data, part, record.headers, as_json=True):
+                    parts[part] = exact_json.dumps(decoded.value, ensure_ascii=False)
+        data = b"\n".join(filter(None, [record.key, record.value, *(value for _, value in record.headers)]))
+        return Content.of(topic, parts, data)
+
+    def _topics(self) -> dict[str, int]:
+        topics = self._await(self._cluster.retry(self._cluster.metadata)).topics
+        return {topic.name: len(topic.partitions) for topic in topics if topic.name and not topic.error_code}
+
+    async def _read(self, topic: str) -> None:
+        ends = await self._consumer.offsets(topic, None, LATEST)
+        positions = self._positions[topic] = dict.fromkeys(ends, 0) | self._positions.get(topic, {})
+        async for record in self._consumer.records(topic, positions, stop_at=ends):
+            self._output.append(self.content_of(topic, record))
+            self._output_bytes += len(self._output[-1].data)
+            if len(self._output) > MAX_OUTPUT_RECORDS or self._output_bytes > MAX_OUTPUT_BYTES:
+                limit = f"{MAX_OUTPUT_RECORDS} records or {MAX_OUTPUT_BYTES >> 20} MiB"
+                raise NotChecked(f"the service wrote more than {limit}; use fewer inputs")

@@ -1,0 +1,172 @@
+"""Start and stop the processes of a service, and run the `--probe` and `--reset` commands. POSIX only.
+
+An instance is treated like a container: its first process gets SIGTERM, and its exit ends the others.
+
+Invariant: no process of an instance outlives `Instance.kill`. If this process is killed, a guard process kills the
+instance's process group.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import IO, Final
+
+from blumfeld.checks.crash import NotChecked
+
+assert sys.platform != "win32"
+
+MARKER_VARIABLE: Final = "BLUMFELD_CRASH_TEST_PROCESS"
+"""The variable that identifies the descendants of an instance on Linux, even if they have left its process group."""
+MAX_LINE_BYTES: Final = 2_000
+MAX_OUTPUT_BYTES: Final = 16 << 20
+KILL_TIMEOUT_S: Final = 10.0
+POLL_S: Final = 0.01
+
+
+class Instance:
+    """One start of the service's command, with all the processes that it creates."""
+
+    _first: subprocess.Popen[bytes]
+
+    def __init__(self) -> None:
+        self._marker = os.urandom(8).hex()
+        self._others_due_s: float | None = None
+        self._pid: int | None = None
+        self._cleanup = ExitStack()
+
+    def start(self, words: Sequence[str], environment: Mapping[str, str], on_line: Callable[[str], None]) -> None:
+        """Start the command. Raises `NotChecked`. `kill` also works if Ctrl-C has interrupted this call."""
+        try:
+            self._first = subprocess.Popen(  # noqa: S603  running the user's command is the purpose
+                words,
+                env={**environment, MARKER_VARIABLE: self._marker},
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+                start_new_session=True,
+            )
+        except OSError as error:
+            raise NotChecked(f"cannot start {words[0]}: {error.strerror}") from error
+        self._pid = self._first.pid
+        guard = subprocess.Popen(  # noqa: S603
+            ["/bin/sh", "-c", f"read line; kill -s KILL -- -{self._pid}"],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+            start_new_session=True,
+        )
+        self._cleanup.enter_context(guard)
+        self._cleanup.callback(guard.kill)
+        reader = threading.Thread(target=_copy_lines, args=(self._first.stdout, on_line), daemon=True)
+        reader.start()
+        self._cleanup.callback(reader.join, 1.0)
+
+    @property
+    def exit_code(self) -> int | None:
+        """The exit code of the first process, or None while it runs."""
+        return self._first.poll()
+
+    def terminate(self, others_after_s: float) -> None:
+        """Send SIGTERM to the first process.
+
+        A wrapper may not forward the signal. `has_stopped` therefore sends it to the other processes once the first has
+        exited, or after `others_after_s`.
+        """
+        self._first.terminate()
+        self._others_due_s = time.monotonic() + others_after_s
+
+    def has_stopped(self) -> bool:
+        """Return whether all processes have exited."""
+        has_exited = self.exit_code is not None
+        if self._others_due_s is not None and (has_exited or time.monotonic() > self._others_due_s):
+            self._others_due_s = None
+            _signal([pid for pid in self._processes() if pid != self._first.pid], signal.SIGTERM)
+        return has_exited and not self._processes()
+
+    def kill(self) -> None:
+        """Kill all processes, and wait until they have exited."""
+        deadline_s = time.monotonic() + KILL_TIMEOUT_S
+        while (found := self._processes()) and time.monotonic() < deadline_s:
+            _signal(found, signal.SIGKILL)
+            time.sleep(POLL_S)
+        if self._pid is not None:
+            self._first.poll()
+        self._cleanup.close()
+
+    def _processes(self) -> list[int]:
+        """Return the IDs of the living processes or, without Linux's /proc, the negated ID of their process group."""
+        if self._pid is not None and not os.path.exists("/proc/self/stat"):
+            self._first.poll()
+            return _signal([-self._pid], 0)
+        found = []
+        for name in filter(str.isdecimal, os.listdir("/proc") if os.path.isdir("/proc") else ()):
+            with suppress(OSError, ValueError):
+                state, _, _, session, *rest = Path(f"/proc/{name}/stat").read_bytes().rpartition(b")")[2].split()
+                is_alive = state != b"Z" or int(rest[13]) > 1  # a zombie's other threads may still hold its sockets
+                if is_alive and (
+                    int(session) == self._pid or self._marker.encode() in Path(f"/proc/{name}/environ").read_bytes()
+                ):
+                    found.append(int(name))
+        return found
+
+
+def _signal(pids: Sequence[int], number: int) -> list[int]:
+    """Send a signal to processes, and return those that exist."""
+    reached = []
+    for pid in pids:
+        with suppress(ProcessLookupError, PermissionError):
+            os.kill(pid, number)
+            reached.append(pid)
+    return reached
+
+
+def _copy_lines(output: IO[bytes], on_line: Callable[[str], None]) -> None:
+    with output:
+        while line := output.readline(MAX_LINE_BYTES):
+            on_line(line.decode(errors="replace").rstrip())
+
+
+def run_shell(option: str, command: str, environment: Mapping[str, str], timeout_s: float) -> str:
+    """Run the shell command of an option and return its output. Raises `NotChecked` if it fails.
+
+    A command that exits may leave processes running, such as a database that it has restarted.
+    """
+    with tempfile.TemporaryFile() as output, tempfile.TemporaryFile() as errors:
+        shell = subprocess.Popen(  # noqa: S603
+            ["/bin/sh", "-c", command],
+            env=environment,
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=errors,
+            start_new_session=True,
+        )
+        deadline_s = time.monotonic() + timeout_s
+        try:
+            while True:
+                code = shell.poll()
+                if max(os.fstat(file.fileno()).st_size for file in (output, errors)) > MAX_OUTPUT_BYTES:
+                    raise NotChecked(f"{option} printed more than {MAX_OUTPUT_BYTES >> 20} MiB")
+                if code is not None:
+                    break
+                if time.monotonic() > deadline_s:
+                    raise NotChecked(f"{option} did not finish within {timeout_s:g} s (--timeout)")
+                time.sleep(POLL_S)
+        finally:
+            if shell.returncode is None:
+                _signal([-shell.pid], signal.SIGKILL)
+                shell.wait()
+        result = errors if code else output
+        result.seek(0)
+        text = result.read(MAX_OUTPUT_BYTES).decode(errors="replace")
+    if code:
+        raise NotChecked(": ".join([f"{option} exited with code {code}", *text.strip().splitlines()[-1:]]))
+    return text

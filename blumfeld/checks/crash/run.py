@@ -1,0 +1,302 @@
+"""One run of a service on a new broker: feed it, restart it when it exits, and follow its offsets and effects.
+
+Invariants:
+- Every wait ends: when its condition holds, after a time without progress, or in a crash loop.
+- An instance that has exited holds nothing. Its sessions are expired and its transactions are aborted.
+"""
+
+from __future__ import annotations
+
+import signal
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, Final
+
+from blumfeld.checks.crash import NotChecked
+from blumfeld.checks.crash.baseline import Baseline, Service
+from blumfeld.checks.crash.broker import Broker, Partition
+from blumfeld.checks.crash.content import Content, probe_lines
+from blumfeld.checks.crash.inputs import Input
+from blumfeld.checks.crash.output import ServiceOutput
+from blumfeld.checks.crash.processes import Instance, run_shell
+from blumfeld.control.evidence.events import Begin, Closed, Commit, Committed, End, Event, Member, Position
+
+INSTANCE_VARIABLE: Final = "BLUMFELD_INSTANCE"
+POLL_S: Final = 0.025
+PROBE_INTERVAL_S: Final = 0.1
+RESTART_DELAYS_S: Final = (0.0, 0.0, 0.2, 0.4, 0.8)
+"""The delay before each restart that follows no progress. One more exit is a crash loop."""
+SESSION_S: Final = 1.0
+"""The time after which a member without a connection is expired, if the service makes no progress."""
+MAX_PATIENCES: Final = 10
+"""The limit on a whole run, as a multiple of the time that it may spend without progress."""
+MAX_EVENTS: Final = 50_000
+MAX_PROBE_LINES: Final = 20_000
+
+
+@dataclass(frozen=True, slots=True)
+class Fed:
+    """A record in an input topic. `index` is its position among the inputs, or None for an extra odd record."""
+
+    input: Input
+    offset: int
+    index: int | None
+
+
+class Run:
+    """A service and its broker. The methods raise `NotChecked`. Call `close` to end the service."""
+
+    def __init__(self, service: Service, baseline: Baseline, broker: Broker) -> None:
+        self.service, self.baseline, self.broker = service, baseline, broker
+        self.topics = dict.fromkeys(item.topic for item in baseline.inputs).keys()
+        self.records: list[Fed] = []
+        self.fed: dict[int, Fed] = {}
+        self.events: list[Event] = []
+        self.notes: list[tuple[int, str]] = []
+        self.output = ServiceOutput()
+        self.instances: dict[int, Instance] = {}
+        self.offsets: dict[str, dict[Partition, int]] = {}
+        """The committed offsets of each group that has committed any of an input topic."""
+        self.fetched: set[Partition] = set()
+        """The input partitions that were fetched since the service was last started."""
+        self.exits = self.fired = self._exits_in_a_row = 0
+        self._probed: list[Content] = []
+        self._members: dict[str, set[str]] = defaultdict(set)
+        self._producers: dict[str, set[str]] = defaultdict(set)
+        """The connections of each member ID and each transactional ID."""
+        self._closed: set[str] = set()
+        self._fault_text = ""
+        self._progress_s = self._next_probe_s = self._next_expiry_s = time.monotonic()
+        self._deadline_s = self._progress_s + MAX_PATIENCES * self.patience_s
+
+    @property
+    def patience_s(self) -> float:
+        """The time without progress after which the service is stuck."""
+        return self.service.timeout_s + self.baseline.start_s + max(self.baseline.commit_s, self.baseline.gap_s)
+
+    @property
+    def idle_s(self) -> float:
+        """The time since the last progress."""
+        return time.monotonic() - self._progress_s
+
+    def note(self, text: str) -> None:
+        """Add a line to the timeline."""
+        self.notes.append((time.time_ns() // 1_000_000, text))
+
+    def note_progress(self) -> None:
+        """Restart the time after which the service is stuck."""
+        self._progress_s, self._exits_in_a_row = time.monotonic(), 0
+
+    # --- Input and faults ---
+
+    def feed(self, indexes: Iterable[int]) -> None:
+        """Write those of the inputs that were not written yet."""
+        self.feed_records([(self.baseline.inputs[index], index) for index in indexes if index not in self.fed])
+
+    def feed_records(self, records: Sequence[tuple[Input, int | None]]) -> None:
+        """Write records, each given with its position among the inputs."""
+        if records:
+            self.note(f"{len(records)} input record(s) arrive")
+            self.note_progress()
+        for partition in dict.fromkeys(item.partition for item, _ in records):
+            batch = [(item, index) for item, index in records if item.partition == partition]
+            first = self.broker.feed(partition, [item.message for item, _ in batch])
+            self.records += (Fed(item, first + delta, index) for delta, (item, index) in enumerate(batch))
+        self.fed = {record.index: record for record in self.records if record.index is not None}
+
+    def add_fault(self, description: str, **fault: Any) -> None:
+        """Add a fault, as `crash-test/fault` defines it. The timeline gets the description when it first fires."""
+        self._fault_text = description
+        self.broker.control.call("crash-test/fault", **fault)
+
+    def release(self, *, discard: bool) -> None:
+        """End the fault, and handle or discard the requests that it holds."""
+        self.broker.control.call("crash-test/release", discard=discard)
+
+    def outage(self, seconds: float) -> None:
+        """Let the broker refuse connections, and return when it accepts them again."""
+        self.note("the broker drops that request, closes all connections and refuses new ones")
+        self.broker.control.call("crash-test/outage", seconds=seconds)
+        self.note("the broker accepts connections again")
+        self._next_expiry_s = time.monotonic() + self.service.timeout_s / 3  # live members need time to reconnect
+
+    # --- Processes ---
+
+    def start(self, number: int = 1) -> None:
+        """Start an instance."""
+        if not self.instances:
+            self.fetched.clear()
+        self.note(f"{_name(number)} starts")
+        environment = {"PYTHONUNBUFFERED": "1", **self.broker.environment, INSTANCE_VARIABLE: str(number)}
+        self.instances[number] = Instance()
+        self.instances[number].start(self.service.command, environment, self.output.begin(f"[{_name(number)} starts]"))
+
+    def kill(self, number: int = 1, text: str = "is killed") -> None:
+        """Kill an instance, and do at once what the session timeout and the transaction timeout would do."""
+        if number not in self.instances:
+            return
+        self.instances[number].kill()
+        del self.instances[number]
+        self.note(f"{_name(number)} {text}")
+        if not self.instances:
+            self.release(discard=True)
+            self.broker.control.call("crash-test/expire")
+            self.broker.abort_transactions(())
+            self._poll()
+            self._read_offsets()
+
+    def stop(self, number: int, wait_s: float, is_kill_due: Callable[[], bool] = bool, why: str = "") -> bool:
+        """Send SIGTERM to an instance, and return False if it had to be killed after `wait_s`.
+
+        `is_kill_due` is called repeatedly, and ends the wait with a kill if it returns true.
+        """
+        instance = self.instances.get(number)
+        if instance is None or self.baseline.ignores_sigterm:
+            self.kill(number)
+            return True
+        self.note(f"{_name(number)} gets SIGTERM{why}")
+        instance.terminate(others_after_s=wait_s / 2)
+        deadline_s = time.monotonic() + wait_s
+        while not (has_stopped := instance.has_stopped()) and time.monotonic() < deadline_s:
+            self._poll()
+            if is_kill_due():
+                self.kill(number, "is killed, as at the end of its grace period")
+                return True
+            time.sleep(POLL_S)
+        self.kill(number, _exit_text(instance) if has_stopped else f"still runs after {wait_s:g} s, and is killed")
+        return has_stopped
+
+    def close(self) -> None:
+        """Kill all instances."""
+        for instance in self.instances.values():
+            instance.kill()
+        self.instances.clear()
+
+    # --- Waiting ---
+
+    def until(self, condition: Callable[[], object], idle_s: float | None = None, *, restarts: bool = True) -> bool:
+        """Wait for a condition, and return whether it holds.
+
+        Give up after `idle_s` without progress, and in a crash loop. Without `restarts`, give up at the first exit.
+        """
+        self._progress_s = first_exit_s = time.monotonic()
+        while True:
+            self._poll()
+            if condition():
+                return True
+            for number, instance in list(self.instances.items()):
+                if instance.exit_code is not None:
+                    self.exits += 1
+                    self.kill(number, _exit_text(instance))
+                    if not self._exits_in_a_row:
+                        first_exit_s = time.monotonic()
+                    is_slow_loop = time.monotonic() > first_exit_s + self.patience_s
+                    if not restarts or is_slow_loop or self._exits_in_a_row >= len(RESTART_DELAYS_S):
+                        return False
+                    time.sleep(RESTART_DELAYS_S[self._exits_in_a_row])
+                    self._exits_in_a_row += 1
+                    self._progress_s = time.monotonic()
+                    self.start(number)
+            if not self.instances or self.idle_s > (self.patience_s if idle_s is None else idle_s):
+                return False
+            if time.monotonic() > self._deadline_s:
+                raise NotChecked(f"the run did not end within {MAX_PATIENCES * self.patience_s:.0f} s")
+            self._expire_disconnected()
+            time.sleep(POLL_S)
+
+    def _poll(self) -> None:
+        events = self.broker.new_events()
+        self.events += events[: max(MAX_EVENTS - len(self.events), 0)]
+        for event in events:
+            match event:
+                case Position() if event.topic in self.topics:
+                    if not self.fetched:
+                        self._progress_s = time.monotonic()
+                    self.fetched.add((event.topic, event.partition))
+                case Commit() if event.topic in self.topics:
+                    self.offsets.setdefault(event.group, {})
+                case Committed() if event.group in self.baseline.groups:
+                    self.offsets.setdefault(event.group, {})
+                case Member():
+                    self._members[event.member].add(event.connection)
+                case Begin() | End():
+                    self._producers[event.transactional_id].add(event.connection)
+                case Closed():
+                    self._closed.add(event.connection)
+        # A transaction's offsets become visible some time after its last request.
+        if self._producers or any(isinstance(event, Commit) for event in events):
+            self._read_offsets()
+        if self._fault_text:
+            status = self.broker.control.call("crash-test/status")
+            if status["fired"] and not self.fired:
+                self.notes.append((status["first_ms"], self._fault_text))
+            self.fired = status["fired"]
+
+    def _expire_disconnected(self) -> None:
+        """End the sessions and transactions of clients that have no connection, which may block the others."""
+        if self.idle_s < SESSION_S or time.monotonic() < self._next_expiry_s:
+            return
+        self._next_expiry_s = time.monotonic() + SESSION_S
+        if members := [member for member, connections in self._members.items() if connections <= self._closed]:
+            self.broker.control.call("crash-test/expire", members=members)
+        connected = [name for name, connections in self._producers.items() if connections - self._closed]
+        if len(connected) < len(self._producers):
+            self.broker.abort_transactions(connected)
+
+    # --- Offsets and effects ---
+
+    def _read_offsets(self) -> None:
+        for group, known in self.offsets.items():
+            for partition, offset in self.broker.committed(group).items():
+                if partition[0] in self.topics and offset > known.get(partition, 0):
+                    known[partition] = offset
+                    self.note_progress()
+
+    def committed(self, partition: Partition) -> int:
+        """Return the highest offset that all groups of a partition's topic have committed."""
+        reading = [known for known in self.offsets.values() if any(topic == partition[0] for topic, _ in known)]
+        return min((known.get(partition, 0) for known in reading), default=0)
+
+    def has_passed(self, indexes: Iterable[int]) -> bool:
+        """Return whether the committed offsets have passed all these inputs."""
+        records = [self.fed.get(index) for index in indexes]
+        return all(record and self.committed(record.input.partition) > record.offset for record in records)
+
+    def uncommitted(self) -> dict[Partition, int]:
+        """Return the number of records that follow the committed offset of each partition."""
+        ends = {record.input.partition: record.offset + 1 for record in self.records}
+        return {partition: end - self.committed(partition) for partition, end in ends.items()}
+
+    def has_committed_all(self) -> bool:
+        """Return whether the service has committed as much as it does in a clean run."""
+        allowed: Mapping[Partition, int] = self.baseline.uncommitted
+        return all(count <= allowed.get(partition, 0) for partition, count in self.uncommitted().items())
+
+    def effects(self, *, is_final: bool = False) -> list[Content]:
+        """Return the output records and the probe's lines.
+
+        Only the final probe must succeed. Before that, the service may lock its database or not have created it yet.
+        """
+        if self.service.probe is not None and (is_final or time.monotonic() > self._next_probe_s):
+            began_s = time.monotonic()
+            with suppress(*(() if is_final else (NotChecked,))):
+                lines = run_shell("--probe", self.service.probe, self.broker.environment, self.service.timeout_s)
+                if lines.count("\n") > MAX_PROBE_LINES:
+                    raise NotChecked(f"--probe printed more than {MAX_PROBE_LINES} lines")
+                self._probed = probe_lines(lines)
+            self._next_probe_s = time.monotonic() + max(PROBE_INTERVAL_S, time.monotonic() - began_s)
+        return [*self.broker.output(), *self._probed]
+
+
+def _name(number: int) -> str:
+    return "the service" if number == 1 else "the second instance"
+
+
+def _exit_text(instance: Instance) -> str:
+    code = instance.exit_code or 0
+    with suppress(ValueError):
+        return f"is ended by {signal.Signals(-code).name}"
+    return f"exits with code {code}"
