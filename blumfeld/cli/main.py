@@ -15,7 +15,7 @@ from typing import cast
 import click
 
 import blumfeld
-from blumfeld.cli.option_forwarding import ForwardingGroup
+from blumfeld.cli.common.option_forwarding import ForwardingGroup
 from blumfeld.env.printable import escape_terminal_output
 from blumfeld.kernel import FORM, REQUEST_PATH_FORM
 

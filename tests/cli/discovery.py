@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from blumfeld.cli.registry_discovery import find_registry
+from blumfeld.cli.registry.registry_discovery import find_registry
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.env.environment import Env
 

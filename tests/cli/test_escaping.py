@@ -10,7 +10,7 @@ import sys
 import pytest
 from rich.console import Console
 
-from blumfeld.cli.progress import ProgressBar
+from blumfeld.cli.common.progress import ProgressBar
 from blumfeld.env.printable import EscapingStream, printable
 from tests.cli.shell import Terminal, blumfeld, commit, environment
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from blumfeld.cli.replication_checks import ReplicationChecks
+from blumfeld.cli.doctor.replication_checks import ReplicationChecks
 from blumfeld.client.admin.configs import ConfigResourceType, Configs
 from blumfeld.client.admin.topology import Broker, PartitionState, TopicPartition, describe_partitions
 from blumfeld.client.errors import RequestFailed

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
-from blumfeld.cli.record_decoding import RecordDecoder
-from blumfeld.cli.record_encoding import RecordEncoder
-from blumfeld.cli.record_output import render_json
+from blumfeld.cli.records.record_decoding import RecordDecoder
+from blumfeld.cli.records.record_encoding import RecordEncoder
+from blumfeld.cli.records.record_output import render_json
 from blumfeld.client import record_json
 from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.schemas.registry_client import RegisteredSchema

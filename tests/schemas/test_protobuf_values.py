@@ -13,9 +13,9 @@ from types import SimpleNamespace
 import pytest
 from google.protobuf import json_format, message_factory
 
-from blumfeld.cli.record_decoding import RecordDecoder
-from blumfeld.cli.record_encoding import RecordEncoder
-from blumfeld.cli.record_output import render_json
+from blumfeld.cli.records.record_decoding import RecordDecoder
+from blumfeld.cli.records.record_encoding import RecordEncoder
+from blumfeld.cli.records.record_output import render_json
 from blumfeld.client import exact_json, record_json
 from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.schemas.codecs.codec import create_codec

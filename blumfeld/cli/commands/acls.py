@@ -7,8 +7,8 @@ from typing import Any
 
 import click
 
-from blumfeld.cli.option_forwarding import ForwardingGroup
-from blumfeld.cli.session import bootstrap_option, client_command, command_config_option, json_option, show
+from blumfeld.cli.common.option_forwarding import ForwardingGroup
+from blumfeld.cli.common.session import bootstrap_option, client_command, command_config_option, json_option, show
 from blumfeld.client.admin.acls import create_acls, delete_acls, list_acls
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.launch.security.acl_options import AclSelection, acl_options

@@ -7,8 +7,7 @@ from collections import Counter
 
 import click
 
-from blumfeld.cli.broker_options import Integer
-from blumfeld.cli.config_changes import (
+from blumfeld.cli.admin.config_changes import (
     apply_changes,
     change_options,
     display_value,
@@ -16,8 +15,16 @@ from blumfeld.cli.config_changes import (
     print_changes,
     warn_of_unknown_names,
 )
-from blumfeld.cli.option_forwarding import ForwardingGroup
-from blumfeld.cli.session import EMPTY_CELL, bootstrap_option, client_command, command_config_option, json_option, show
+from blumfeld.cli.common.option_forwarding import ForwardingGroup
+from blumfeld.cli.common.session import (
+    EMPTY_CELL,
+    bootstrap_option,
+    client_command,
+    command_config_option,
+    json_option,
+    show,
+)
+from blumfeld.cli.servers.broker_options import Integer
 from blumfeld.client.admin.configs import EVERY_BROKER, ConfigResourceType, Configs, ConfigSource
 from blumfeld.client.admin.topology import describe_brokers, describe_partitions
 from blumfeld.client.cluster import ClusterClient

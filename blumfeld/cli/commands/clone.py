@@ -12,7 +12,7 @@ import click
 from click.core import ParameterSource
 
 from blumfeld.cli.commands import up
-from blumfeld.cli.session import client_command, command_config_option, read_bootstrap_servers
+from blumfeld.cli.common.session import client_command, command_config_option, read_bootstrap_servers
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

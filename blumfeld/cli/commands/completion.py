@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 
 import click
 
-from blumfeld.cli.session import DEFAULT_BOOTSTRAP, read_client_security
+from blumfeld.cli.common.session import DEFAULT_BOOTSTRAP, read_client_security
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError
 from blumfeld.env.environment import Env

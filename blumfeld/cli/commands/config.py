@@ -11,10 +11,10 @@ from difflib import get_close_matches
 import click
 from click.core import ParameterSource
 
-from blumfeld.cli import broker_options
-from blumfeld.cli.broker_options import complete_properties
-from blumfeld.cli.session import json_option, show
-from blumfeld.cli.startup_errors import report_startup_errors
+from blumfeld.cli.common.session import json_option, show
+from blumfeld.cli.servers import broker_options
+from blumfeld.cli.servers.broker_options import complete_properties
+from blumfeld.cli.servers.startup_errors import report_startup_errors
 
 
 @click.command("config")
@@ -125,7 +125,7 @@ def command(
 
 def _configure_group(context: click.Context) -> None:
     """Pass the options to the client command for group configs, which also reads the client's variables."""
-    from blumfeld.cli.group_configs import command as group_command
+    from blumfeld.cli.admin.group_configs import command as group_command
 
     given = context.params
     accepted = {parameter.name for parameter in group_command.params}

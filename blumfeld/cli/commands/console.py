@@ -10,17 +10,17 @@ from typing import TYPE_CHECKING
 import click
 from click.core import ParameterSource
 
-from blumfeld.cli.broker_options import Integer
-from blumfeld.cli.client_config import is_generated
-from blumfeld.cli.registry_options import RegistryOptions, registry_options, warn_of_ignored_registry
-from blumfeld.cli.server_files import read_password, read_ready_files
-from blumfeld.cli.session import (
+from blumfeld.cli.common.client_config import is_generated
+from blumfeld.cli.common.session import (
     UNKNOWN_TOPIC_TIMEOUT_S,
     bootstrap_option,
     command_config_option,
     read_bootstrap_servers,
     read_client_security,
 )
+from blumfeld.cli.registry.registry_options import RegistryOptions, registry_options, warn_of_ignored_registry
+from blumfeld.cli.servers.broker_options import Integer
+from blumfeld.cli.servers.server_files import read_password, read_ready_files
 from blumfeld.client.cluster import ClusterClient, parse_servers
 from blumfeld.env.platform import system
 from blumfeld.launch.healthcheck import READY_FILE

@@ -6,14 +6,14 @@ from typing import Any
 
 import click
 
-from blumfeld.cli.broker_options import Integer
 from blumfeld.cli.commands.completion import complete_groups, complete_topics
-from blumfeld.cli.consume_options import ConsumeOptions
-from blumfeld.cli.record_output import FIELDS, RecordPrinter, parse_template
-from blumfeld.cli.record_reading import explain_corruption, print_from_positions, print_in_group, print_ranges
-from blumfeld.cli.record_selection import RecordSelector, metadata_hint
-from blumfeld.cli.registry_options import registry_options
-from blumfeld.cli.session import client_command, parse_escapes, parse_timestamp
+from blumfeld.cli.common.session import client_command, parse_escapes, parse_timestamp
+from blumfeld.cli.records.consume_options import ConsumeOptions
+from blumfeld.cli.records.record_output import FIELDS, RecordPrinter, parse_template
+from blumfeld.cli.records.record_reading import explain_corruption, print_from_positions, print_in_group, print_ranges
+from blumfeld.cli.records.record_selection import RecordSelector, metadata_hint
+from blumfeld.cli.registry.registry_options import registry_options
+from blumfeld.cli.servers.broker_options import Integer
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer.filters import Filter
 

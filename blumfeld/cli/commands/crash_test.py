@@ -124,9 +124,9 @@ def command(
         raise click.ClickException("crash-test needs POSIX signals and process groups. On Windows, run it under WSL.")
     from blumfeld.checks.crash.baseline import Service
     from blumfeld.checks.crash.check import Check
-    from blumfeld.cli import crash_test_setup as setup
+    from blumfeld.cli.common.session import parse_pair
     from blumfeld.cli.kafka_tools.scripts import install_client_tools
-    from blumfeld.cli.session import parse_pair
+    from blumfeld.cli.servers import crash_test_setup as setup
 
     selected, accepted = _parse_scenarios(scenarios or (), "--scenario"), _parse_accepted(accept)
     setup.refuse_data_directories(broker_options["settings"])

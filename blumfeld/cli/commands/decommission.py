@@ -13,10 +13,10 @@ from typing import Final
 
 import click
 
-from blumfeld.cli.broker_options import Integer
-from blumfeld.cli.reassignment_plan import ReassignmentPlan, execution_options, format_ids
-from blumfeld.cli.session import client_command, json_option
-from blumfeld.cli.startup_errors import report_startup_errors
+from blumfeld.cli.admin.reassignment_plan import ReassignmentPlan, execution_options, format_ids
+from blumfeld.cli.common.session import client_command, json_option
+from blumfeld.cli.servers.broker_options import Integer
+from blumfeld.cli.servers.startup_errors import report_startup_errors
 from blumfeld.client.admin.elections import elect_leaders
 from blumfeld.client.admin.features import describe_features
 from blumfeld.client.admin.nodes import quorum

@@ -8,9 +8,9 @@ from typing import Any
 
 import click
 
+from blumfeld.cli.admin.topic_usage import TopicUsage
 from blumfeld.cli.commands.completion import complete_topics
-from blumfeld.cli.session import client_command, json_option, show
-from blumfeld.cli.topic_usage import TopicUsage
+from blumfeld.cli.common.session import client_command, json_option, show
 from blumfeld.client.admin.backlog import topic_offsets
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import check

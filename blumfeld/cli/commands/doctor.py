@@ -8,7 +8,7 @@ import re
 
 import click
 
-from blumfeld.cli.session import bootstrap_option, command_config_option, json_option, read_client_security
+from blumfeld.cli.common.session import bootstrap_option, command_config_option, json_option, read_client_security
 from blumfeld.kernel import FORM, REQUEST_PATH_FORM
 
 
@@ -40,7 +40,7 @@ def command(servers: str | None, bootstrap: str, command_config: str | None, tim
     Example:
       blumfeld doctor localhost:9092
     """
-    from blumfeld.cli.diagnosis import Diagnosis, Finding
+    from blumfeld.cli.doctor.diagnosis import Diagnosis, Finding
     from blumfeld.client.cluster import parse_servers
     from blumfeld.env.environment import Env
     from blumfeld.security.client_security import PLAINTEXT_SECURITY

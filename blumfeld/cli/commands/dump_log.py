@@ -10,7 +10,7 @@ from typing import Any
 
 import click
 
-from blumfeld.cli.progress import BYTES, ProgressBar
+from blumfeld.cli.common.progress import BYTES, ProgressBar
 from blumfeld.env import paths
 from blumfeld.env.disk import RealDisk
 from blumfeld.recovery.log_files import Item, NotALogFileError, UnreadableFileError, read

@@ -6,9 +6,9 @@ from contextlib import suppress
 
 import click
 
-from blumfeld.cli.broker_options import Integer
 from blumfeld.cli.commands.completion import complete_topics as complete_topics
-from blumfeld.cli.session import EMPTY_CELL, client_command, json_option, show
+from blumfeld.cli.common.session import EMPTY_CELL, client_command, json_option, show
+from blumfeld.cli.servers.broker_options import Integer
 from blumfeld.client.admin.elections import ElectionResult, elect_leaders
 from blumfeld.client.admin.topology import (
     PartitionState,

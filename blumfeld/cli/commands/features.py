@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from blumfeld.cli.session import client_command, json_option, show
+from blumfeld.cli.common.session import client_command, json_option, show
 from blumfeld.client.admin.features import Feature, describe_features, update_features
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.cluster.metadata.features import (

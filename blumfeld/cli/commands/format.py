@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING
 
 import click
 
-from blumfeld.cli import broker_options
-from blumfeld.cli.startup_errors import report_startup_errors
+from blumfeld.cli.servers import broker_options
+from blumfeld.cli.servers.startup_errors import report_startup_errors
 
 if TYPE_CHECKING:
     from blumfeld.env.environment import Env

@@ -10,8 +10,8 @@ import os
 
 import click
 
-from blumfeld.cli import broker_options
-from blumfeld.cli.startup_errors import report_startup_errors
+from blumfeld.cli.servers import broker_options
+from blumfeld.cli.servers.startup_errors import report_startup_errors
 
 
 @click.command("health")

@@ -14,16 +14,16 @@ import click
 from click.core import ParameterSource
 
 from blumfeld.cli.commands.completion import complete_topics
-from blumfeld.cli.input_lines import BYTES as AS_BYTES
-from blumfeld.cli.input_lines import InputLines
-from blumfeld.cli.line_sender import LineSender, Stopped, send_all
-from blumfeld.cli.produce_options import SOURCE, ProduceOptions
-from blumfeld.cli.record_conversion import create_converter
-from blumfeld.cli.record_input import read_input
-from blumfeld.cli.registry_discovery import find_registry
-from blumfeld.cli.registry_options import is_registry_disabled, registry_options
-from blumfeld.cli.schema_hint import SchemaHint
-from blumfeld.cli.session import client_command, parse_escapes, parse_pair
+from blumfeld.cli.common.session import client_command, parse_escapes, parse_pair
+from blumfeld.cli.records.input_lines import BYTES as AS_BYTES
+from blumfeld.cli.records.input_lines import InputLines
+from blumfeld.cli.records.line_sender import LineSender, Stopped, send_all
+from blumfeld.cli.records.produce_options import SOURCE, ProduceOptions
+from blumfeld.cli.records.record_conversion import create_converter
+from blumfeld.cli.records.record_input import read_input
+from blumfeld.cli.records.schema_hint import SchemaHint
+from blumfeld.cli.registry.registry_discovery import find_registry
+from blumfeld.cli.registry.registry_options import is_registry_disabled, registry_options
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError
 from blumfeld.client.producer.partitioner import PARTITIONERS
@@ -34,7 +34,7 @@ from blumfeld.protocol.compression import Codec
 from blumfeld.rpc.node_client import NodeConnectionError
 
 if TYPE_CHECKING:
-    from blumfeld.cli.record_encoding import RecordEncoder
+    from blumfeld.cli.records.record_encoding import RecordEncoder
 
 
 def parse_encoding(name: str) -> str:
@@ -236,7 +236,7 @@ async def _create_encoder(cluster: ClusterClient, options: ProduceOptions) -> Re
         raise click.UsageError("The schema options need a schema registry. Use --registry or set $SCHEMA_REGISTRY_URL.")
     if registry is None or not (has_schema_options or (registry.is_selected and not options.raw)):
         return None
-    from blumfeld.cli.record_encoding import RecordEncoder
+    from blumfeld.cli.records.record_encoding import RecordEncoder
 
     create = partial(RecordEncoder, registry.create_client(), topic, schemas, messages)
     encoder = await run_in_daemon_thread(partial(create, uses_header=options.schema_header), "registry")

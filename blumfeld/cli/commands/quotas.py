@@ -7,8 +7,8 @@ from typing import Any, TypeVar
 
 import click
 
-from blumfeld.cli.option_forwarding import ForwardingGroup
-from blumfeld.cli.session import (
+from blumfeld.cli.common.option_forwarding import ForwardingGroup
+from blumfeld.cli.common.session import (
     EMPTY_CELL,
     bootstrap_option,
     client_command,

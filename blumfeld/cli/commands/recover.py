@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 
-from blumfeld.cli import broker_options
 from blumfeld.cli.commands.format import check_cluster_id
-from blumfeld.cli.startup_errors import report_startup_errors
+from blumfeld.cli.servers import broker_options
+from blumfeld.cli.servers.startup_errors import report_startup_errors
 
 if TYPE_CHECKING:
     from blumfeld.node.plan import Plan

@@ -14,11 +14,8 @@ from typing import TYPE_CHECKING, Final
 import click
 from click.core import ParameterSource
 
-from blumfeld.cli.broker_options import Integer
-from blumfeld.cli.client_config import build_client_security, is_generated
-from blumfeld.cli.registry_variables import PREFIX, Listener, Variables, listener_context
-from blumfeld.cli.server_files import read_password, read_ready_files
-from blumfeld.cli.session import (
+from blumfeld.cli.common.client_config import build_client_security, is_generated
+from blumfeld.cli.common.session import (
     CLIENT_TIMEOUT_S,
     bootstrap_option,
     client_properties,
@@ -26,6 +23,9 @@ from blumfeld.cli.session import (
     explain_client_error,
     read_bootstrap_servers,
 )
+from blumfeld.cli.servers.broker_options import Integer
+from blumfeld.cli.servers.registry_variables import PREFIX, Listener, Variables, listener_context
+from blumfeld.cli.servers.server_files import read_password, read_ready_files
 from blumfeld.client.cluster import ClusterClient, parse_servers
 from blumfeld.client.errors import ClientError, NoBroker, NodeConnectionError, RequestFailed
 from blumfeld.env.environment import Env

@@ -23,7 +23,7 @@ import click
 from blumfeld.checks.audit import AUDIT_VARIABLE, run_audit
 from blumfeld.checks.chaos import run_chaos
 from blumfeld.cli.commands import up
-from blumfeld.cli.temporary_broker import UpProcess, command_environment, open_control_port, show_seed_warnings
+from blumfeld.cli.servers.temporary_broker import UpProcess, command_environment, open_control_port, show_seed_warnings
 from blumfeld.env.platform import system
 
 SETTINGS_TAIL_LINES: Final = 200
@@ -153,7 +153,7 @@ def _show_saved_settings(output: str) -> None:
 
 def _show_warnings(log_file: str) -> None:
     """Print the brokers' warnings, which often explain a failure that the client reports only as a lost connection."""
-    from blumfeld.cli.broker_warnings import find_warnings
+    from blumfeld.cli.servers.broker_warnings import find_warnings
 
     # A closed standard error or a removed log must not change the exit code.
     with suppress(OSError), open(log_file, encoding="utf-8", errors="replace") as log:

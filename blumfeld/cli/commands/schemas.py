@@ -12,10 +12,10 @@ from typing import Any, BinaryIO, Final, NamedTuple, NoReturn
 
 import click
 
-from blumfeld.cli.broker_options import Integer
-from blumfeld.cli.option_forwarding import ForwardingGroup
-from blumfeld.cli.registry_session import connection_options, registry_command
-from blumfeld.cli.session import json_option, show
+from blumfeld.cli.common.option_forwarding import ForwardingGroup
+from blumfeld.cli.common.session import json_option, show
+from blumfeld.cli.registry.registry_session import connection_options, registry_command
+from blumfeld.cli.servers.broker_options import Integer
 from blumfeld.console.schema_text import readable_text, reference_lines
 from blumfeld.schemas.limits import MAX_SCHEMA_CHARS
 from blumfeld.schemas.registry_client import RegisteredSchema, RegistryClient, RegistryError

@@ -7,9 +7,9 @@ from datetime import UTC, datetime
 
 import click
 
-from blumfeld.cli.control_options import Controls, control_command
-from blumfeld.cli.option_forwarding import ForwardingGroup
-from blumfeld.cli.session import json_option, show
+from blumfeld.cli.common.control_options import Controls, control_command
+from blumfeld.cli.common.option_forwarding import ForwardingGroup
+from blumfeld.cli.common.session import json_option, show
 from blumfeld.launch.cluster_control import snapshots
 
 

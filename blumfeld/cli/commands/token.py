@@ -7,7 +7,7 @@ from pathlib import Path
 
 import click
 
-from blumfeld.cli.session import bootstrap_option
+from blumfeld.cli.common.session import bootstrap_option
 
 _UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86_400}
 

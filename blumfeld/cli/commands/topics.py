@@ -8,9 +8,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 import click
 
-from blumfeld.cli.broker_options import Integer
-from blumfeld.cli.commands.completion import complete_topics as topics_like
-from blumfeld.cli.config_changes import (
+from blumfeld.cli.admin.config_changes import (
     apply_changes,
     change_options,
     parse_changes,
@@ -18,8 +16,11 @@ from blumfeld.cli.config_changes import (
     print_changes,
     warn_of_unknown_names,
 )
-from blumfeld.cli.option_forwarding import ForwardingGroup
-from blumfeld.cli.session import (
+from blumfeld.cli.admin.topic_deletion import confirm_deletion
+from blumfeld.cli.admin.topic_usage import TopicUsage
+from blumfeld.cli.commands.completion import complete_topics as topics_like
+from blumfeld.cli.common.option_forwarding import ForwardingGroup
+from blumfeld.cli.common.session import (
     bootstrap_option,
     client_command,
     command_config_option,
@@ -28,8 +29,7 @@ from blumfeld.cli.session import (
     parse_timestamp,
     show,
 )
-from blumfeld.cli.topic_deletion import confirm_deletion
-from blumfeld.cli.topic_usage import TopicUsage
+from blumfeld.cli.servers.broker_options import Integer
 from blumfeld.client.admin.configs import ConfigResourceType, Configs
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import RequestFailed

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 import click
 
-from blumfeld.cli import broker_options
-from blumfeld.cli.startup_errors import report_startup_errors
+from blumfeld.cli.servers import broker_options
+from blumfeld.cli.servers.startup_errors import report_startup_errors
 
 if TYPE_CHECKING:
     from blumfeld.launch.processes.console import ConsoleProcess
@@ -187,7 +187,7 @@ def command(
     from blumfeld.node.plan import Plan, has_security_files, is_cluster_directory
 
     if own_foreground:
-        from blumfeld.cli import terminal
+        from blumfeld.cli.servers import terminal
 
         click.get_current_context().with_resource(terminal.own_foreground())
     seed = None
@@ -305,7 +305,7 @@ def _registry(address: str, security: ClusterSecurity | None) -> RegistryProcess
 
     `address` takes precedence over the `SCHEMA_REGISTRY_*` environment variables.
     """
-    from blumfeld.cli.registry_variables import Variables
+    from blumfeld.cli.servers.registry_variables import Variables
     from blumfeld.launch.processes.console import HOST
     from blumfeld.launch.processes.http_server import parse_address
     from blumfeld.launch.processes.registry import PASSWORD, PORT, RegistryProcess
@@ -409,7 +409,7 @@ def _run_cluster(
     import tempfile
     from dataclasses import replace
 
-    from blumfeld.cli.progress import ProgressBar
+    from blumfeld.cli.common.progress import ProgressBar
     from blumfeld.launch.node_process import interpreter
     from blumfeld.launch.processes.broker import StartFailed
     from blumfeld.launch.processes.supervisor import Supervisor

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import click
 
-from blumfeld.cli.option_forwarding import ForwardingGroup
-from blumfeld.cli.session import bootstrap_option, client_command, command_config_option, json_option, show
+from blumfeld.cli.common.option_forwarding import ForwardingGroup
+from blumfeld.cli.common.session import bootstrap_option, client_command, command_config_option, json_option, show
 from blumfeld.client.admin.users import MECHANISMS, list_users, remove_user, set_password
 from blumfeld.client.cluster import ClusterClient
 

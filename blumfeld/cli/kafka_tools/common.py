@@ -120,7 +120,7 @@ def _config_of_run(servers: str) -> str | None:
 
 def connect(options: Namespace, timeout_s: float = TIMEOUT_S, servers: str | None = None) -> ClusterClient:
     """Create a client for `servers`, or for the cluster that the options name. Raises ValueError."""
-    from blumfeld.cli.client_config import bootstrap_servers_in, build_client_security, read_client_config
+    from blumfeld.cli.common.client_config import bootstrap_servers_in, build_client_security, read_client_config
     from blumfeld.client.cluster import ClusterClient
     from blumfeld.env.environment import Env
 

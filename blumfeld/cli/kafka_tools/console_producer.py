@@ -9,8 +9,8 @@ from argparse import Namespace
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, NoReturn
 
-from blumfeld.cli.input_lines import BYTES, InputLines, InvalidLine
 from blumfeld.cli.kafka_tools.common import ToolParser, client_setting, is_true, parse_tool_properties, run_with_client
+from blumfeld.cli.records.input_lines import BYTES, InputLines, InvalidLine
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
@@ -48,7 +48,7 @@ def main(arguments: Sequence[str]) -> int:
 
 
 async def _produce(cluster: ClusterClient, options: Namespace, reader: Mapping[str, str]) -> None:
-    from blumfeld.cli.line_sender import LineSender, NumberedMessage
+    from blumfeld.cli.records.line_sender import LineSender, NumberedMessage
     from blumfeld.client.producer.idempotence import NO_PRODUCER_ID
     from blumfeld.client.producer.sender import Sender
     from blumfeld.client.producing import Producer

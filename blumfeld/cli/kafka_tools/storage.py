@@ -57,7 +57,7 @@ def _random_uuid() -> str:
 def _load(file: str | None, cluster_id: str | None) -> Config:
     import click
 
-    from blumfeld.cli.startup_errors import report_startup_errors
+    from blumfeld.cli.servers.startup_errors import report_startup_errors
     from blumfeld.launch.settings.planning import StartOptions
     from blumfeld.launch.settings.resolution import resolve
 

@@ -90,7 +90,7 @@ async def _alter_topics(cluster: ClusterClient, options: Namespace) -> None:
 
 
 async def _delete_topics(cluster: ClusterClient, options: Namespace) -> None:
-    from blumfeld.cli.topic_deletion import confirm_deletion
+    from blumfeld.cli.admin.topic_deletion import confirm_deletion
 
     names = [topic.name or "" for topic in await _matching_topics(cluster, options)]
     if not confirm_deletion(names):

@@ -7,9 +7,9 @@ import json
 import click
 import pytest
 
-from blumfeld.cli.record_output import parse_template
-from blumfeld.cli.record_selection import metadata_hint
-from blumfeld.cli.session import parse_timestamp
+from blumfeld.cli.common.session import parse_timestamp
+from blumfeld.cli.records.record_output import parse_template
+from blumfeld.cli.records.record_selection import metadata_hint
 from blumfeld.client.consumer.consumer import LATEST, Consumed, Consumer
 from blumfeld.client.consumer.filters import Filter
 from blumfeld.client.consumer.newest import newest_records

@@ -13,8 +13,8 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from click.testing import CliRunner
 
-from blumfeld.cli.clock_check import check_clock, compare
-from blumfeld.cli.diagnosis import Diagnosis, Finding
+from blumfeld.cli.doctor.clock_check import check_clock, compare
+from blumfeld.cli.doctor.diagnosis import Diagnosis, Finding
 from blumfeld.cli.main import cli
 from blumfeld.client.admin.nodes import Quorum, Replica
 from blumfeld.env.environment import Env
@@ -113,7 +113,7 @@ def test_an_old_time_is_a_difference_only_if_it_advances(monkeypatch, step_ms: i
     async def quorum(cluster: object) -> Quorum:
         return Quorum(1, 0, [Replica(1, True, True, 0, 0, next(times))])
 
-    monkeypatch.setattr("blumfeld.cli.clock_check.quorum", quorum)
+    monkeypatch.setattr("blumfeld.cli.doctor.clock_check.quorum", quorum)
     assert asyncio.run(check_clock(Mock(env=env, supports=AsyncMock()))).status == status
 
 

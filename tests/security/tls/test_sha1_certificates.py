@@ -9,7 +9,7 @@ from contextlib import suppress
 
 import pytest
 
-from blumfeld.cli.registry_variables import listener_context
+from blumfeld.cli.servers.registry_variables import listener_context
 from blumfeld.config.kafka_config import load
 from blumfeld.config.values import ConfigError
 from blumfeld.security.tls.contexts import client_context

@@ -1,0 +1,111 @@
+"""Options and output shared by `blumfeld topics alter`, `blumfeld brokers alter` and `blumfeld config --group`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Mapping
+from contextlib import suppress
+from difflib import get_close_matches
+from typing import TYPE_CHECKING, Any, TypeVar
+
+import click
+
+from blumfeld.cli.admin.config_units import without_unit
+from blumfeld.cli.common.session import parse_pair
+from blumfeld.client.admin.configs import ConfigEntry, ConfigResourceType, Configs, ConfigSource
+from blumfeld.client.errors import RequestFailed
+from blumfeld.protocol.errors import ErrorCode
+
+if TYPE_CHECKING:
+    from blumfeld.client.cluster import ClusterClient
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+HIDDEN = "[hidden]"
+PROPAGATION_TIMEOUT_S = 2.0
+"""The maximum time to wait for a broker to apply a config change from the controller."""
+
+
+def parse_config(text: str) -> tuple[str, str]:
+    """Parse a `NAME=VALUE` option, and convert a value with a unit to a plain number."""
+    name, value = parse_pair(text)
+    return name, without_unit(name, value)
+
+
+def change_options(function: F) -> F:
+    """Add --config and --delete-config to a command."""
+    function = click.option(
+        "--delete-config", "deleted", multiple=True, metavar="NAME", help="Restore the default of a config; repeatable."
+    )(function)
+    return click.option(
+        "-c",
+        "--config",
+        "--set",
+        "configs",
+        multiple=True,
+        type=parse_config,
+        metavar="NAME=VALUE",
+        help="Set a config; repeatable. Times and sizes can have a unit, such as 7d or 1GiB.",
+    )(function)
+
+
+def parse_changes(configs: Iterable[tuple[str, str]], deleted: Iterable[str]) -> dict[str, str | None]:
+    """Return a mapping from each config name to its new value. A config to delete maps to None."""
+    changes: dict[str, str | None] = dict(configs)
+    for name in deleted:
+        if changes.setdefault(name, None) is not None:
+            raise click.UsageError(f"{name} is given to both --config and --delete-config")
+    return changes
+
+
+async def apply_changes(
+    cluster: ClusterClient, owner: ConfigResourceType, name: str, changes: Mapping[str, str | None]
+) -> dict[str, str | None]:
+    """Apply config changes and return the resulting value of each config.
+
+    Before returning, wait briefly until a broker reports the changes.
+    """
+    configs = Configs(cluster)
+    await configs.change(owner, name, changes)
+    settings: dict[str, ConfigEntry] = {}
+
+    async def attempt() -> None:
+        settings.clear()
+        settings.update((setting.name, setting) for setting in await configs.describe(owner, name))
+        for key, value in changes.items():
+            if not _is_applied(settings.get(key), value):
+                raise RequestFailed(ErrorCode.REQUEST_TIMED_OUT, "waiting for the new configs")
+
+    with suppress(RequestFailed):  # a broker may normalize the value, so it may never match
+        await cluster.with_timeouts(PROPAGATION_TIMEOUT_S).retry(attempt)
+    return {key: display_value(settings[key]) if key in settings else None for key in changes}
+
+
+def display_value(setting: ConfigEntry) -> str | None:
+    """Return the config value to print, or a placeholder for a sensitive value."""
+    return HIDDEN if setting.is_secret and setting.source != ConfigSource.DEFAULT else setting.value
+
+
+def warn_of_unknown_names(names: Iterable[str], known: Collection[str], owner: ConfigResourceType) -> None:
+    """Print a warning for each unknown config name, with a suggestion if a known name is similar.
+
+    The cluster itself accepts unknown broker configs, and deletions of unknown configs, without an error.
+    """
+    for name in names:
+        if name not in known and not name.startswith("listener.name.") and ".throttled." not in name:
+            hint = "".join(f" Did you mean {match}?" for match in get_close_matches(name, known, n=1))
+            click.echo(f"Warning: {name} is not a known {owner.name.lower()} config.{hint}", err=True)
+
+
+def print_changes(resource: str, changes: Mapping[str, str | None], values: Mapping[str, str | None]) -> None:
+    """Print one line for each changed config."""
+    for key, value in changes.items():
+        if value is not None:
+            click.echo(f"{resource}: set {key}" + ("" if values[key] is None else f"={values[key]}"))
+        else:
+            click.echo(f"{resource}: deleted {key}" + ("" if values[key] is None else f", now {values[key]}"))
+
+
+def _is_applied(setting: ConfigEntry | None, value: str | None) -> bool:
+    if setting is None or not setting.is_own:
+        return value is None
+    return value is not None and setting.value in (None, value)

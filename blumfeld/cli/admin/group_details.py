@@ -1,0 +1,243 @@
+"""The tables of `blumfeld groups`: all groups, and the offsets and members of one group.
+
+Invariant: without `--verbose`, redirected output and JSON have no additional rows, and tab-separated output has no
+additional columns, because scripts add up the lag column.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from itertools import groupby
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from blumfeld.cli.common.advice import advice
+from blumfeld.cli.common.session import EMPTY_CELL, show
+from blumfeld.client.admin import group_members
+from blumfeld.client.admin.backlog import TIMEOUT_MS, Backlog, Backlogs, next_record
+from blumfeld.client.admin.dead_letters import visible_queue_topic
+from blumfeld.client.admin.group_members import Member, Partition
+from blumfeld.client.admin.lag import PartitionLag, partition_lags
+from blumfeld.client.admin.share_groups import positions
+from blumfeld.client.admin.streams_groups import NO_TASK, tasks
+from blumfeld.client.errors import ClientError, NodeConnectionError, RequestFailed
+from blumfeld.client.groups import SHARE, STREAMS, Groups
+from blumfeld.console import texts
+from blumfeld.env.printable import printable
+from blumfeld.protocol.errors import ErrorCode
+
+if TYPE_CHECKING:
+    from blumfeld.client.cluster import ClusterClient
+    from blumfeld.protocol.messages.list_groups import ListGroupsResponse
+
+UNKNOWN = "unknown"
+OLD_RECORD_MS = 60_000
+"""The age from which `groups GROUP` explains how to print and skip the oldest unread record."""
+_HEADINGS = {
+    "oldest_unread_ms": "oldest unread",
+    "protocol": "protocol type",
+    "kind": "group type",
+    "committed": "committed offset",
+    "end": "end offset",
+    "start": "start offset",
+    "delivering": "acquired",
+    "backlog": "never committed",
+    "client": "client ID",
+    "instance": "instance ID",
+}
+
+
+def _is_for_people(as_json: bool) -> bool:
+    return sys.stdout.isatty() and not as_json
+
+
+async def show_groups(cluster: ClusterClient, *, as_json: bool, verbose: bool, topics: Collection[str] = ()) -> None:
+    """Print one row for each group or, with `topics`, for each group that has offsets or partitions of one of them.
+
+    The lag and the backlog then cover only these topics.
+    """
+    for topic in topics:
+        await cluster.topic(topic, leading=())  # a misspelled topic must not look unused
+    summaries = sorted(await Groups(cluster).summaries(), key=lambda group: group.group_id)
+    if topics:
+        readers = (g for g in summaries if g.topics.intersection(topics))
+        summaries = [replace(g, lag=sum(g.lags.get(topic, 0) for topic in topics)) for g in readers]
+    rows: list[list[Any]] = [[g.group_id, g.state, g.protocol, g.kind, g.members, g.lag] for g in summaries]
+    columns = ["group", "state", "protocol", "kind", "members", "lag"]
+    if verbose or _is_for_people(as_json):
+        backlogs, totals = Backlogs(cluster), []
+        for group in summaries:
+            members = await _members(cluster, group.group_id) if group.members and group.kind != SHARE else ()
+            found = await backlogs.of(_assigned(members), group.committed)
+            totals.append(_total({at: backlog for at, backlog in found.items() if not topics or at[0] in topics}))
+        if verbose or any(totals):
+            rows, columns = [[*row, total] for row, total in zip(rows, totals, strict=True)], [*columns, "backlog"]
+    show(rows, columns, as_json=as_json, headings=_HEADINGS, empty_message="No groups found.")
+
+
+async def show_group(cluster: ClusterClient, group: ListGroupsResponse.Group, *, as_json: bool, verbose: bool) -> None:
+    """Print the offsets and lag of a group and, on a terminal, its state and members."""
+    name, is_for_people = group.group_id, _is_for_people(as_json)
+    members = await _members(cluster, name)
+    if is_for_people:
+        queue = await visible_queue_topic(cluster, name) if group.group_type == SHARE else ""
+        click.echo(f"{name}  {group.group_state}{queue and f'  dead letter queue: {queue!r}'}\n")
+    unread = None
+    if is_for_people or (as_json and verbose):
+        unread = {}
+        with suppress(ClientError, NodeConnectionError):  # the ages are then unknown
+            lags = await partition_lags(cluster.with_timeouts(0, TIMEOUT_MS), name, group.group_type)
+            unread = {(lag.topic, lag.partition): lag for lag in lags}
+    show_rows = partial(_show_with_ages, unread=unread, now_ms=cluster.env.clock.time_ms(), as_json=as_json)
+    if group.group_type == SHARE:
+        show_rows(
+            [[EMPTY_CELL if part == -1 else part for part in position] for position in await positions(cluster, name)],
+            ["topic", "partition", "start", "lag", "delivering"],
+            "The share group has not consumed any partition yet.",
+        )
+    else:
+        await _show_offsets(cluster, group, members, show_rows, as_json=as_json, verbose=verbose)
+    if is_for_people and members:
+        click.echo()
+        _show_members(members, as_json=False)
+    waiting = [lag for lag in (unread or {}).values() if lag.next_ms is not None and not lag.is_blocked_by_transaction]
+    if is_for_people and waiting and group.group_type != SHARE:
+        await _explain_oldest(cluster, name, min(waiting, key=lambda lag: lag.next_ms or 0), bool(members))
+
+
+def _show_with_ages(
+    rows: list[list[Any]],
+    columns: list[str],
+    empty_message: str,
+    *,
+    unread: Mapping[Partition, PartitionLag] | None,
+    now_ms: int,
+    as_json: bool,
+) -> None:
+    """Print a row for each partition and, unless `unread` is None, the age of its oldest unread record."""
+    if unread is not None:
+        for row in rows:
+            cells = dict(zip(columns, row, strict=True))
+            lag = unread.get((cells["topic"], cells["partition"]))
+            if lag is None or lag.next_ms is None:
+                has_none = cells["lag"] in (0, EMPTY_CELL) or (lag is not None and lag.has_only_markers)
+                row.append(None if as_json else EMPTY_CELL if has_none else UNKNOWN)
+            else:
+                age_ms = max(now_ms - lag.next_ms, 0)
+                row.append(age_ms if as_json else texts.duration(age_ms / 1000))
+        columns = [*columns, "oldest_unread_ms"]
+    show(rows, columns, headings=_HEADINGS, as_json=as_json, empty_message=empty_message)
+
+
+async def _explain_oldest(cluster: ClusterClient, group: str, lag: PartitionLag, is_active: bool) -> None:
+    """Print the commands that show and skip the next record of a partition, if it has waited for long."""
+    topic, index = lag.topic, lag.partition
+    if lag.next is None or cluster.env.clock.time_ms() - (lag.next_ms or 0) < OLD_RECORD_MS:
+        return
+    # The record is read because compaction or a transaction marker can put it after the committed offset.
+    with suppress(ClientError, NodeConnectionError, ValueError):
+        if (offset := await next_record(cluster.with_timeouts(0, TIMEOUT_MS), topic, index, lag.next)) is None:
+            return
+        skip = advice("groups", group, f"--reset --topic {topic}:{index} --to-offset {offset + 1}")
+        click.echo(
+            f"\nThe oldest unread record is at offset {offset} of {topic}-{index}. If it blocks the consumer:\n"
+            f"  Print it: {advice('consume', topic, f'--partition {index} --offset {offset} --count 1')}\n"
+            f"  {'Stop the consumers, then preview' if is_active else 'Preview'} skipping it: {skip}"
+        )
+
+
+async def _show_offsets(
+    cluster: ClusterClient,
+    group: ListGroupsResponse.Group,
+    members: Collection[Member],
+    show_rows: Callable[[list[list[Any]], list[str], str], None],
+    *,
+    as_json: bool,
+    verbose: bool,
+) -> None:
+    is_streams = group.group_type == STREAMS
+    task_by_partition = await tasks(cluster, group.group_id) if is_streams else {}
+    lags = await Groups(cluster).lags(group.group_id, task_by_partition)
+    rows: dict[Partition, list[Any]] = {
+        (lag.topic, lag.partition): [
+            lag.committed if lag.committed >= 0 else EMPTY_CELL,
+            lag.end,
+            EMPTY_CELL if lag.lag is None else lag.lag,
+        ]
+        for lag in lags
+    }
+    committed = {(lag.topic, lag.partition) for lag in lags if lag.committed >= 0}
+    lookup = Backlogs(cluster)
+    backlogs = await lookup.of({*_assigned(members), *task_by_partition}, committed)
+    columns = ["topic", "partition", "committed", "end", "lag"]
+    if verbose or (backlogs and _is_for_people(as_json)):
+        rows = {partition: [*row, EMPTY_CELL] for partition, row in rows.items()}
+        for partition, backlog in backlogs.items():
+            end, size = (UNKNOWN if number is None else number for number in backlog)
+            rows[partition] = [EMPTY_CELL, end, EMPTY_CELL, size]
+        columns.append("backlog")
+    elif total := _total(backlogs):
+        click.echo(
+            f"Warning: the lag omits {len(backlogs)} partition(s) without a committed offset (backlog: {total}). "
+            "Add --verbose to list them.",
+            err=True,
+        )
+
+    def task_cells(partition: Partition) -> list[Any]:
+        task = task_by_partition.get(partition, NO_TASK)
+        return [*(part or EMPTY_CELL for part in task[:2]), task.standbys] if is_streams else []
+
+    show_rows(
+        [[*task_cells(partition), *partition, *rows[partition]] for partition in sorted(rows)],
+        ["task", "thread", "standbys", *columns] if is_streams else columns,
+        "The group has no committed offsets or assigned partitions.",
+    )
+    for lag in lags if _is_for_people(as_json) else ():
+        if 0 <= lag.committed < (start := lookup.start_of(lag.topic, lag.partition) or 0):
+            click.echo(
+                f"{lag.topic}-{lag.partition}: the committed offset is below the log start offset {start}, so the lag "
+                f"includes {start - lag.committed} deleted offset(s)."
+            )
+
+
+async def show_members(cluster: ClusterClient, group: str, *, as_json: bool) -> None:
+    """Print the members of a group of any type, with their partitions."""
+    _show_members((await group_members.group(cluster, group)).members, as_json=as_json)
+
+
+def _show_members(members: Collection[Member], *, as_json: bool) -> None:
+    rows = []
+    for member in sorted(members, key=lambda member: member.id):
+        runs = groupby(member.assignment, key=lambda at: at[0])
+        by_topic = {topic: [index for _, index in partitions] for topic, partitions in runs}
+        text = " ".join(f"{topic}:{','.join(map(str, indexes))}" for topic, indexes in by_topic.items())
+        cells = [member.id, member.instance_id, member.client_id, member.host]
+        rows.append([*cells, by_topic] if as_json else [printable(cell or EMPTY_CELL) for cell in (*cells, text)])
+    columns = ("member", "instance", "client", "host", "partitions")
+    show(rows, columns, as_json=as_json, headings=_HEADINGS, empty_message="The group has no members.")
+
+
+async def _members(cluster: ClusterClient, group: str) -> tuple[Member, ...]:
+    """Return a group's members, or none if it was deleted after it was listed, or if access is denied."""
+    try:
+        return (await group_members.group(cluster, group)).members
+    except RequestFailed as error:
+        if error.code in (ErrorCode.GROUP_AUTHORIZATION_FAILED, ErrorCode.TOPIC_AUTHORIZATION_FAILED):
+            click.echo(f"Warning: the members of {printable(group)} are unknown ({error.code.name}).", err=True)
+        elif error.code != ErrorCode.GROUP_ID_NOT_FOUND:
+            raise
+        return ()
+
+
+def _assigned(members: Collection[Member]) -> set[Partition]:
+    return {partition for member in members for partition in member.assignment}
+
+
+def _total(backlogs: Mapping[Partition, Backlog]) -> int | str:
+    sizes = [backlog.size for backlog in backlogs.values()]
+    return UNKNOWN if None in sizes else sum(size or 0 for size in sizes)

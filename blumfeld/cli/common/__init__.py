@@ -1,0 +1,1 @@
+"""The options, client set-up and output that many commands share."""

@@ -1,0 +1,328 @@
+"""Options, client setup, table output and error messages shared by the client commands."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import json
+import os
+import re
+import signal
+import sys
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from difflib import get_close_matches
+from threading import current_thread, main_thread
+from typing import Any, TypeVar
+
+import click
+from click.core import ParameterSource
+
+from blumfeld.cli.common.client_config import (
+    bootstrap_servers_in,
+    build_client_security,
+    is_generated,
+    read_client_config,
+)
+from blumfeld.client.cluster import ClusterClient
+from blumfeld.client.errors import ClientError, NoBroker, NoKafka, OutOfReach, RequestFailed
+from blumfeld.client.start_times import parse_time
+from blumfeld.env.clock import SystemClock
+from blumfeld.env.environment import Env
+from blumfeld.env.printable import printable, unescaped
+from blumfeld.protocol.errors import ErrorCode, ProtocolError
+from blumfeld.rpc.node_client import Closed, HandshakeFailed, LoginFailed, NodeConnectionError
+from blumfeld.security.client_security import ClientSecurity
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+DEFAULT_BOOTSTRAP = "127.0.0.1:9092"
+CLIENT_TIMEOUT_S = 10.0
+SHUTDOWN_TIMEOUT_S = 5
+"""The time that a command has to clean up after SIGTERM."""
+UNKNOWN_TOPIC_TIMEOUT_S = 1.0
+"""The time to wait for an unknown topic, because the metadata of a new topic may not have reached every broker."""
+EMPTY_CELL = "-"
+_COLUMN_GAP = 3
+_QUANTITY = rf"{EMPTY_CELL}|unknown|[0-9.]+ [A-Za-z]+"
+_CLIENT_FILES = "blumfeld.client_files"
+_CONFLICT = "blumfeld.bootstrap_conflict"
+_ESCAPES = {b"t": b"\t", b"n": b"\n", b"r": b"\r", b"0": b"\0", b"\\": b"\\"}
+
+
+def parse_pair(text: str) -> tuple[str, str]:
+    """Parse a `NAME=VALUE` option into a pair."""
+    name, equals, value = text.partition("=")
+    if not equals or not name:
+        raise click.BadParameter(f"{text!r} is not in the form NAME=VALUE")
+    return name, value
+
+
+def parse_escapes(text: str) -> bytes:
+    """Convert an option value to bytes, decoding its backslash escapes.
+
+    The supported escapes are tab, newline, carriage return, NUL, backslash and hex bytes.
+    """
+
+    def byte(found: re.Match[bytes]) -> bytes:
+        name = found[1]
+        return _ESCAPES[name] if name in _ESCAPES else bytes.fromhex(name[1:].decode())
+
+    return re.sub(rb"\\([tnr0\\]|x[0-9a-fA-F]{2})", byte, os.fsencode(text))
+
+
+def parse_timestamp(given: str) -> int:
+    """Convert a date or an age to Unix milliseconds. A plain number is always in that unit."""
+    with suppress(ValueError):
+        if 0 <= int(given) < 1 << 63:
+            if len(given) == 10:
+                click.echo(f"{given} is read as milliseconds, in January 1970. For seconds, use {given}000.", err=True)
+            return int(given)
+    try:
+        return parse_time(given, SystemClock().time_ms())
+    except ValueError as error:
+        raise click.BadParameter(f"{error}, or Unix milliseconds") from error
+
+
+json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON instead of text.")
+
+
+class _BootstrapOption(click.Option):
+    """The `--bootstrap` option, which falls back to `bootstrap.servers` in the `--command-config` file.
+
+    The address comes from the first of these sources that provides one:
+    1. The `--bootstrap` option.
+    2. The file given with `--command-config`, unless `blumfeld up` generated it.
+    3. An environment variable that holds the address.
+    4. A generated file, or the client properties file whose path is in an environment variable.
+    """
+
+    def consume_value(self, ctx: click.Context, opts: Mapping[str, Any]) -> tuple[Any, ParameterSource]:
+        value, source = super().consume_value(ctx, opts)
+        path = ctx.params.get("command_config")
+        ctx.meta.pop(_CONFLICT, None)
+        if source is ParameterSource.COMMANDLINE or not isinstance(path, str):
+            return value, source
+        try:
+            in_file = read_bootstrap_servers(path, ctx)
+        except ValueError as error:
+            if ctx.resilient_parsing:
+                return value, source
+            raise click.ClickException(str(error)) from error
+        if in_file is None or in_file == value:
+            return value, source
+        if source is not ParameterSource.ENVIRONMENT:
+            return in_file, source
+        if is_generated(path):
+            return value, source
+        if ctx.get_parameter_source("command_config") is ParameterSource.COMMANDLINE:
+            ctx.meta[_CONFLICT] = f"using {in_file} from {path}, not {value} from the environment"
+            return in_file, source
+        ctx.meta[_CONFLICT] = f"using {value} from the environment, not {in_file} from {path}"
+        return value, source
+
+
+command_config_option = click.option(
+    "--command-config",
+    envvar="BLUMFELD_COMMAND_CONFIG",
+    type=click.Path(exists=True, dir_okay=False),
+    is_eager=True,  # --bootstrap depends on it
+    help="Read bootstrap.servers and the TLS and SASL settings from this Java or librdkafka client properties file.",
+)
+
+bootstrap_option = click.option(
+    "-b",
+    "--bootstrap",
+    "--bootstrap-server",
+    cls=_BootstrapOption,
+    default=DEFAULT_BOOTSTRAP,
+    envvar=["KAFKA_BOOTSTRAP_SERVERS", "BLUMFELD_BOOTSTRAP"],
+    show_default=True,
+    metavar="HOST:PORT[,…]",
+    help=(
+        "Bootstrap servers. If this option is omitted, the servers are read from --command-config or "
+        "$KAFKA_BOOTSTRAP_SERVERS."
+    ),
+)
+
+
+def client_properties(path: str, context: click.Context | None = None) -> dict[str, str]:
+    """Read a client properties file and cache the result, because the file may be a pipe that can be read only once."""
+    context = context or click.get_current_context(silent=True)
+    files: dict[str, dict[str, str]] = {} if context is None else context.meta.setdefault(_CLIENT_FILES, {})
+    if path not in files:
+        files[path] = read_client_config(path)
+    return files[path]
+
+
+def read_bootstrap_servers(path: str | None, context: click.Context | None = None) -> str | None:
+    """Return the `bootstrap.servers` value in a `--command-config` file, or None if it is not set.
+
+    Raises ValueError if the file or the value is invalid.
+    """
+    if path is None:
+        return None
+    return bootstrap_servers_in(client_properties(path, context), path)
+
+
+def read_client_security(path: str | None) -> ClientSecurity:
+    """Return the TLS and SASL settings from a `--command-config` file and the environment. Raises ValueError."""
+    return build_client_security({} if path is None else client_properties(path), path)
+
+
+def client_command(function: Callable[..., Awaitable[None]]) -> Callable[..., None]:
+    """Wrap an async function as a click callback that passes it a `ClusterClient` as first argument.
+
+    The wrapper adds `--bootstrap` and `--command-config`, and converts client errors to CLI errors.
+    """
+
+    @bootstrap_option
+    @command_config_option
+    @functools.wraps(function)
+    def wrapper(bootstrap: str, command_config: str | None, **arguments: Any) -> None:
+        if conflict := click.get_current_context().meta.pop(_CONFLICT, None):
+            click.echo(f"Warning: {conflict}. Use --bootstrap to choose the cluster.", err=True)
+
+        async def session() -> None:
+            cluster = ClusterClient(
+                Env.real(),
+                bootstrap,
+                client_id="blumfeld-cli",
+                timeout_s=CLIENT_TIMEOUT_S,
+                unknown_topic_s=UNKNOWN_TOPIC_TIMEOUT_S,
+                access=read_client_security(command_config),
+            )
+            try:
+                await function(cluster, **arguments)
+            except (ClientError, NodeConnectionError) as error:
+                raise click.ClickException(await explain_client_error(cluster, error)) from error
+            except ProtocolError as error:
+                raise click.ClickException(f"Cannot parse the broker's response: {error}") from error
+            finally:
+                await cluster.close()
+
+        try:
+            asyncio.run(_until_sigterm(session()))
+        except ValueError as error:
+            raise click.ClickException(str(error)) from error
+        except (KeyboardInterrupt, asyncio.CancelledError):
+            sys.exit(0)
+        except BrokenPipeError:
+            sys.stderr.close()
+            sys.exit(0)
+
+    return wrapper
+
+
+async def _until_sigterm(session: Awaitable[None]) -> None:
+    """Run `session` and cancel it on SIGTERM.
+
+    As with Ctrl-C, the cancellation lets a consumer leave its group. A command that is blocked writing to a full pipe
+    cannot be cancelled, so SIGALRM ends it after `SHUTDOWN_TIMEOUT_S`. Further SIGTERMs are ignored, because the
+    `timeout` command sends the signal twice.
+    """
+    alarm = getattr(signal, "alarm", None)
+    if alarm is None or current_thread() is not main_thread():
+        await session
+        return
+    loop, task = asyncio.get_running_loop(), asyncio.current_task()
+    assert task is not None
+
+    def on_sigterm(*_: object) -> None:
+        signal.signal(signal.SIGTERM, signal.SIG_IGN)
+        alarm(SHUTDOWN_TIMEOUT_S)
+        loop.call_soon_threadsafe(task.cancel)
+
+    previous_handler = signal.signal(signal.SIGTERM, on_sigterm)
+    try:
+        await session
+    finally:
+        if signal.getsignal(signal.SIGTERM) is on_sigterm:  # no SIGTERM was received
+            signal.signal(signal.SIGTERM, previous_handler)
+
+
+async def explain_client_error(cluster: ClusterClient, error: ClientError | NodeConnectionError) -> str:
+    """Return the message of a client error, with a suggested fix if there is one."""
+    if isinstance(error, OutOfReach):
+        return (
+            f"{error}\nIf the broker is running, set its advertised.listeners to an address that is reachable "
+            "from here."
+        )
+    cause = error if isinstance(error, LoginFailed | HandshakeFailed) else error.__cause__
+    if isinstance(cause, HandshakeFailed):
+        return f"{cause}\nCheck the TLS settings in the --command-config file."
+    if isinstance(cause, LoginFailed):
+        return f"{cause}\nCheck the credentials and the SASL mechanism in the --command-config file."
+    if isinstance(error, NodeConnectionError | NoBroker | NoKafka):
+        servers = cluster.bootstrap_servers
+        if isinstance(error.__cause__, Closed):
+            return (
+                f"{error} (the listener may require TLS or SASL: see --command-config)\nRun `blumfeld "
+                f"doctor {servers}` to see which settings it requires."
+            )
+        return (
+            f"{error}\nTried {servers}. Start a broker there with `blumfeld up`, or choose another address with "
+            "--bootstrap."
+        )
+    if isinstance(error, RequestFailed) and error.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+        return f"{error}\n{await _suggest_topics(cluster, error.subject)}"
+    if isinstance(error, RequestFailed) and error.code == ErrorCode.SECURITY_DISABLED:
+        return f"{error}\nSet authorizer.class.name on all nodes, or start a new cluster with `blumfeld up --acl`."
+    return str(error)
+
+
+async def _suggest_topics(cluster: ClusterClient, missing: str) -> str:
+    names = [topic.name or "" for topic in (await cluster.metadata()).topics if not topic.is_internal]
+    close_matches = get_close_matches(missing.removeprefix("topic "), names, n=3)
+    if close_matches:
+        return f"Did you mean {' or '.join(close_matches)}?"
+    return "Use `blumfeld topics` to list the topics, or `blumfeld topics create` to create one."
+
+
+def show(
+    rows: Iterable[Sequence[Any]],
+    titles: Sequence[str],
+    *,
+    as_json: bool,
+    empty_message: str = "No results.",
+    headings: Mapping[str, str] | None = None,
+) -> None:
+    """Print rows as JSON objects, as a table or as tab-separated lines.
+
+    Unless JSON is requested, a terminal gets a table, and other output gets tab-separated lines with a header.
+
+    Scripts depend on `titles`, which are the JSON keys and the tab-separated header. `headings` maps some of them to
+    more descriptive headings for the table. `empty_message` is printed on a terminal if there are no rows.
+    """
+    found = [list(row) for row in rows]
+    if as_json:
+        keys = [title.lower().replace(" ", "_") for title in titles]
+        click.echo(json.dumps([dict(zip(keys, row, strict=True)) for row in found], indent=2))
+    elif not sys.stdout.isatty():
+        click.echo("\t".join(titles))
+        for row in found:
+            click.echo("\t".join(str(cell) for cell in row))
+    elif found:
+        _show_table(found, [(headings or {}).get(title, title) for title in titles])
+    else:
+        click.echo(empty_message)
+
+
+def _show_table(rows: Sequence[Sequence[Any]], titles: Sequence[str]) -> None:
+    from rich.box import SIMPLE_HEAD
+    from rich.console import Console
+    from rich.table import Table
+    from rich.text import Text
+
+    console = Console(file=unescaped(sys.stdout))
+    texts = [[printable(str(cell)) for cell in row] for row in rows]
+    widths = [max(map(len, column)) for column in zip(titles, *texts, strict=True)]
+    if sum(widths) + _COLUMN_GAP * (len(widths) - 1) > console.width:  # otherwise rich would fold names first
+        titles = [title.replace(" ", "\n", 1) for title in titles]
+    table = Table(box=SIMPLE_HEAD, show_edge=False, pad_edge=False)
+    for column, title in enumerate(titles):
+        is_numeric = all(isinstance(row[column], int) or re.fullmatch(_QUANTITY, str(row[column])) for row in rows)
+        table.add_column(title, justify="right" if is_numeric else "left", overflow="fold")
+    for cells in texts:
+        table.add_row(*map(Text, cells))  # Text keeps rich from parsing brackets as markup
+    console.print(table)

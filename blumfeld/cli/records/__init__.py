@@ -1,0 +1,1 @@
+"""The input, output and options of `blumfeld produce` and `blumfeld consume`."""

@@ -1,0 +1,127 @@
+"""Record sending for `blumfeld produce`, which reports the input line of each rejected record.
+
+If a broker rejects a batch because of one record, the batch is split in half repeatedly until that record is isolated.
+Any other error ends the command.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from blumfeld.cli.records.input_lines import InvalidLine, Line
+from blumfeld.cli.records.record_conversion import LineConverter
+from blumfeld.client import record_json
+from blumfeld.client.errors import RequestFailed
+from blumfeld.client.producing import Message, Producer
+from blumfeld.protocol.compression import Codec
+from blumfeld.protocol.errors import ErrorCode
+
+RECORDS_PER_BATCH = 500
+RECORD_ERRORS = {
+    ErrorCode.MESSAGE_TOO_LARGE,
+    ErrorCode.RECORD_LIST_TOO_LARGE,
+    ErrorCode.INVALID_RECORD,
+    ErrorCode.INVALID_TIMESTAMP,
+}
+"""The error codes that a single record in a batch can cause."""
+
+
+class NumberedMessage(NamedTuple):
+    """A message and its input line number."""
+
+    number: int
+    message: Message
+
+
+class Stopped(Exception):
+    """An exception that ends `blumfeld produce` after a failed record if `--on-error stop` is set."""
+
+
+@dataclass
+class LineSender:
+    """A producer wrapper that sends input lines to one topic and reports rejected lines by number.
+
+    `on_failure` is called with the line number and the reason for each rejected record. It can raise to stop sending.
+    """
+
+    producer: Producer
+    topic: str
+    acks: int
+    codec: Codec
+    now_ms: Callable[[], int]
+    on_failure: Callable[[int, str], None]
+    sent: int = 0
+    unsent: set[int] = field(default_factory=set)
+    """The line numbers of the latest `send` call that have not been written."""
+    position: tuple[int, int] = (-1, -1)
+    """The partition and base offset of the latest batch. The offset is -1 with acks=0."""
+
+    _last: int = 0
+
+    def count_sent_after(self, number: int) -> int:
+        """Return how many input lines after the failed line `number` had already been sent to other partitions."""
+        return sum(later not in self.unsent for later in range(number + 1, self._last + 1))
+
+    async def send(self, lines: Sequence[NumberedMessage]) -> None:
+        """Send the lines, preserving their order within each partition."""
+        if not lines:
+            return
+        self._last = lines[-1].number
+        self.unsent = {line.number for line in lines}
+        by_partition = await self.producer.partitions_for(self.topic, [line.message for line in lines])
+        for partition, positions in by_partition.items():
+            await self._append(partition, [lines[position] for position in positions])
+
+    async def _append(self, partition: int, lines: Sequence[NumberedMessage]) -> None:
+        try:
+            messages = [line.message for line in lines]
+            offset = await self.producer.append(
+                self.topic, partition, messages, now_ms=self.now_ms(), acks=self.acks, codec=self.codec
+            )
+        except RequestFailed as error:
+            if error.code not in RECORD_ERRORS:
+                raise
+            if len(lines) == 1:
+                self.on_failure(lines[0].number, str(error))
+                return
+            middle = len(lines) // 2
+            await self._append(partition, lines[:middle])
+            await self._append(partition, lines[middle:])
+        else:
+            self.sent, self.position = self.sent + len(lines), (partition, offset)
+            self.unsent.difference_update(line.number for line in lines)
+
+
+async def send_all(
+    source: AsyncIterator[Sequence[Line]],
+    to_message: LineConverter,
+    sender: LineSender,
+    inspect: Callable[[Message], Awaitable[None]],
+) -> None:
+    """Send the input lines in order. Each message is passed to `inspect` before it is sent.
+
+    A line that cannot be converted to a message is reported as a failure.
+    """
+    number = 0
+    async for lines in source:
+        batch: list[NumberedMessage] = []
+        for line in lines:
+            number += 1
+            try:
+                if isinstance(line, InvalidLine):
+                    raise record_json.InvalidRecordJson(line.reason)
+                message = to_message(line)
+            except record_json.InvalidRecordJson as error:
+                await sender.send(batch)
+                batch = []
+                sender.on_failure(number, str(error))
+                continue
+            if message is not None:
+                await inspect(message)
+                batch.append(NumberedMessage(number, message))
+            if len(batch) == RECORDS_PER_BATCH:
+                await sender.send(batch)
+                batch = []
+        await sender.send(batch)

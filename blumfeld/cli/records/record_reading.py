@@ -1,0 +1,186 @@
+"""Read the records of `blumfeld consume`: by position, by offset ranges or as a member of a group."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator, Mapping
+from contextlib import aclosing, contextmanager, suppress
+from functools import partial
+
+import click
+
+from blumfeld.cli.common.advice import advice
+from blumfeld.cli.common.progress import ProgressBar
+from blumfeld.cli.records.consume_options import ConsumeOptions
+from blumfeld.cli.records.record_output import RecordPrinter
+from blumfeld.client.cluster import ClusterClient
+from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consumer
+from blumfeld.client.errors import CorruptRecords
+
+MAX_RANGE_BYTES = 512 << 20
+"""The limit on the records that `--ranges` holds in memory to merge them."""
+
+
+async def print_from_positions(cluster: ClusterClient, options: ConsumeOptions, printer: RecordPrinter) -> None:
+    """Print the records from the start position that the options select, without a group."""
+    consumer = Consumer(cluster, read_committed=options.read_committed)
+    partitions = sorted(set(options.partition)) or None
+    ends = {name: await consumer.offsets(name, partitions, LATEST) for name in options.topics}
+    offset = 0 if options.from_start and options.offset is None else options.offset
+    positions = {name: await _start_positions(consumer, name, ends[name], offset, options.timestamp) for name in ends}
+    total = sum(max(ends[name][index] - at, 0) for name in ends for index, at in positions[name].items())
+    if options.tail is not None:
+        await _print_tail(cluster, options, options.tail, ends, printer)
+        if printer.printed and (options.stops_at_end or printer.printed == options.count):
+            return
+    if sys.stderr.isatty():
+        if options.stops_at_end and not total:
+            await _explain_no_records(consumer, ends, shows_offsets=offset is not None and options.timestamp is None)
+        elif not options.reads_existing and sys.stdout.isatty():
+            hint = "Waiting for new records. Use --from-start to print existing records. Press Ctrl-C to stop."
+            click.echo(hint, err=True)
+    shows_progress = options.stops_at_end and options.tail is None and not sys.stdout.isatty()
+    with ProgressBar("consuming", total, "records", enabled=shows_progress) as bar:
+        async for record in consumer.records_of(positions, stop_at=ends if options.stops_at_end else None):
+            bar.advance()
+            if options.until is None or _is_before(options.until, record, ends[record.topic]):
+                await printer.show(record)
+            if printer.printed == options.count:
+                break
+
+
+def _is_before(until: int, record: Consumed, stop_at: dict[int, int]) -> bool:
+    """Return whether a record precedes its partition's end. The first record at or after `until` becomes that end.
+
+    ListOffsets cannot find this end: it may return an out-of-order record that precedes the start.
+    """
+    if record.timestamp >= until:
+        stop_at[record.partition] = min(stop_at[record.partition], record.offset)
+    return record.offset < stop_at[record.partition]
+
+
+async def _print_tail(
+    cluster: ClusterClient, options: ConsumeOptions, tail: int, ends: dict[str, dict[int, int]], printer: RecordPrinter
+) -> None:
+    from blumfeld.client.consumer.newest import newest_records
+
+    tests = (printer.selector.may_match, printer.selector.matches) if options.where else (None, None)
+    newest = await newest_records(cluster, ends, tail, *tests, read_committed=options.read_committed)
+    for record in newest.records[: options.count]:
+        await printer.show(record, is_match=True)
+    if newest.damage:
+        raise click.ClickException(f"Skipped corrupt batches, such as {newest.damage[0]}.")
+
+
+async def print_ranges(
+    cluster: ClusterClient, options: ConsumeOptions, ranges: Mapping[int, range], printer: RecordPrinter
+) -> None:
+    """Print the records in `ranges`, merged by timestamp."""
+    from blumfeld.client.consumer.ranges import interleave, records_in
+
+    matches, size = [], 0
+    async with aclosing(
+        records_in(cluster, options.topics[0], ranges, read_committed=options.read_committed)
+    ) as records:
+        async for record in records:
+            if await printer.selector.matches(record):
+                matches.append(record)
+                parts = (record.key, record.value, *(value for _, value in record.headers))
+                size += sum(128 + len(part or b"") for part in parts)  # with the objects' own memory
+            if size > MAX_RANGE_BYTES:
+                raise click.ClickException(
+                    f"--ranges selects more than {MAX_RANGE_BYTES >> 20} MiB, which is too much to merge in memory. "
+                    "Use shorter ranges, or --partition with --offset and --count."
+                )
+    if not (matches or options.where) and sys.stderr.isatty():  # also in a pipe, where a replay would send nothing
+        consumer, topic = Consumer(cluster), options.topics[0]
+        await _explain_no_records(consumer, {topic: await consumer.offsets(topic, ranges, LATEST)}, shows_offsets=True)
+    for record in interleave(matches, lambda record: record, newest_first=options.newest_first)[: options.count]:
+        await printer.show(record, is_match=True)
+
+
+async def _start_positions(
+    consumer: Consumer, topic: str, ends: Mapping[int, int], offset: int | None, timestamp: int | None
+) -> dict[int, int]:
+    """Return the first offset to read in each partition of `ends`. The default is the partition's end."""
+    if timestamp is not None:
+        found = await consumer.offsets(topic, ends, timestamp)
+        return {index: found[index] if found[index] >= 0 else end for index, end in ends.items()}
+    if offset is not None:
+        return {index: max(offset, start) for index, start in (await consumer.offsets(topic, ends, EARLIEST)).items()}
+    return dict(ends)
+
+
+@contextmanager
+def explain_corruption(group: str | None = None) -> Iterator[None]:
+    """Convert CorruptRecords into a CLI error that explains how to skip the corrupt batch."""
+    try:
+        yield
+    except CorruptRecords as error:
+        topic, partition, offset = error.topic, error.partition, error.next_offset
+        skip = advice("consume", topic, f"--partition {partition} --offset {offset}")
+        if group is not None:
+            skip = advice("groups", group, f"--reset --topic {topic}:{partition} --to-offset {offset} --execute")
+        raise click.ClickException(
+            f"{error}\nTo skip the batch, run {skip}."
+            " Other replicas may have an intact copy: `blumfeld dump-log` verifies their log files."
+        ) from error
+
+
+async def print_in_group(cluster: ClusterClient, options: ConsumeOptions, group: str, printer: RecordPrinter) -> None:
+    """Print records as a member of `group`.
+
+    Stop after `--count` records or, with `--no-follow`, once the group has committed the offsets at which the assigned
+    partitions ended at the start. Offsets are committed after each batch has been printed.
+    """
+    from blumfeld.client.consumer.group_consumer import MAX_RECORDS, GroupConsumer
+    from blumfeld.client.errors import Rebalanced
+
+    topics, follow, read_committed = options.topics, options.follow is not False, options.read_committed
+    is_assigned = False  # A member without partitions is finished, unless the group is still rebalancing.
+
+    async def set_assigned(value: bool, _: object) -> None:
+        nonlocal is_assigned
+        is_assigned = value
+
+    ends: dict[tuple[str, int], int] = {}
+    for topic in topics:
+        await cluster.topic(topic, leading=())
+        if not follow:
+            found = await Consumer(cluster, read_committed=read_committed).offsets(topic, None, LATEST)
+            ends |= {(topic, index): end for index, end in found.items()}
+    if follow and sys.stdout.isatty() and sys.stderr.isatty():
+        click.echo(f"Waiting for records in group {group}. Press Ctrl-C to stop.", err=True)
+    remaining, committed = options.count, dict[tuple[str, int], int]()
+    async with GroupConsumer(
+        cluster,
+        group,
+        topics,
+        reset=EARLIEST if options.from_start else LATEST,
+        read_committed=read_committed,
+        on_assigned=partial(set_assigned, True),
+        on_revoked=partial(set_assigned, False),
+    ) as consumer:
+        while remaining is None or remaining > 0:
+            records = await consumer.poll(max_records=MAX_RECORDS if remaining is None else min(remaining, MAX_RECORDS))
+            for record in records:
+                await printer.show(record)
+            # Commit even without records, so that the group does not miss records produced later.
+            if (positions := consumer.positions) != committed:
+                with suppress(Rebalanced):  # the partition's new owner receives these records again
+                    await consumer.commit(positions)
+                    committed = positions
+            if not follow and is_assigned and all(committed.get(at, -1) >= ends.get(at, 0) for at in consumer.owned):
+                return
+            remaining = None if remaining is None else remaining - len(records)
+
+
+async def _explain_no_records(
+    consumer: Consumer, ends: Mapping[str, Mapping[int, int]], *, shows_offsets: bool
+) -> None:
+    ranges = []
+    for topic, end in ends.items() if shows_offsets else ():
+        starts = sorted((await consumer.offsets(topic, end, EARLIEST)).items())
+        ranges += [f"{topic}-{index} has offsets {at} to {end[index] - 1}" for index, at in starts if at < end[index]]
+    hint = ", ".join(ranges[:5]) + (", …" if ranges[5:] else ".") if ranges else "Use --follow to wait for new records."
+    click.echo(f"No records found in {', '.join(ends)}. {hint}", err=True)

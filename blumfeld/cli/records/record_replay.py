@@ -1,0 +1,138 @@
+"""Choose the partition and timestamp of each record of `blumfeld produce --json`, and warn of harmful ones.
+
+By default a record keeps both, so that a copied topic has the same layout. In a replay, that can separate a record from
+the others with its key, or expose it to retention at once.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+import click
+
+from blumfeld.cli.common.advice import advice
+from blumfeld.cli.records.produce_options import SOURCE, ProduceOptions
+from blumfeld.client.admin.configs import ConfigResourceType, Configs
+from blumfeld.client.cluster import ClusterClient
+from blumfeld.client.dead_letter_source import SHARE_GROUP, Source, source_of
+from blumfeld.client.errors import ClientError
+from blumfeld.client.producer.partitioner import PARTITIONERS
+from blumfeld.client.producing import Message
+from blumfeld.client.record_json import InvalidRecordJson
+from blumfeld.env.times import iso_utc
+
+UNLIMITED: Final = -1
+
+
+async def read_retention_ms(cluster: ClusterClient, topic: str) -> int | None:
+    """Return the age at which a topic deletes a record by its producer's timestamp, `UNLIMITED`, or None if unknown."""
+    try:
+        configs = {each.name: each.value for each in await Configs(cluster).describe(ConfigResourceType.TOPIC, topic)}
+    except ClientError:
+        return None
+    if configs.get("message.timestamp.type") == "LogAppendTime" or "delete" not in (
+        configs.get("cleanup.policy") or ""
+    ):
+        return UNLIMITED
+    return int(configs.get("retention.ms") or UNLIMITED)
+
+
+class Replay:
+    """The rules for records that go to a topic with `partitions` partitions. Each kind of warning is printed once."""
+
+    def __init__(
+        self, options: ProduceOptions, partitions: int, retention_ms: int | None, now_ms: Callable[[], int]
+    ) -> None:
+        self._options = options
+        self._partitions = partitions
+        self._retention_ms = retention_ms
+        self._now_ms = now_ms
+        self._warned: set[str] = set()
+
+    def adjust(self, message: Message, exported_from: object) -> Message:
+        """Apply the options to a message, given the `topic` field of its line. Raises `InvalidRecordJson`."""
+        options, source = self._options, source_of(message.headers)
+        is_foreign = exported_from not in (None, options.topic)
+        returns_to = source if is_foreign and source and source.topic == options.topic else None
+        if returns_to and returns_to.writer == SHARE_GROUP and message.key is None and message.value is None:
+            at = f"--ranges {returns_to.partition}:{returns_to.offset}-{returns_to.offset} --json"
+            raise InvalidRecordJson(
+                "the dead letter has no copy of the record; replay the original, which "
+                f"{advice('consume', options.topic, at)} prints"
+            )
+        message.partition = self._choose_partition(message.partition, source)
+        if is_foreign and options.partition is None and "partition" not in self._warned:
+            self._check_partition(message, exported_from, returns_to)
+        if options.now:
+            message.timestamp = None
+        elif message.timestamp is not None:
+            self._check_age(message.timestamp)
+        return message
+
+    def _choose_partition(self, exported: int | None, source: Source | None) -> int | None:
+        """Return the record's partition, or None to leave the choice to the producer."""
+        options = self._options
+        if options.partitioner == SOURCE:
+            if source is None:
+                hashes = ", ".join(f"{name} ({each.clients})" for name, each in PARTITIONERS.items())
+                raise InvalidRecordJson(
+                    f"no header names the record's source; use the --partitioner of the topic's producers: {hashes}"
+                )
+            if source.topic != options.topic or source.partition >= self._partitions:
+                raise InvalidRecordJson(
+                    f"the dead letter came from {source.topic}-{source.partition}, which is not a partition of "
+                    f"{options.topic}; produce it to its own topic, or use another --partitioner"
+                )
+            return source.partition
+        if options.partitioner is not None or options.partition is not None:
+            return options.partition
+        if exported is None or exported < self._partitions:
+            return exported
+        self._warn(
+            "missing",
+            f"Partition {exported} does not exist. Records that specify a nonexistent partition are partitioned by key "
+            "instead, with murmur2 (Java). Use --partitioner to choose another client's hash.",
+            is_hint=True,
+        )
+        return None
+
+    def _check_partition(self, message: Message, exported_from: object, returns_to: Source | None) -> None:
+        """Warn if a record misses the partition that its dead letter headers name or, without them, that of its key."""
+        key, name = message.key, self._options.partitioner or "murmur2"
+        by_key = None if key is None or name == SOURCE else PARTITIONERS[name].partition_for(key, self._partitions)
+        chosen = by_key if message.partition is None else message.partition
+        expected = returns_to.partition if returns_to else by_key
+        if expected in (None, chosen) or self._partitions == 1:
+            return
+        reasons, fix = [], "the --partitioner of the topic's producers to partition by key"
+        if returns_to:
+            reasons, fix = [f"its headers name partition {expected} as its source"], "--partitioner source"
+        if key:
+            hashes = (
+                f"{p.partition_for(key, self._partitions)} with {n} ({p.clients})" for n, p in PARTITIONERS.items()
+            )
+            reasons.append(f"its key maps to partition {', '.join(hashes)}")
+        where = "any partition" if chosen is None else f"partition {chosen}"
+        self._warn(
+            "partition",
+            f"Warning: a record from {exported_from} is sent to {where}, but {' and '.join(reasons)}. Use {fix}.",
+        )
+
+    def _check_age(self, timestamp: int) -> None:
+        topic, retention_ms = self._options.topic, self._retention_ms
+        if retention_ms is None:
+            problem = f"records keep their timestamps, and the retention of {topic} could not be read to check them"
+        elif 0 <= retention_ms < self._now_ms() - timestamp and "age" not in self._warned:
+            problem = (
+                f"a record from {iso_utc(timestamp)} is already older than the retention of {topic} "
+                f"(retention.ms={retention_ms}), so the broker can delete it within minutes"
+            )
+        else:
+            return
+        self._warn("age", f"Warning: {problem}. Use --now to send records with the current time.")
+
+    def _warn(self, kind: str, text: str, *, is_hint: bool = False) -> None:
+        if kind not in self._warned and not (is_hint and self._options.quiet):
+            click.echo(text, err=True)
+        self._warned.add(kind)

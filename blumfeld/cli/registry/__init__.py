@@ -1,0 +1,1 @@
+"""Support for the commands that connect to a schema registry."""

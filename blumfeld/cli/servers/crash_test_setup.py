@@ -1,0 +1,139 @@
+"""The brokers and the input files of `blumfeld crash-test`."""
+
+from __future__ import annotations
+
+import asyncio
+import codecs
+import os
+import tempfile
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from typing import Any, NamedTuple
+
+import click
+
+from blumfeld.checks.crash.broker import Broker
+from blumfeld.checks.crash.inputs import MAX_INPUTS, MAX_PARTITIONS, PARTITIONS, Input
+from blumfeld.cli.common.client_config import build_client_security, read_client_config
+from blumfeld.cli.records.input_lines import AmbiguousInputError, InputLines, InvalidLine
+from blumfeld.cli.servers.temporary_broker import UpProcess, command_environment, open_control_port
+from blumfeld.client import record_json
+from blumfeld.client.cluster import ClusterClient
+from blumfeld.client.record_json import InvalidRecordJson
+from blumfeld.config.kafka_config import load
+from blumfeld.config.topics import topic_name_error
+from blumfeld.config.values import ConfigError
+from blumfeld.control.client import Control
+from blumfeld.env.environment import Env
+from blumfeld.launch.container.mounted import mounted_data
+from blumfeld.launch.processes.broker import StartFailed
+from blumfeld.launch.settings.inputs import read_inputs
+from blumfeld.launch.text_files import MAX_FILE_BYTES
+
+
+class InputLine(NamedTuple):
+    """A parsed line of an `--input` file. `source` is its file and line number."""
+
+    topic: str
+    source: str
+    fields: dict[str, Any]
+
+
+def read_input_file(topic: str, path: str) -> list[InputLine]:
+    """Read a file in the format of `produce --json`. Raises ValueError."""
+    if problem := topic_name_error(topic):
+        raise ValueError(problem)
+    try:
+        with open(path, "rb") as file:
+            data = file.read(MAX_FILE_BYTES + 1)
+    except OSError as error:
+        raise ValueError(f"cannot read {path}: {error.strerror}") from None
+    splitter, found = InputLines(), []
+    try:
+        lines = [*splitter.feed(data), *splitter.end()]
+    except AmbiguousInputError:
+        raise ValueError(f"cannot read the lines of {path}: save it as UTF-8 with one JSON object per line") from None
+    if len(data) > MAX_FILE_BYTES or len(lines) > MAX_INPUTS:
+        raise ValueError(
+            f"{path} has more than {MAX_INPUTS} lines or {MAX_FILE_BYTES >> 20} MiB; about 20 records are enough"
+        )
+    for number, line in enumerate(lines, 1):
+        try:
+            if isinstance(line, InvalidLine):
+                raise InvalidRecordJson(line.reason)
+            if plain := line.removeprefix(codecs.BOM_UTF8).strip():
+                found.append(InputLine(topic, f"{path}:{number}", record_json.parse_line(plain)))
+        except InvalidRecordJson as error:
+            raise ValueError(f"{path}:{number}: {error}") from None
+    if not found:
+        raise ValueError(f'{path} has no records; write one per line, such as {{"key": "a", "value": {{"id": "o-1"}}}}')
+    return found
+
+
+def partition_counts(lines: Sequence[InputLine]) -> dict[str, int]:
+    """Return the number of partitions for each input topic. All get the same, so that they can be joined."""
+    named = [number for line in lines if isinstance(number := line.fields.get("partition"), int)]
+    count = max([PARTITIONS, *(number + 1 for number in named if number < MAX_PARTITIONS)])
+    return dict.fromkeys((line.topic for line in lines), count)
+
+
+def encode_inputs(lines: Sequence[InputLine], broker: Broker) -> list[Input]:
+    """Convert the lines to records as `produce --json` does, with the broker's registry if it has one."""
+    inputs, converters = [], dict.fromkeys((line.topic for line in lines), record_json.from_fields)
+    if broker.serde is not None:
+        from blumfeld.cli.records.record_encoding import RecordEncoder
+
+        latest: Mapping[str, None] = {"key": None, "value": None}
+        for topic in converters:
+            converters[topic] = RecordEncoder(broker.serde.client, topic, latest, latest, uses_header=False).from_fields
+    for topic, source, fields in lines:
+        try:
+            message = converters[topic](fields)
+        except InvalidRecordJson as error:
+            raise click.BadParameter(f"{source}: {error}", param_hint="--input") from None
+        inputs.append(Input(topic, source, message, broker.content_of(topic, message)))
+    return inputs
+
+
+def refuse_data_directories(settings: Sequence[str]) -> None:
+    """Raise UsageError if the broker would use a data directory, from `--set` or from the environment."""
+    try:
+        inputs = read_inputs(None, settings, os.environ)
+        config = load(file=inputs.file, environment=inputs.environment, settings=settings, expand=inputs.expand)
+    except (ConfigError, OSError) as error:
+        raise click.ClickException(str(error)) from error
+    if config.keeps_data or mounted_data(inputs.environment):
+        name = next(filter(config.is_given, ("log.dirs", "log.dir", "metadata.log.dir")), "BLUMFELD_MOUNTED_DATA")
+        raise click.UsageError(
+            f"{name} is set, but crash-test starts each run with an empty broker and never uses a data directory. "
+            "Remove it from --set or from the environment, and use --seed for topics, records and schemas."
+        )
+
+
+@contextmanager
+def start_broker(
+    options: Sequence[str], temp_dir: str, tools: Mapping[str, str], runner: asyncio.Runner
+) -> Iterator[Broker]:
+    """Run a new broker in memory, with the options of `blumfeld up`."""
+    with ExitStack() as cleanup:
+        directory = cleanup.enter_context(tempfile.TemporaryDirectory(dir=temp_dir))
+        process = UpProcess(options, directory, has_free_port=False, needs_control_port=True, is_one_of_many=True)
+        cleanup.callback(process.stop)
+        process.start()
+        try:
+            ready = process.wait_ready()
+        except StartFailed as error:
+            raise click.ClickException(str(error)) from error
+        environment = command_environment(ready, process.ready_file) | dict(tools)
+        environment["BLUMFELD_CLUSTER_CONTROL"] = open_control_port(process, ready, cleanup)
+        path = ready.clients.get("java")
+        access = build_client_security(read_client_config(path) if path else {}, path)
+        cluster = ClusterClient(Env.real(), ready.bootstrap_servers, client_id="blumfeld-testing", access=access)
+        cleanup.callback(lambda: runner.run(cluster.close()))
+        serde = None
+        if ready.registry:
+            from blumfeld.schemas.registry_client import RegistryClient
+            from blumfeld.schemas.serde import Serde
+
+            serde = Serde(RegistryClient(ready.registry, user_info=ready.read_registry_credentials() or None))
+        yield Broker(environment, Control(environment.get("BLUMFELD_CONTROL"), "the broker"), cluster, runner, serde)

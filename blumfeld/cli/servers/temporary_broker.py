@@ -1,0 +1,136 @@
+"""The broker that `run` and `crash-test` start for the user's command, and that command's variables."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from contextlib import ExitStack, suppress
+from typing import TYPE_CHECKING, Final
+
+import click
+
+from blumfeld.checks.audit import AUDIT_VARIABLE
+from blumfeld.checks.chaos import run_chaos
+from blumfeld.launch.healthcheck import READY_FILE
+from blumfeld.launch.processes.proxy_bypass import loopback_bypass
+from blumfeld.launch.processes.registry_environment import OWN_URL, with_registry
+
+if TYPE_CHECKING:
+    from blumfeld.launch.processes.broker import BrokerProcess
+    from blumfeld.node.ready_file import Ready
+
+START_TIMEOUT_S: Final = 90.0
+_OTHER_CLUSTER_VARIABLES: Final = (
+    *("BLUMFELD_COMMAND_CONFIG", "BLUMFELD_TOKEN", "BLUMFELD_CONTROL", "BLUMFELD_CLUSTER_CONTROL"),
+    *run_chaos.VARIABLES,
+    OWN_URL,
+    AUDIT_VARIABLE,
+)
+_CONTROL_PORT_VARIABLE: Final = "KAFKA_BLUMFELD_CONTROL_PORT"
+
+
+class UpProcess:
+    """The `blumfeld up` child process.
+
+    If the process runs a single broker, the user's command can restart it through the HTTP API at
+    `$BLUMFELD_CLUSTER_CONTROL`.
+    """
+
+    is_paused = False
+
+    def __init__(
+        self,
+        options: Sequence[str],
+        temp_dir: str,
+        *,
+        has_free_port: bool,
+        needs_control_port: bool,
+        is_one_of_many: bool = False,
+    ) -> None:
+        self._options = options
+        self._scratch = temp_dir if is_one_of_many else None  # the fork server pays off from the second broker on
+        self._log_file = os.path.join(temp_dir, "log")
+        self._has_free_port = has_free_port
+        self._environment = {_CONTROL_PORT_VARIABLE: "0", **os.environ} if needs_control_port else None
+        self.ready_file = os.path.join(temp_dir, "ready.json")
+        self.id = -1
+        self.is_stopped_on_request = False
+        self.process = self._create_process()
+
+    def _create_process(self) -> BrokerProcess:
+        from blumfeld.launch.processes.broker import BrokerProcess
+
+        return BrokerProcess(
+            ["up", *self._options], ready_file=self.ready_file, log_file=self._log_file, scratch=self._scratch
+        )
+
+    def start(self) -> None:
+        self.process.wait(0.0)  # release the resources of the previous process
+        self.process = self._create_process()
+        self.process.start(self._environment)
+        self.is_stopped_on_request = False
+
+    def wait_ready(self) -> Ready:
+        ready = self.process.wait_ready(START_TIMEOUT_S)
+        node = (*ready.brokers, *ready.controllers)[0]
+        self.id = node.id
+        if self._has_free_port:  # clients expect a restarted broker at the same address
+            self._options, self._has_free_port = [*self._options, "--port", str(node.port)], False
+        return ready
+
+    def stop(self) -> int:
+        self.is_stopped_on_request = True
+        return self.process.stop()
+
+    def kill(self) -> None:
+        self.is_stopped_on_request = True
+        self.process.kill()
+
+
+def open_control_port(broker: UpProcess, ready: Ready, cleanup: ExitStack) -> str:
+    """Start the HTTP server behind `$BLUMFELD_CLUSTER_CONTROL` for a single broker, and return its URL.
+
+    This server relies on the broker's own control port (`blumfeld.control.port`). Return an empty string if that port
+    is disabled.
+    """
+    if not ready.control:
+        return ""
+    from blumfeld.launch.cluster_control.port import ClusterPort
+
+    restart_problem = (
+        "cannot stop or restart a single broker with TLS, authentication or a console. The same applies with a "
+        "schema registry. In a one-broker cluster, the broker's process also manages the generated client config "
+        "files, the console and the registry. Use --brokers 3 to run the brokers in separate processes."
+    )
+    is_restartable = not (ready.clients or ready.console or ready.registry)
+    port = ClusterPort([broker], ready.control.values(), None if is_restartable else restart_problem)
+    cleanup.callback(port.shut_down)
+    return port.url
+
+
+def show_seed_warnings(log_file: str) -> None:
+    """Print the warnings about seed values that lost digits, which matter even if the command succeeds."""
+    from blumfeld.cli.servers.broker_warnings import find_warnings
+
+    with suppress(OSError), open(log_file, encoding="utf-8", errors="replace") as log:
+        for warning in find_warnings(line for line in log if " Seed topic " in line):
+            click.echo(warning, err=True)
+
+
+def command_environment(ready: Ready, ready_file: str) -> dict[str, str]:
+    """Return the environment variables for the user's command.
+
+    They include the bootstrap servers, the paths of the client configuration files and the control port's URL.
+    """
+    variables = {name: value for name, value in os.environ.items() if name not in _OTHER_CLUSTER_VARIABLES}
+    variables |= {"KAFKA_BOOTSTRAP_SERVERS": ready.bootstrap_servers, READY_FILE: ready_file}
+    variables |= {f"BLUMFELD_CLIENT_{kind.upper()}": path for kind, path in ready.clients.items()}
+    if "java" in ready.clients:
+        variables |= loopback_bypass(variables)
+        variables["BLUMFELD_COMMAND_CONFIG"] = ready.clients["java"]
+    if ready.registry:
+        variables = with_registry(variables, ready.registry, ready.read_registry_credentials())
+        variables |= loopback_bypass(variables)
+    if ready.control:
+        variables["BLUMFELD_CONTROL"] = next(iter(ready.control.values()))
+    return variables
