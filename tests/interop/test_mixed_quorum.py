@@ -15,7 +15,7 @@ from blumfeld.storage.directories.checkpoint import META_PROPERTIES, decode_prop
 from tests.interop.java_tools import tool
 from tests.interop.kafka_controller import CLUSTER_ID, HOST, NAME, kafka_controller
 from tests.interop.mixed_cluster import CONTROLLER, OURS, READY_S, Ports
-from tests.launch.roles import formatted
+from tests.launch.clusters.roles import formatted
 from tests.launch.trio import voters_known_at
 from tests.node.quorum_requests import ask, voters
 from tests.waiting import wait_until

@@ -15,8 +15,8 @@ from blumfeld.launch.node_process import interpreter
 from blumfeld.launch.settings import inputs
 from blumfeld.node.plan import Plan
 from blumfeld.node.server import Node
-from tests.launch.compose import Services
-from tests.launch.loop_blocking import CallbackMonitor
+from tests.launch.container.compose import Services
+from tests.launch.node_process.loop_blocking import CallbackMonitor
 
 
 @pytest.fixture

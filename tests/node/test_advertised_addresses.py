@@ -16,7 +16,7 @@ from blumfeld.node.advertised_addresses import (
     with_advertised_host,
 )
 from blumfeld.node.errors import StartError
-from tests.launch.fake_names import KnownNames
+from tests.launch.network.fake_names import KnownNames
 
 EVERYWHERE = "listeners=PLAINTEXT://:9092,CONTROLLER://:9093"
 CONTROLLER = "controller.listener.names=CONTROLLER"

@@ -32,7 +32,7 @@ from blumfeld.node.formatting import (
 from blumfeld.node.plan import Plan
 from blumfeld.protocol.primitives import uuid_to_text
 from blumfeld.storage.directories.checkpoint import META_PROPERTIES, decode_properties
-from tests.launch.fake_names import KnownNames
+from tests.launch.network.fake_names import KnownNames
 
 DIRECTORY = bytes(range(16))
 QUICK_START = {

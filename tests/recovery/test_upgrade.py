@@ -27,7 +27,7 @@ from blumfeld.node.plan import REPAIR_FILE
 from blumfeld.node.ports import free_port
 from blumfeld.recovery.stored_metadata import StoredMetadata, replay
 from tests.launch.brokers import START_TIMEOUT_S, contents, failed_start_output, running
-from tests.launch.dockerfile import image_environment
+from tests.launch.container.dockerfile import image_environment
 
 METADATA = "__cluster_metadata-0"
 SEGMENT = f"{0:020}.log"

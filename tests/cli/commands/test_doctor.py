@@ -22,7 +22,7 @@ from blumfeld.env.net import RealNetwork
 from blumfeld.node.ports import free_port
 from blumfeld.testing import Cluster
 from tests.cli.fake_server import fake_server
-from tests.launch.fake_names import KnownNames
+from tests.launch.network.fake_names import KnownNames
 
 HOST = "127.0.0.1"
 

@@ -11,7 +11,7 @@ from blumfeld.node.plan import PLAN_FILE, Plan, PlanError
 from blumfeld.storage.directories.checkpoint import META_PROPERTIES, PARTITION_METADATA
 from blumfeld.testing import Cluster
 from tests.launch.brokers import contents, failed_start_output, running
-from tests.launch.resolution import found
+from tests.launch.settings.resolution import found
 
 
 def create_data_directory(home: Path, brokers: int) -> Path:

@@ -8,9 +8,17 @@ import pytest
 
 from blumfeld.config.values import ConfigError
 from blumfeld.launch.container import variable_checks
-from tests.launch.admission import PLAIN, accepts_password, node, started, variables, warnings_of, write_properties
-from tests.launch.bitnami import bitnami
-from tests.launch.dockerfile import image_environment
+from tests.launch.container.bitnami import bitnami
+from tests.launch.container.dockerfile import image_environment
+from tests.launch.security.admission import (
+    PLAIN,
+    accepts_password,
+    node,
+    started,
+    variables,
+    warnings_of,
+    write_properties,
+)
 
 SAMPLE_FILE = {
     "listeners": "PLAINTEXT://:39511,CONTROLLER://:39512",

@@ -13,7 +13,7 @@ from blumfeld.config.placeholders import DIRECTORY, ENV, FILE
 from blumfeld.config.values import ConfigError
 from blumfeld.launch.container.java_options import system_properties
 from blumfeld.launch.settings.providers import resolve_providers
-from tests.launch.admission import JAAS, PLAIN, accepts_password, node, started, variables, warnings_of
+from tests.launch.security.admission import JAAS, PLAIN, accepts_password, node, started, variables, warnings_of
 
 SASL = variables({**node("SASL_PLAINTEXT"), "sasl.enabled.mechanisms": "PLAIN"})
 SECRET = "s3cr3t"

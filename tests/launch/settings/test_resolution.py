@@ -10,7 +10,7 @@ from blumfeld.config import unsupported
 from blumfeld.config.values import ConfigError
 from blumfeld.node.plan import PLAN_FILE
 from tests.launch.brokers import running
-from tests.launch.resolution import found
+from tests.launch.settings.resolution import found
 
 TWO_LISTENERS = {
     "KAFKA_ADVERTISED_LISTENERS": "INSIDE://kafka:29092,OUTSIDE://localhost:9092",

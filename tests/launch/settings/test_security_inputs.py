@@ -24,7 +24,7 @@ from blumfeld.launch.container import mounted_keys
 from blumfeld.launch.settings.planning import StartOptions
 from blumfeld.launch.settings.resolution import resolve
 from tests.certificates import Certificates
-from tests.launch.admission import JAAS, PLAIN, node, started, variables, warnings_of
+from tests.launch.security.admission import JAAS, PLAIN, node, started, variables, warnings_of
 
 STANDARD = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 JAVA = "com.example.Custom"

@@ -26,7 +26,7 @@ from blumfeld.rpc.node_client import NodeClient, NodeConnectionError
 from blumfeld.storage.directories.checkpoint import decode_properties
 from blumfeld.testing import Kafka
 from tests.launch.brokers import contents, failed_start_output
-from tests.launch.roles import CLUSTER_ID, formatted, options
+from tests.launch.clusters.roles import CLUSTER_ID, formatted, options
 from tests.waiting import wait_until
 
 HOST = "127.0.0.1"

@@ -1,7 +1,7 @@
 """Runs the image in a container engine, with its own Compose file and with files written for other images.
 
 Build the image with `docker build -t blumfeld .`, set BLUMFELD_COMPOSE to `docker compose` or `podman-compose`, and run
-`.venv/bin/pytest tests/launch/test_image.py`.
+`.venv/bin/pytest tests/launch/container/test_image.py`.
 
 The tests are skipped without that variable, because they bind fixed host ports: 9092, 9101 and 19092 to 39094.
 """
@@ -22,7 +22,7 @@ COMPOSE = shlex.split(os.environ.get("BLUMFELD_COMPOSE", ""))
 ENGINE = COMPOSE[0].removesuffix("-compose") if COMPOSE else ""
 TIMES = int(os.environ.get("BLUMFELD_TIMES", "2"))
 """The number of times each project is stopped, removed and started again."""
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 FOREIGN = Path(__file__).parent / "compose"
 TIMEOUT_S = 120.0
 

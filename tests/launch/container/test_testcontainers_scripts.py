@@ -22,7 +22,7 @@ from blumfeld.node.ports import free_port
 from blumfeld.testing import Kafka
 from tests.certificates import Certificates
 from tests.cli.shell import blumfeld
-from tests.launch.dockerfile import dockerfile, image_environment
+from tests.launch.container.dockerfile import dockerfile, image_environment
 from tests.waiting import wait_until
 
 TIMEOUT_S = 120.0

@@ -15,7 +15,7 @@ from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.protocol.messages.share_acknowledge import ShareAcknowledgeRequest
 from blumfeld.protocol.messages.share_fetch import ShareFetchRequest, ShareFetchResponse
 from blumfeld.protocol.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
-from tests.launch.loop_blocking import (
+from tests.launch.node_process.loop_blocking import (
     MAX_BLOCKED_MS,
     TIMEOUT_S,
     TOPIC,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from tests.certificates import Certificates
-from tests.launch.admission import variables
+from tests.launch.security.admission import variables
 
 
 def bitnami(properties: dict[str, str]) -> dict[str, str]:

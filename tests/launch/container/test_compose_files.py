@@ -16,8 +16,8 @@ from blumfeld.launch.settings.planning import StartOptions
 from blumfeld.launch.settings.resolution import resolve
 from blumfeld.protocol.messages.describe_cluster import DescribeClusterRequest
 from blumfeld.testing import Kafka
-from tests.launch.compose import TIMEOUT_S, Services
-from tests.launch.dockerfile import image_environment
+from tests.launch.container.compose import TIMEOUT_S, Services
+from tests.launch.container.dockerfile import image_environment
 from tests.raw import Raw
 
 

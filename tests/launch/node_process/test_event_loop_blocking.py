@@ -23,7 +23,7 @@ from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest
 from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.testing import Kafka
-from tests.launch.loop_blocking import (
+from tests.launch.node_process.loop_blocking import (
     MAX_BLOCKED_MS,
     TIMEOUT_S,
     TOPIC,

@@ -12,13 +12,13 @@ from confluent_kafka import KafkaError, Producer
 
 from blumfeld.node.ports import free_port
 from tests.certificates import Certificates
-from tests.launch.admission import JAAS, PLAIN, node, variables, write_properties
-from tests.launch.bitnami import bitnami, mount_certificates
 from tests.launch.brokers import MountedBroker
-from tests.launch.compose import TIMEOUT_S, Services
-from tests.launch.dockerfile import image_environment
-from tests.launch.hosts import Hosts
+from tests.launch.container.bitnami import bitnami, mount_certificates
+from tests.launch.container.compose import TIMEOUT_S, Services
+from tests.launch.container.dockerfile import image_environment
 from tests.launch.mounts import Mounts
+from tests.launch.network.hosts import Hosts
+from tests.launch.security.admission import JAAS, PLAIN, node, variables, write_properties
 from tests.security.tls.key_entries import key_entry
 
 # An unprivileged user cannot create /bitnami, so the namespace gets a new root that mirrors the real one.

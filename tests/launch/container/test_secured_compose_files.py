@@ -11,7 +11,7 @@ import pytest
 
 from blumfeld.testing import Kafka
 from tests.certificates import Certificates
-from tests.launch.compose import TIMEOUT_S, Services
+from tests.launch.container.compose import TIMEOUT_S, Services
 from tests.launch.trio import plain_users
 from tests.secured_broker import jaas
 from tests.waiting import wait_until

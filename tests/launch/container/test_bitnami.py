@@ -12,7 +12,8 @@ from blumfeld.config.variables import environment_properties, without_node
 from blumfeld.launch.container import variable_checks
 from blumfeld.launch.settings import inputs
 from tests.certificates import Certificates
-from tests.launch.admission import (
+from tests.launch.container.bitnami import bitnami, mount_certificates
+from tests.launch.security.admission import (
     JAAS,
     PLAIN,
     accepts_password,
@@ -22,7 +23,6 @@ from tests.launch.admission import (
     warnings_of,
     write_properties,
 )
-from tests.launch.bitnami import bitnami, mount_certificates
 
 SASL = {**node("SASL_PLAINTEXT"), "sasl.enabled.mechanisms": "PLAIN", JAAS: f'{PLAIN} user_sam="secret";'}
 
