@@ -15,7 +15,7 @@ import pytest
 from bench.bytecode import keep_bytecode
 from tests.interop import java
 
-pytest_plugins = ["tests.tiers", "tests.hypothesis_seeds", "tests.leaked_clients"]
+pytest_plugins = ["tests.plugins.tiers", "tests.plugins.hypothesis_seeds", "tests.plugins.leaked_clients"]
 
 keep_bytecode()  # The tests start hundreds of processes.
 signal.signal(signal.SIGINT, signal.default_int_handler)  # Shells start background jobs with SIGINT ignored.

@@ -23,7 +23,7 @@ from blumfeld.protocol.messages.list_groups import ListGroupsRequest, ListGroups
 from blumfeld.protocol.messages.metadata import MetadataResponse
 from blumfeld.protocol.messages.produce import ProduceRequest, ProduceResponse
 from blumfeld.protocol.schema import Request
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 TIMEOUT_S = 60
 """The timeout for every wait, generous enough for a loaded machine."""

@@ -26,7 +26,7 @@ from tests.broker.listener_harness import (
     list_groups,
     produce,
 )
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 
 @pytest.fixture

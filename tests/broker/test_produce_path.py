@@ -20,7 +20,7 @@ from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 from blumfeld.protocol.messages.produce import ProduceRequest, ProduceResponse
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.protocol.schema import Request
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 HOPS = (
     "broker.network.connection",

@@ -14,7 +14,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.records import Record, build_batch, replace_payload
 from blumfeld.testing import Cluster
-from tests.raw import Raw, framed
+from tests.helpers.raw import Raw, framed
 
 
 @pytest.fixture(scope="module")

@@ -24,7 +24,7 @@ from blumfeld.protocol.messages.produce import ProduceRequest, ProduceResponse
 from tests.broker.listener_harness import ListenerHarness, is_closed
 from tests.broker.listener_harness import produce as frame
 from tests.cluster.fake_cluster import FakeCluster, batch, context
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 PARTITIONS = 300
 TIMEOUT_S = 60

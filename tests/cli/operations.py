@@ -8,7 +8,7 @@ import shlex
 from typing import Any
 
 from tests.cli.shell import Shell, blumfeld
-from tests.waiting import wait_until
+from tests.helpers.waiting import wait_until
 
 VALUES = [f"order-{number}" for number in range(20)]
 

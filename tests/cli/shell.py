@@ -16,8 +16,8 @@ from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest
 from blumfeld.testing import Cluster
 from tests.cli.forked import run
-from tests.raw import Raw
-from tests.waiting import wait_until
+from tests.helpers.raw import Raw
+from tests.helpers.waiting import wait_until
 
 TIMEOUT_S = 60.0
 

@@ -18,9 +18,9 @@ from blumfeld.config.options import BROKER_OPTIONS
 from blumfeld.testing import Cluster, Kafka
 from blumfeld.testing.kafka import unique_name
 from tests.cli.shell import TIMEOUT_S, Shell, blumfeld, commit, in_terminal
+from tests.helpers.share_queues import reject_one
+from tests.helpers.waiting import wait_until
 from tests.interop.clients.shares import Confluent, set_group_config, take
-from tests.share_queues import reject_one
-from tests.waiting import wait_until
 
 
 def test_topics_are_created_listed_described_and_deleted(shell: Shell) -> None:

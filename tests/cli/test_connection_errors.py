@@ -12,7 +12,7 @@ from blumfeld.node.ports import free_port
 from blumfeld.testing import Kafka
 from tests.cli.fake_server import fake_server
 from tests.cli.shell import Shell, blumfeld, in_terminal
-from tests.waiting import wait_until
+from tests.helpers.waiting import wait_until
 
 
 def test_non_kafka_server_is_reported() -> None:

@@ -14,7 +14,7 @@ import pytest
 from blumfeld.cli.common.session import show
 from blumfeld.testing import Kafka
 from tests.cli.shell import TIMEOUT_S, Shell, Terminal, commit, environment, in_terminal
-from tests.waiting import wait_until
+from tests.helpers.waiting import wait_until
 
 pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="needs pseudo-terminals")
 

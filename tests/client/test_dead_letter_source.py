@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from blumfeld.client.dead_letter_source import source_of
-from tests.dead_letter_headers import WRITERS, connect, share_group, spring
+from tests.helpers.dead_letter_headers import WRITERS, connect, share_group, spring
 
 
 @pytest.mark.parametrize("write", WRITERS)

@@ -16,7 +16,7 @@ from blumfeld.client.producer.idempotence import DeliveryStatus
 from blumfeld.client.producer.transactional import TransactionalProducer
 from blumfeld.client.producing import IdempotentProducer, Message, Outcome, Producer
 from blumfeld.testing.simulation import SimulatedCluster, Universe
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 COUNT = 300
 TIMEOUT_S = 200.0

@@ -16,7 +16,7 @@ from blumfeld.client.producing import IdempotentProducer, Message, Outcome, Prod
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.testing.simulation import World, simulated
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 COUNT = 3000
 CONFIG = {"min.insync.replicas": "2"}

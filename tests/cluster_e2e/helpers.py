@@ -15,8 +15,8 @@ from blumfeld.protocol.messages.elect_leaders import ElectLeadersRequest
 from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.rpc.node_client import NodeClient, NodeConnectionError
 from blumfeld.testing import Cluster, Kafka
-from tests.raw import Raw
-from tests.waiting import wait_until
+from tests.helpers.raw import Raw
+from tests.helpers.waiting import wait_until
 
 METADATA_TOPIC = "__cluster_metadata"
 ALL_BROKERS = [1, 2, 3]

@@ -10,7 +10,7 @@ from kafka import KafkaProducer as PythonProducer
 from bench.steady import SteadyProducer
 from blumfeld.testing import Cluster
 from tests.cluster_e2e.helpers import assert_exact, leader, put_leader_on, wait_for_isr
-from tests.waiting import wait_until
+from tests.helpers.waiting import wait_until
 
 
 @pytest.mark.parametrize("door", [1, 2, 3])

@@ -7,8 +7,8 @@ from contextlib import closing
 import pytest
 
 from blumfeld.testing import Cluster
-from tests.share_queues import REJECTED, handle, origin, queue_group, share_member
-from tests.waiting import wait_until
+from tests.helpers.share_queues import REJECTED, handle, origin, queue_group, share_member
+from tests.helpers.waiting import wait_until
 
 
 @pytest.mark.slow

@@ -7,7 +7,7 @@ import pytest
 from bench.steady import SteadyProducer
 from blumfeld.testing import Cluster
 from tests.cluster_e2e.helpers import assert_exact, elect_preferred_leaders, leader, put_leader_on, wait_for_isr
-from tests.waiting import wait_until
+from tests.helpers.waiting import wait_until
 
 
 @pytest.mark.slow

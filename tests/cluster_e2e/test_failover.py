@@ -12,7 +12,7 @@ from blumfeld.testing import Cluster
 from tests.cluster_e2e.conftest import CONFIG
 from tests.cluster_e2e.conftest import TIMEOUT_S as START_S
 from tests.cluster_e2e.helpers import active_controller, assert_exact, leader, put_leader_on, wait_for_isr
-from tests.waiting import wait_until
+from tests.helpers.waiting import wait_until
 
 SESSION_S = 30
 TIMEOUT_S = 25.0

@@ -12,7 +12,7 @@ from blumfeld.testing import Cluster
 from blumfeld.testing.cluster import BrokerHandle
 from tests.cluster_e2e.conftest import TIMEOUT_S
 from tests.cluster_e2e.helpers import leader, put_leader_on, wait_for_isr
-from tests.waiting import wait_until
+from tests.helpers.waiting import wait_until
 
 CONFIG = {
     "replica.selector.class": "org.apache.kafka.common.replica.RackAwareReplicaSelector",

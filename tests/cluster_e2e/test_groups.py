@@ -14,7 +14,7 @@ from bench.steady import SteadyProducer
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import unique_name
 from tests.cluster_e2e.helpers import assert_exact, coordinator, wait_for_isr
-from tests.waiting import wait_until
+from tests.helpers.waiting import wait_until
 
 
 class ConfluentMember:

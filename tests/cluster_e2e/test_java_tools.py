@@ -22,8 +22,8 @@ from tests.cluster_e2e.helpers import (
     wait_for_isr,
     wait_until_all_in_sync,
 )
+from tests.helpers.waiting import wait_until
 from tests.interop.java_tools import JavaTools
-from tests.waiting import wait_until
 
 pytestmark = pytest.mark.java
 

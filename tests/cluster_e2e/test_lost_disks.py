@@ -21,10 +21,10 @@ from blumfeld.testing import Cluster, Kafka
 from tests.broker.api.produce_requests import request
 from tests.cluster.fake_cluster import batch
 from tests.cluster_e2e.helpers import wait_until_all_in_sync
+from tests.helpers.raw import Closed, Raw, decoded, framed
+from tests.helpers.waiting import wait_until
 from tests.launch.clusters.roles import CLUSTER_ID, options
 from tests.node.quorum_requests import ask
-from tests.raw import Closed, Raw, decoded, framed
-from tests.waiting import wait_until
 
 HOST = "127.0.0.1"
 CONTROLLER = "controller"

@@ -12,8 +12,8 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_topic_partitions import DescribeTopicPartitionsRequest
 from blumfeld.testing import Cluster, Kafka
 from tests.cluster_e2e.helpers import active_controller, leader, put_leader_on, wait_for_isr
-from tests.raw import Raw
-from tests.waiting import wait_until
+from tests.helpers.raw import Raw
+from tests.helpers.waiting import wait_until
 
 
 def test_acks_all_succeeds_with_one_broker_down(cluster: Cluster) -> None:

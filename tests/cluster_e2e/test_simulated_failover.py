@@ -16,8 +16,8 @@ from blumfeld.protocol.messages.share_acknowledge import ShareAcknowledgeRequest
 from blumfeld.protocol.messages.share_fetch import ShareFetchRequest
 from blumfeld.protocol.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
 from blumfeld.testing.simulation import World, simulated
+from tests.helpers.waiting import until
 from tests.sim.universe.share_consumer import ACCEPT, SHARERS, reset_to_earliest
-from tests.waiting import until
 
 TOPIC = "orders"
 LEADER_CHECK_S = 1.0

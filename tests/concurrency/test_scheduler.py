@@ -15,7 +15,7 @@ from blumfeld.concurrency.scheduler import (
     Scheduler,
 )
 from blumfeld.env.clock import ManualClock
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 
 class Worker:

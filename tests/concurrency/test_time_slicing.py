@@ -10,7 +10,7 @@ import pytest
 from blumfeld.concurrency import budgets
 from blumfeld.concurrency.time_slicing import TimeSlicer
 from blumfeld.env.clock import ManualClock
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 
 class Harness:

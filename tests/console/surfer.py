@@ -20,7 +20,7 @@ from blumfeld.console.console import Console
 from blumfeld.env.environment import Env
 from blumfeld.security.client_security import PLAINTEXT_SECURITY, client_security_from_properties
 from blumfeld.testing import unique_name
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 ORIGIN = "http://127.0.0.1:9080"
 

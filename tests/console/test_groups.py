@@ -23,8 +23,8 @@ from tests.cli.shell import blumfeld, commit
 from tests.console.readers import reading
 from tests.console.surfer import Page, Surfer
 from tests.coordinator.group.streams.members import subtopology, topology
-from tests.raw import Raw
-from tests.share_queues import reject_one
+from tests.helpers.raw import Raw
+from tests.helpers.share_queues import reject_one
 
 AN_HOUR_S = 3600
 

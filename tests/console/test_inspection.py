@@ -14,7 +14,7 @@ from blumfeld.launch.settings.planning import StartOptions
 from blumfeld.launch.settings.resolution import resolve
 from blumfeld.node.server import Node
 from tests.console.surfer import Surfer
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 
 @asynccontextmanager

@@ -18,8 +18,8 @@ from confluent_kafka import Producer
 
 from blumfeld.testing import Cluster
 from tests.cli.shell import TIMEOUT_S, blumfeld, environment
+from tests.helpers.waiting import wait_until
 from tests.launch.brokers import running
-from tests.waiting import wait_until
 
 
 def get(url: str, path: str = "/topics") -> tuple[int, str]:

@@ -9,7 +9,7 @@ import pytest
 from blumfeld.client.admin.purge import purge_topic
 from tests.console.browser import LOOK, WINDOWS
 from tests.console.surfer import Surfer
-from tests.dead_letter_headers import WRITERS, connect, share_group, spring
+from tests.helpers.dead_letter_headers import WRITERS, connect, share_group, spring
 
 KEY, VALUE = b"\xfftable\r\n", b"\0\0\0\0\7\x80 two coffees\r\n"
 HEADERS = [("trace", b"\xfe"), ("trace", None), ("", b"")]

@@ -29,7 +29,7 @@ from blumfeld.protocol.messages.join_group import JoinGroupRequest, JoinGroupRes
 from blumfeld.protocol.messages.sync_group import SyncGroupRequest, SyncGroupResponse
 from blumfeld.protocol.schema import Request, Response
 from tests.cluster.fake_cluster import FakeBroker, FakeCluster
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 PARTITIONS = 3
 SETTINGS = {

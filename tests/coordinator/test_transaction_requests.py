@@ -19,7 +19,7 @@ from blumfeld.protocol.messages.init_producer_id import InitProducerIdRequest
 from blumfeld.protocol.messages.list_transactions import ListTransactionsRequest
 from tests.cluster.fake_cluster import TOPIC
 from tests.coordinator.brokers import Brokers
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 Make = Callable[..., Brokers]
 

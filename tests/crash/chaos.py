@@ -37,7 +37,7 @@ from tests.crash.workload import (
     KafkaPythonProducer,
     Load,
 )
-from tests.noisy_clients import noisy_clients
+from tests.helpers.noisy_clients import noisy_clients
 
 CONFIG = {
     "min.insync.replicas": "2",

@@ -35,10 +35,10 @@ from blumfeld.protocol.messages.describe_share_group_offsets import DescribeShar
 from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.testing import Cluster, Kafka
 from tests.crash.owners import check_owners
+from tests.helpers.raw import Raw
 from tests.interop.clients.shares import set_group_config
 from tests.interop.java import java_command
 from tests.interop.java_program import PROGRAMS
-from tests.raw import Raw
 
 ROOT = Path(__file__).parents[2]
 GO = ROOT / "tests" / "interop" / "go"

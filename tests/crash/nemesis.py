@@ -33,7 +33,7 @@ from blumfeld.storage.directories.checkpoint import META_PROPERTIES, decode_prop
 from tests.crash.history import Fault, History
 from tests.crash.links import HOST
 from tests.crash.proxied import Node, ProxiedCluster
-from tests.waiting import WaitFailed, wait_until
+from tests.helpers.waiting import WaitFailed, wait_until
 
 KINDS = (
     "kill",

@@ -16,7 +16,7 @@ import pytest
 from confluent_kafka import Consumer, KafkaException, Producer
 
 from blumfeld.testing import Cluster
-from tests.waiting import wait_until
+from tests.helpers.waiting import wait_until
 
 KILLS = int(os.environ.get("KILLS", "8"))
 LOAD_S = 0.35

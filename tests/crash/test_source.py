@@ -11,7 +11,7 @@ from confluent_kafka import Consumer, KafkaException, TopicPartition
 from blumfeld.testing import Cluster
 from tests.cluster_e2e.helpers import coordinator
 from tests.crash.transformers.source import Source
-from tests.waiting import wait_until
+from tests.helpers.waiting import wait_until
 
 GROUP = "processor"
 CONFIG = {"offsets.topic.num.partitions": "1", "offsets.commit.timeout.ms": "1000"}

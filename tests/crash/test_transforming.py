@@ -10,7 +10,7 @@ import pytest
 from tests.crash import transforming
 from tests.crash.history import History, Transaction
 from tests.crash.transforming import Transformers
-from tests.waiting import wait_until
+from tests.helpers.waiting import wait_until
 
 FAKE_PROCESSOR = """
 import time

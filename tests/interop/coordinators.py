@@ -6,7 +6,7 @@ import threading
 
 from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.testing import Cluster, Kafka
-from tests.raw import Raw
+from tests.helpers.raw import Raw
 
 
 def coordinator_of(kafka: Kafka, key: str, kind: int) -> int:

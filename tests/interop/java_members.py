@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
+from tests.helpers.waiting import wait_until
 from tests.interop.java_program import JavaProgram
-from tests.waiting import wait_until
 
 
 class JavaMembers:

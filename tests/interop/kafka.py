@@ -11,9 +11,9 @@ from pathlib import Path
 
 from blumfeld.node.plan import PLAN_FILE, Plan
 from blumfeld.node.ports import free_port
+from tests.helpers.waiting import wait_until
 from tests.interop.java import class_path
 from tests.interop.java_classes import class_archive_options
-from tests.waiting import wait_until
 
 CLUSTER_ID = "AAAAAAAAQAC5AAAAAAAAAA"
 START_TIMEOUT_S = 300

@@ -24,9 +24,9 @@ from kafka.errors import TopicAuthorizationFailedError
 
 from blumfeld.launch.processes.broker import BrokerProcess
 from tests.cli.shell import Shell
+from tests.helpers.secured_broker import PASSWORD, USER, SecuredBroker
 from tests.interop.clients.interface import TIMEOUT_S
 from tests.interop.java_tools import JavaTools
-from tests.secured_broker import PASSWORD, USER, SecuredBroker
 
 ALICE = {
     "security_protocol": "SASL_PLAINTEXT",

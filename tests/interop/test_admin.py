@@ -6,8 +6,8 @@ import pytest
 
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import unique_name
+from tests.helpers.waiting import wait_until
 from tests.interop.clients.interface import Client
-from tests.waiting import wait_until
 
 
 def test_create_describe_list_and_delete_topic(client: Client) -> None:

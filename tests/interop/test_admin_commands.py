@@ -10,9 +10,9 @@ import pytest
 
 from tests.cli.operations import VALUES, consumed, create, partitions, replicas, run_suggestion, wait_for_problems
 from tests.cli.shell import Shell, overrides
+from tests.helpers.waiting import wait_until
 from tests.interop.java import require_java
 from tests.interop.kafka import SHORT_SESSION, ApacheKafka, free_ports
-from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.java, pytest.mark.full]
 

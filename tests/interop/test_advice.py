@@ -24,9 +24,9 @@ from confluent_kafka import Producer
 
 from blumfeld.checks.audit.audit import AuditRun
 from blumfeld.testing import Cluster
+from tests.helpers.waiting import wait_until
 from tests.interop.java import java_command, require_java
 from tests.interop.node import require_kafkajs
-from tests.waiting import wait_until
 
 HERE = Path(__file__).parent
 KEYS = [f"customer-{number}" for number in range(8)]

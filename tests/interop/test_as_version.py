@@ -20,8 +20,8 @@ from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.protocol.messages.update_features import UpdateFeaturesRequest
 from blumfeld.protocol.releases import RELEASES
 from blumfeld.testing import Cluster
+from tests.helpers.raw import Closed, Raw, decoded, framed
 from tests.launch.brokers import failed_start_output, running
-from tests.raw import Closed, Raw, decoded, framed
 
 HELLO = ApiVersionsRequest(client_software_name="test", client_software_version="1")
 

@@ -33,6 +33,7 @@ from blumfeld.storage.producer_state.state_manager import Verification
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import Kafka
 from tests.cluster_e2e.helpers import wait_for_markers
+from tests.helpers.waiting import wait_until
 from tests.interop.broker_swap import blumfeld_broker, unexpected_errors
 from tests.interop.clients import shares
 from tests.interop.clients.confluent import Confluent
@@ -41,7 +42,6 @@ from tests.interop.java import require_java
 from tests.interop.java_tools import JavaTools
 from tests.interop.kafka import SHORT_SESSION, ApacheKafka, free_ports
 from tests.storage.builders import marker
-from tests.waiting import wait_until
 
 pytestmark = pytest.mark.java
 

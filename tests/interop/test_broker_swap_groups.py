@@ -12,12 +12,12 @@ import pytest
 
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import Kafka
+from tests.helpers.waiting import wait_until
 from tests.interop.broker_swap import blumfeld_broker, unexpected_errors
 from tests.interop.clients.confluent import ConfluentConsumerProtocol
 from tests.interop.clients.interface import TIMEOUT_S, Member, ProducerRecord
 from tests.interop.java import require_java
 from tests.interop.kafka import ApacheKafka
-from tests.waiting import wait_until
 
 pytestmark = pytest.mark.java
 

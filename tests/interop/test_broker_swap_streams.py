@@ -12,12 +12,12 @@ import pytest
 from blumfeld.protocol.messages.list_transactions import ListTransactionsRequest
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import Kafka
+from tests.helpers.raw import Raw
+from tests.helpers.waiting import wait_until
 from tests.interop.broker_swap import blumfeld_broker, unexpected_errors
 from tests.interop.java import require_java
 from tests.interop.kafka import ApacheKafka
 from tests.interop.word_count import TIMEOUT_S, WordCount
-from tests.raw import Raw
-from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.java, pytest.mark.slow, pytest.mark.timeout(900)]
 

@@ -20,10 +20,10 @@ from confluent_kafka import Consumer, KafkaError, Producer
 from kafka import KafkaConsumer, KafkaProducer
 from kafka.net.sasl.oauth import AbstractTokenProvider
 
+from tests.helpers.secured_broker import MECHANISMS, PASSWORD, USER, SecuredBroker, jaas
 from tests.interop.clients.interface import TIMEOUT_S
 from tests.interop.java_program import JavaProgram
 from tests.interop.node import run_node
-from tests.secured_broker import MECHANISMS, PASSWORD, USER, SecuredBroker, jaas
 
 OAUTH = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLogin"
 

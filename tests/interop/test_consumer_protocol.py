@@ -7,11 +7,11 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import unique_name
+from tests.helpers.waiting import wait_until
 from tests.interop.assignments import PARTITIONS, owned_once
 from tests.interop.clients.confluent import ConfluentConsumerProtocol
 from tests.interop.clients.interface import TIMEOUT_S, ProducerRecord
 from tests.interop.coordinators import coordinator_of
-from tests.waiting import wait_until
 
 
 @pytest.mark.slow

@@ -31,11 +31,11 @@ from blumfeld.node.bootstrap_metadata import parse_user, write_bootstrap_records
 from blumfeld.node.formatting import read_bootstrap_records
 from blumfeld.security.sasl.scram import SCRAM_MECHANISMS, credential
 from blumfeld.testing.kafka import unique_name
-from tests.certificates import LOCAL_HOSTS
+from tests.helpers.certificates import LOCAL_HOSTS
+from tests.helpers.secured_broker import PASSWORD, USER, SecuredBroker, jaas
+from tests.helpers.waiting import wait_until
 from tests.interop.clients.interface import TIMEOUT_S
 from tests.interop.java_tools import JavaTools, ToolFailed
-from tests.secured_broker import PASSWORD, USER, SecuredBroker, jaas
-from tests.waiting import wait_until
 
 
 class Broker(SecuredBroker):

@@ -10,10 +10,10 @@ import pytest
 
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import unique_name
+from tests.helpers.waiting import wait_until
 from tests.interop.assignments import PARTITIONS, owned_once
 from tests.interop.clients.all import GROUP_CLIENTS
 from tests.interop.clients.interface import TIMEOUT_S, Client, ProducerRecord
-from tests.waiting import wait_until
 
 ROOT = Path(__file__).parents[2]
 

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from blumfeld.testing import Kafka
+from tests.helpers.waiting import wait_until
 from tests.interop.java_tools import JavaTools
 from tests.interop.kafka_controller import HOST, NAME
 from tests.interop.mixed_cluster import READY_S, Ports, ours
-from tests.waiting import wait_until
 
 pytestmark = pytest.mark.java
 

@@ -16,13 +16,13 @@ from kafka import KafkaConsumer as PythonConsumer
 from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.node.ports import free_port
 from blumfeld.testing import Kafka
-from tests.certificates import Certificates
 from tests.cluster_e2e.helpers import wait_for_markers
+from tests.helpers.certificates import Certificates
+from tests.helpers.waiting import wait_until
 from tests.interop.clients.transactions import read_with_kafka_python
 from tests.interop.kafka_controller import CLUSTER_ID, HOST, NAME, kafka_controller
 from tests.interop.mixed_cluster import CONTROLLER, OURS, READY_S, THEIRS, Ports, kafka_broker, nodes, ours
 from tests.launch.trio import plain_users, voters_known_at
-from tests.waiting import wait_until
 
 pytestmark = pytest.mark.java
 

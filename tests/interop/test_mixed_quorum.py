@@ -12,13 +12,13 @@ from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.protocol.messages.add_raft_voter import AddRaftVoterRequest
 from blumfeld.protocol.messages.remove_raft_voter import RemoveRaftVoterRequest
 from blumfeld.storage.directories.checkpoint import META_PROPERTIES, decode_properties
+from tests.helpers.waiting import wait_until
 from tests.interop.java_tools import tool
 from tests.interop.kafka_controller import CLUSTER_ID, HOST, NAME, kafka_controller
 from tests.interop.mixed_cluster import CONTROLLER, OURS, READY_S, Ports
 from tests.launch.clusters.roles import formatted
 from tests.launch.trio import voters_known_at
 from tests.node.quorum_requests import ask, voters
-from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.java, pytest.mark.full]
 

@@ -11,11 +11,11 @@ from contextlib import ExitStack
 import pytest
 
 from blumfeld.testing import Kafka
+from tests.helpers.waiting import wait_until
 from tests.interop.clients.shares import Java, add_dead_letter_queue, take, wait_for_dead_letter
 from tests.interop.kafka_controller import HOST
 from tests.interop.mixed_cluster import CONTROLLER, OURS, READY_S, THEIRS, Ports, kafka_broker, nodes, ours
 from tests.interop.reassignment import reassign_topic
-from tests.waiting import wait_until
 
 pytestmark = pytest.mark.java
 

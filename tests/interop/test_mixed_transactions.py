@@ -17,12 +17,12 @@ from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 from blumfeld.testing import Kafka
 from tests.cluster_e2e.helpers import wait_for_markers
+from tests.helpers.raw import Raw
+from tests.helpers.waiting import wait_until
 from tests.interop.clients.transactions import ConfluentTransactions, Java, Transactions, read_with_confluent
 from tests.interop.kafka_controller import HOST
 from tests.interop.mixed_cluster import CONTROLLER, OURS, READY_S, THEIRS, Ports, kafka_broker, nodes, ours
 from tests.interop.reassignment import reassign_topic
-from tests.raw import Raw
-from tests.waiting import wait_until
 
 pytestmark = pytest.mark.java
 

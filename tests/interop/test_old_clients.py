@@ -12,7 +12,7 @@ from blumfeld.protocol.messages.api_versions import ApiVersionsRequest
 from blumfeld.protocol.messages.sasl_authenticate import SaslAuthenticateRequest
 from blumfeld.protocol.messages.sasl_handshake import SaslHandshakeRequest
 from blumfeld.testing import Cluster
-from tests.raw import Closed, Raw
+from tests.helpers.raw import Closed, Raw
 
 
 @pytest.mark.parametrize(("key", "version"), [(ApiKey.PRODUCE, 2), (ApiKey.FETCH, 3), (ApiKey.LIST_OFFSETS, 0)])

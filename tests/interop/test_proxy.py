@@ -8,8 +8,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.helpers.waiting import wait_until
 from tests.interop.proxy import KEPT_BYTES, RecordingProxy
-from tests.waiting import wait_until
 
 
 def frame(body: bytes) -> bytes:

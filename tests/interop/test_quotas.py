@@ -20,10 +20,10 @@ from blumfeld.protocol.messages.alter_client_quotas import AlterClientQuotasRequ
 from blumfeld.protocol.messages.list_groups import ListGroupsRequest
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import unique_name
+from tests.helpers.raw import Raw
+from tests.helpers.waiting import wait_until
 from tests.interop.java_tools import JavaTools
 from tests.interop.node import run_node
-from tests.raw import Raw
-from tests.waiting import wait_until
 
 CONFIGS = "org.apache.kafka.tools.ConfigCommand"
 PERFORMANCE = "org.apache.kafka.tools.ProducerPerformance"

@@ -39,9 +39,9 @@ from blumfeld.protocol.primitives import uuid_from_text
 from blumfeld.rpc.connection_pool import AddressPool
 from blumfeld.rpc.node_client import NodeClient, NodeConnectionError
 from tests.cluster.raft.drivers import Recorder
+from tests.helpers.waiting import until
 from tests.interop.java_tools import DUMP, tool
 from tests.interop.kafka_controller import CLUSTER_ID, HOST, NAME, kafka_controller
-from tests.waiting import until
 
 pytestmark = pytest.mark.java
 

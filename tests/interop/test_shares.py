@@ -15,11 +15,11 @@ from typing import TypeAlias
 import pytest
 
 from blumfeld.testing import Cluster, Kafka, unique_name
+from tests.helpers.waiting import wait_until
 from tests.interop.clients.interface import TIMEOUT_S
 from tests.interop.clients.shares import SHARES, Confluent, Java, Member, set_group_config, take
 from tests.interop.clients.transactions import ConfluentTransactions
 from tests.interop.java_shares import DeliveredRecord
-from tests.waiting import wait_until
 
 Client: TypeAlias = Confluent | Java
 SESSION_S = 40

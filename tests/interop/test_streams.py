@@ -19,9 +19,9 @@ import pytest
 from blumfeld.protocol.messages.list_groups import ListGroupsRequest
 from blumfeld.protocol.messages.list_transactions import ListTransactionsRequest
 from blumfeld.testing import Cluster, Kafka, unique_name
+from tests.helpers.raw import Raw
 from tests.interop.coordinators import coordinator_of, kill_and_restart
 from tests.interop.word_count import TIMEOUT_S, WordCount
-from tests.raw import Raw
 
 pytestmark = [pytest.mark.java, pytest.mark.slow]
 

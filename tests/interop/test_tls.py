@@ -13,7 +13,7 @@ import pytest
 from blumfeld.node.ports import free_port
 from blumfeld.security.tls.jks import read_jks
 from blumfeld.testing import Cluster
-from tests.certificates import Certificates
+from tests.helpers.certificates import Certificates
 from tests.interop.java import require_java
 from tests.interop.java_tools import JavaTools, ToolFailed
 

@@ -12,10 +12,10 @@ from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.testing import Cluster, Kafka, unique_name
 from tests.cluster_e2e.helpers import wait_for_markers
+from tests.helpers.raw import Raw
 from tests.interop.clients.interface import TIMEOUT_S
 from tests.interop.clients.transactions import ConfluentTransactions, Fenced, read_with_confluent
 from tests.interop.java_tools import JavaTools, ToolFailed
-from tests.raw import Raw
 
 pytestmark = pytest.mark.java
 

@@ -14,9 +14,9 @@ import sys
 import tempfile
 from pathlib import Path
 
+from tests.helpers.own_network import has_network_namespaces, in_network_namespace
 from tests.kafka_suite import jars
 from tests.kafka_suite.tally import Expectations, Journal, tally
-from tests.own_network import has_network_namespaces, in_network_namespace
 
 OPENED_PACKAGES = ("io", "lang", "nio", "nio.file", "time", "util", "util.concurrent", "util.regex")
 JVM_OPTIONS = (

@@ -14,8 +14,8 @@ from blumfeld.node.ports import free_port
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
 from blumfeld.rpc.node_client import NodeClient, NodeConnectionError
 from tests.cluster_e2e.helpers import METADATA_TOPIC
-from tests.secured_broker import jaas
-from tests.waiting import wait_until
+from tests.helpers.secured_broker import jaas
+from tests.helpers.waiting import wait_until
 
 HOST = "127.0.0.1"
 NODES = (1, 2, 3)

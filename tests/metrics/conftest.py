@@ -17,9 +17,9 @@ from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest
 from blumfeld.protocol.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest
 from blumfeld.testing import Cluster
 from tests.coordinator.group.streams.members import subtopology, topology
+from tests.helpers.raw import Raw
+from tests.helpers.waiting import wait_until
 from tests.interop.clients.shares import ConfluentMember, set_group_config
-from tests.raw import Raw
-from tests.waiting import wait_until
 
 TOPIC = "orders"
 PARTITIONS = 3

@@ -14,8 +14,8 @@ from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.metrics.port import MAX_CONNECTIONS
 from blumfeld.node.ports import free_port
 from blumfeld.testing import Cluster
+from tests.helpers.waiting import wait_until
 from tests.metrics.scraping import Scrape
-from tests.waiting import wait_until
 
 
 def connect(cluster: Cluster) -> socket.socket:

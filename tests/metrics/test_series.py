@@ -10,10 +10,10 @@ import pytest
 import yaml
 
 from blumfeld.testing import Cluster
+from tests.helpers.waiting import wait_until
 from tests.metrics.conftest import PARTITIONS, READ, RECORDS, TOPIC
 from tests.metrics.dashboard_series import EVERY_NODE, ONE_NODE
 from tests.metrics.scraping import Scrape, grouped_by, scrapes, scrapes_with, selectors
-from tests.waiting import wait_until
 
 EXTRAS = Path(__file__).parents[2] / "extras"
 GROUPS = 4

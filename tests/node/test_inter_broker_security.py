@@ -18,10 +18,10 @@ from blumfeld.env.environment import Env
 from blumfeld.node.inter_broker_security import access_to_brokers, access_to_controllers
 from blumfeld.security.client_security import ClientSecurityProvider
 from blumfeld.testing import Kafka
-from tests.certificates import Certificates
+from tests.helpers.certificates import Certificates
+from tests.helpers.secured_broker import jaas
+from tests.helpers.waiting import until, wait_until
 from tests.launch.trio import Trio, plain_users
-from tests.secured_broker import jaas
-from tests.waiting import until, wait_until
 
 TIMEOUT_S = 60.0
 AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"

@@ -19,8 +19,8 @@ from blumfeld.protocol.primitives import ZERO_UUID
 from blumfeld.testing import Cluster, Kafka
 from tests.cli.shell import blumfeld
 from tests.cluster_e2e.helpers import wait_for_isr
+from tests.helpers.waiting import wait_until
 from tests.node.quorum_requests import HOST, ask, voters
-from tests.waiting import wait_until
 
 READY_S = 60.0
 FIRST, SECOND, THIRD = 1, 2, 3

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.helpers.waiting import wait_until
 from tests.launch.brokers import failed_start_output, running
-from tests.waiting import wait_until
 
 CLEAN_SHUTDOWN = ".kafka_cleanshutdown"
 

@@ -15,7 +15,7 @@ from blumfeld.node.plan import Plan
 from blumfeld.node.server import Node
 from blumfeld.storage.directories.checkpoint import CLEAN_SHUTDOWN, decode_clean_shutdown
 from blumfeld.storage.maintenance import Maintenance
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 
 async def test_log_maintenance_continues_after_a_failed_run(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from blumfeld.testing import Cluster
-from tests.own_network import fixed_ports, in_network_namespace
+from tests.helpers.own_network import fixed_ports, in_network_namespace
 
 CONTENTS = "contents.json"
 READER_TIMEOUT_S = 200.0

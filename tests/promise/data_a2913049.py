@@ -21,12 +21,12 @@ from typing import Any
 
 from blumfeld.protocol.messages.api_versions import ApiVersionsRequest
 from blumfeld.testing import Cluster
+from tests.helpers.share_queues import ENABLED, handle, origin, queue_group, share_member
 from tests.interop.clients.shares import take
 from tests.promise import data, data_633ba604, data_f36082c
 from tests.promise.archives import new_cluster, write_archive
 from tests.promise.data import INFINITE_RETENTION, NOTHING_EXPIRES, TIME_MS, topic_contents
 from tests.promise.requests import send
-from tests.share_queues import ENABLED, handle, origin, queue_group, share_member
 
 FIRST_PORT = 12_000
 TIMEOUT_S = 60

@@ -12,7 +12,7 @@ from blumfeld.protocol.declare import Data, Record, Request, Response, Struct, S
 from blumfeld.protocol.fields import NO_VERSIONS, VersionRange, parse_versions
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Bool, Bytes, Float64, Int16, Int32, Records, String, Uuid
-from tests.call_counts import count_calls
+from tests.helpers.call_counts import count_calls
 
 
 class LikeRequest(Request, key=ApiKey.METADATA, versions="1-12", flexible="9+"):

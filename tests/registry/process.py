@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Self
 
-from tests.waiting import wait_until
+from tests.helpers.waiting import wait_until
 
 START_TIMEOUT_S = 120
 

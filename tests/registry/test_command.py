@@ -11,7 +11,7 @@ from click.testing import CliRunner
 
 from blumfeld.cli.commands.registry import command
 from blumfeld.testing import Cluster
-from tests.certificates import Certificates
+from tests.helpers.certificates import Certificates
 from tests.registry.process import RegistryProcess
 
 SASL = {

@@ -13,9 +13,9 @@ import pytest
 
 from blumfeld.client.admin.configs import ConfigResourceType, Configs
 from blumfeld.testing import Cluster
+from tests.helpers.waiting import until
 from tests.registry.api import EAGER_COMPACTION, Api, avro
 from tests.registry.process import RegistryProcess
-from tests.waiting import until
 
 WRITERS = 20
 

@@ -7,9 +7,9 @@ from blumfeld.client.admin.configs import ConfigResourceType, Configs
 from blumfeld.client.admin.topology import Broker, PartitionState, TopicPartition, describe_partitions
 from blumfeld.client.errors import RequestFailed
 from blumfeld.protocol.errors import ErrorCode
+from tests.helpers.waiting import until
 from tests.launch.brokers import running
 from tests.registry.api import Api
-from tests.waiting import until
 
 
 @pytest.mark.slow

@@ -13,8 +13,8 @@ from blumfeld.client.producer.transactional import TransactionalProducer
 from blumfeld.client.producing import Message, Producer
 from blumfeld.registry import records, service
 from blumfeld.testing import Cluster
+from tests.helpers.waiting import until
 from tests.registry.api import EAGER_COMPACTION, Api, avro
-from tests.waiting import until
 
 
 def stored(subject: str, version: int, schema_id: int, schema: str, **fields: Any) -> Message:

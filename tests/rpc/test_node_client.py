@@ -33,8 +33,8 @@ from blumfeld.security.client_security import ClientSecurity
 from blumfeld.security.sasl.exchange import ClientLogin
 from blumfeld.security.sasl.plain import PlainClient
 from tests.cluster.peers import CUT, Peer, listening
+from tests.helpers.waiting import until
 from tests.rpc.samples import ENV, FETCH, LIST, peer
-from tests.waiting import until
 
 
 class SilentNetwork(RealNetwork):

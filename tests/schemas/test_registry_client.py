@@ -15,7 +15,7 @@ import pytest
 
 from blumfeld.schemas import registry_client
 from blumfeld.schemas.registry_client import RegistryClient, RegistryError
-from tests.certificates import Certificates
+from tests.helpers.certificates import Certificates
 
 Respond = Callable[[BaseHTTPRequestHandler], object]
 

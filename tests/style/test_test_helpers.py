@@ -1,4 +1,4 @@
-"""Tests share code through helper modules, and wait with `tests.waiting`."""
+"""Tests share code through helper modules, and wait with `tests.helpers.waiting`."""
 
 import re
 from pathlib import Path
@@ -22,5 +22,5 @@ def test_no_module_imports_a_test_module():
 
 def test_no_module_defines_its_own_wait_helper():
     pattern = r"^(async )?def _?(until|wait_until|wait_for|eventually)\("
-    allowed = ("waiting.py", "smoke/every_platform.py")  # The smoke test runs outside the checkout.
-    assert _matches(pattern, allowed=allowed) == [], "Use wait_until or until from tests.waiting"
+    allowed = ("helpers/waiting.py", "smoke/every_platform.py")  # The smoke test runs outside the checkout.
+    assert _matches(pattern, allowed=allowed) == [], "Use wait_until or until from tests.helpers.waiting"

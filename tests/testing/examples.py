@@ -1,7 +1,7 @@
 """Run the examples of a documentation page exactly as printed.
 
 `python -m tests.testing.examples PAGE` runs the Python examples against `blumfeld up`. It needs port 9092, so tests
-start it through `tests/own_network.py`. `run_shell_examples` runs the shell examples.
+start it through `tests/helpers/own_network.py`. `run_shell_examples` runs the shell examples.
 """
 
 from __future__ import annotations

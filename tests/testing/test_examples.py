@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.own_network import has_network_namespaces, in_network_namespace
+from tests.helpers.own_network import has_network_namespaces, in_network_namespace
 from tests.testing.examples import PATIENCE_S, examples
 
 ROOT = Path(__file__).parents[2]

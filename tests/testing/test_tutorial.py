@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.own_network import has_network_namespaces, in_network_namespace
+from tests.helpers.own_network import has_network_namespaces, in_network_namespace
 from tests.testing.examples import Step, run_shell_examples, shell_steps
 
 ROOT = Path(__file__).parents[2]

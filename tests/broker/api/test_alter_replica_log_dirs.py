@@ -21,7 +21,7 @@ from blumfeld.protocol.messages.fetch import FetchRequest
 from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from blumfeld.protocol.records import read_records
 from blumfeld.testing.simulation import SimulatedCluster, Universe
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 A, B, C = "/data/a", "/data/b", "/data/c"
 RATE = "replica.alter.log.dirs.io.max.bytes.per.second"

@@ -21,9 +21,9 @@ from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlte
 from blumfeld.security.authorizer import Authorizer
 from blumfeld.security.principal import Principal
 from tests.broker.api.admin_harness import Admin
-from tests.certificates import LOCAL_HOSTS, Certificates
 from tests.cluster.controller.harness import uuid
-from tests.waiting import until
+from tests.helpers.certificates import LOCAL_HOSTS, Certificates
+from tests.helpers.waiting import until
 
 TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP = 2, 4, 8, 16, 32
 SET, DELETE, APPEND, SUBTRACT = range(4)

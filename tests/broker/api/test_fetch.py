@@ -28,7 +28,7 @@ from blumfeld.protocol.records import end_transaction_batch, read_records
 from blumfeld.storage.log.results import ReadResult
 from blumfeld.storage.segment.txn_index import TransactionIndex
 from tests.cluster.fake_cluster import FakeCluster, batch, context
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 _PartitionRequest = FetchRequest.Topic.Partition
 _PartitionResponse = FetchResponse.Topic.Partition

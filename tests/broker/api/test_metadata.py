@@ -16,7 +16,7 @@ from blumfeld.protocol.messages.broker_registration import BrokerRegistrationReq
 from blumfeld.protocol.messages.metadata import MetadataRequest
 from tests.broker.api.admin_harness import Admin
 from tests.cluster.controller.harness import CLUSTER_ID, uuid
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 
 @pytest.fixture

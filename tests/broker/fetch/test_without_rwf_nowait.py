@@ -17,8 +17,8 @@ from blumfeld.protocol.messages.fetch import FetchRequest
 from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.storage.log import read
-from tests.raw import Raw, decoded, framed
-from tests.waiting import wait_until
+from tests.helpers.raw import Raw, decoded, framed
+from tests.helpers.waiting import wait_until
 
 TIMEOUT_S = 60
 

@@ -27,10 +27,10 @@ from blumfeld.protocol.records import Record, build_batch
 from blumfeld.protocol.schema import Request
 from blumfeld.rpc.node_client import NodeClient
 from tests.cli.shell import blumfeld
+from tests.helpers.raw import Raw
+from tests.helpers.waiting import until, wait_until
 from tests.interop.proxy import RecordingProxy
 from tests.launch.brokers import RunningBroker, running
-from tests.raw import Raw
-from tests.waiting import until, wait_until
 
 HOST = "127.0.0.1"
 TIMEOUT_S = 60.0

@@ -30,7 +30,7 @@ from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.security.quotas.limits import Entity
 from tests.broker.listener_harness import ListenerHarness, configured, correlation_ids, is_closed, list_groups, produce
 from tests.cluster.fake_cluster import FakeCluster, context
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 TEST: Entity = frozenset({("client-id", "test")})
 

@@ -14,7 +14,7 @@ from blumfeld.env.clock import ManualClock
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.messages.api_versions import ApiVersionsRequest
 from tests.broker.listener_harness import ListenerHarness, correlation_ids, framed, heartbeat, list_groups, produce
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 
 @pytest.fixture

@@ -23,7 +23,7 @@ from blumfeld.protocol.messages.list_groups import ListGroupsRequest
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.protocol.schema import Request
 from blumfeld.storage.log.unified_log import Log
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 FETCH_VERSION = 12
 TIMEOUT_S = 60

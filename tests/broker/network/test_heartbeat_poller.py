@@ -13,7 +13,7 @@ from blumfeld.broker.network import heartbeat_poller, listener, request_cost
 from blumfeld.concurrency import budgets, scheduler
 from blumfeld.protocol.keys import ApiKey
 from tests.broker.listener_harness import ListenerHarness, correlation_ids, heartbeat, list_groups, produce
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has epoll")
 

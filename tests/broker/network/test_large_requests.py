@@ -16,7 +16,7 @@ from blumfeld.broker.network.large_requests import is_slow_to_decode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.produce import ProduceRequest
 from tests.broker.listener_harness import ListenerHarness, correlation_ids, framed, is_closed, list_groups, produce
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 
 def producing(topics: int, partitions: int, transactional_id: str | None = None, size: int = 100) -> ProduceRequest:

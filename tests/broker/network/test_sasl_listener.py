@@ -35,8 +35,8 @@ from blumfeld.protocol.messages.sasl_authenticate import SaslAuthenticateRequest
 from blumfeld.protocol.messages.sasl_handshake import SaslHandshakeRequest
 from blumfeld.rpc.node_client import NodeClient, NodeConnectionError
 from blumfeld.security.client_security import client_security_from_properties
-from tests.raw import decoded, framed
-from tests.waiting import until
+from tests.helpers.raw import decoded, framed
+from tests.helpers.waiting import until
 
 SETTINGS = (
     "sasl.enabled.mechanisms=PLAIN",

@@ -9,7 +9,7 @@ from typing import Any
 
 from blumfeld.broker.network.send_buffer import FLUSH_THRESHOLD_BYTES, SendBuffer
 from tests.broker.listener_harness import ListenerHarness, correlation_ids, list_groups, produce
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 
 class Transport(asyncio.WriteTransport):

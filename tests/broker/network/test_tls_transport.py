@@ -21,8 +21,8 @@ from blumfeld.broker.network import tls_transport as encrypted
 from blumfeld.config.kafka_config import load
 from blumfeld.protocol.messages.list_groups import ListGroupsResponse
 from tests.broker.listener_harness import TIMEOUT_S, ListenerHarness, correlation_ids, is_closed, list_groups, produce
-from tests.certificates import LOCAL_HOSTS, Certificates
-from tests.waiting import until
+from tests.helpers.certificates import LOCAL_HOSTS, Certificates
+from tests.helpers.waiting import until
 
 T = TypeVar("T")
 

@@ -18,7 +18,7 @@ from blumfeld.storage.log.log_config import LogConfig
 from tests.broker.listener_harness import ListenerHarness, correlation_ids
 from tests.broker.listener_harness import produce as produce_frame
 from tests.cluster.fake_cluster import FakeCluster, batch, context
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 
 class Coordinator:

@@ -8,10 +8,10 @@ from contextlib import closing
 import pytest
 
 from blumfeld.testing import Cluster, unique_name
+from tests.helpers.share_queues import ENABLED, OVER_LIMIT, REJECTED, handle, origin, queue_group, share_member
+from tests.helpers.waiting import wait_until
 from tests.interop.clients.shares import set_group_config
 from tests.metrics.scraping import Scrape
-from tests.share_queues import ENABLED, OVER_LIMIT, REJECTED, handle, origin, queue_group, share_member
-from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 METRIC = "kafka_server_sharegroupmetrics_deadletterqueue"

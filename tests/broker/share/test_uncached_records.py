@@ -12,8 +12,8 @@ from blumfeld.config.kafka_config import load
 from blumfeld.node.plan import Plan
 from blumfeld.node.server import Node
 from blumfeld.testing import Kafka
+from tests.helpers.share_queues import ENABLED, handle, queue_group, share_member
 from tests.interop.clients.shares import set_group_config
-from tests.share_queues import ENABLED, handle, queue_group, share_member
 
 
 def consume_and_reject(address: str, isolation_level: str) -> list[bytes]:

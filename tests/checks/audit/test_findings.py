@@ -17,7 +17,7 @@ from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from blumfeld.checks.audit import findings as rules
 from blumfeld.checks.audit.audit import AuditReport, AuditRun, check_findings
 from blumfeld.testing import Cluster
-from tests.waiting import until, wait_until
+from tests.helpers.waiting import until, wait_until
 
 
 def produce(cluster, name, keys=("order-1",), **config):

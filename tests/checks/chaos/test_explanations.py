@@ -16,7 +16,7 @@ from blumfeld.control.evidence.observer import MAX_EVENTS, MAX_ITEMS
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.testing import Cluster
 from tests.checks.chaos.scenes import COMMIT, LOADING, WRITE, lines
-from tests.waiting import wait_until
+from tests.helpers.waiting import wait_until
 
 
 @pytest.fixture(scope="module")

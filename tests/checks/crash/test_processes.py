@@ -9,7 +9,7 @@ import pytest
 
 from blumfeld.checks.crash import NotChecked
 from blumfeld.checks.crash.processes import Instance, run_shell
-from tests.waiting import wait_until
+from tests.helpers.waiting import wait_until
 
 SERVICE = "trap 'echo flushed; exit' TERM; echo ready; while :; do sleep 0.05; done"
 

@@ -11,8 +11,8 @@ from blumfeld.protocol.messages.share_group_describe import ShareGroupDescribeRe
 from blumfeld.protocol.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
 from blumfeld.testing import Kafka, unique_name
 from tests.cli.shell import Shell, commit
-from tests.raw import Raw
-from tests.waiting import wait_until
+from tests.helpers.raw import Raw
+from tests.helpers.waiting import wait_until
 
 
 @pytest.fixture

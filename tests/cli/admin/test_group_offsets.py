@@ -19,7 +19,7 @@ from blumfeld.client.admin.offset_files import read_offsets
 from blumfeld.client.groups import _assigned_topics
 from blumfeld.protocol.messages.streams_group_describe import StreamsGroupDescribeResponse
 from tests.cli.shell import Terminal, blumfeld, commit, environment
-from tests.waiting import wait_until
+from tests.helpers.waiting import wait_until
 
 needs_bash = pytest.mark.skipif(sys.platform == "win32" or not shutil.which("bash"), reason="needs bash and a terminal")
 

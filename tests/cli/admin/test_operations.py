@@ -24,7 +24,7 @@ from tests.cli.operations import (
     wait_for_problems,
 )
 from tests.cli.shell import Shell, blumfeld, in_terminal
-from tests.waiting import wait_until
+from tests.helpers.waiting import wait_until
 
 SETTINGS = {"auto.leader.rebalance.enable": False, "offsets.topic.num.partitions": 3}
 

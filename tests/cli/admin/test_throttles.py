@@ -4,7 +4,7 @@ import pytest
 
 from blumfeld.testing import Cluster
 from tests.cli.shell import Shell, blumfeld, overrides
-from tests.waiting import wait_until
+from tests.helpers.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

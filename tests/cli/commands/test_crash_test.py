@@ -13,7 +13,7 @@ import pytest
 from click.testing import CliRunner
 
 from blumfeld.cli.main import cli
-from tests.waiting import wait_until
+from tests.helpers.waiting import wait_until
 
 ROOT = Path(__file__).parents[3]
 EXAMPLE = ROOT / "examples" / "crash_test"

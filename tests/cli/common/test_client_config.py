@@ -14,7 +14,7 @@ from blumfeld.cli.common.client_config import build_client_security, read_client
 from blumfeld.testing import Cluster, Kafka
 from blumfeld.testing.kafka import unique_name
 from tests.cli.shell import TIMEOUT_S, blumfeld
-from tests.secured_broker import PASSWORD, USER, SecuredBroker, jaas
+from tests.helpers.secured_broker import PASSWORD, USER, SecuredBroker, jaas
 
 
 @pytest.fixture(scope="module")

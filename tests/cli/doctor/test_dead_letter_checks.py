@@ -12,8 +12,8 @@ import pytest
 from blumfeld.testing import Cluster, Kafka, Message, unique_name
 from tests.cli.operations import run_suggestion
 from tests.cli.shell import Shell, blumfeld
-from tests.share_queues import ENABLED, handle, origin, queue_group, share_member
-from tests.waiting import wait_until
+from tests.helpers.share_queues import ENABLED, handle, origin, queue_group, share_member
+from tests.helpers.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 COMPACTED = {**ENABLED, "cleanup.policy": "compact"}

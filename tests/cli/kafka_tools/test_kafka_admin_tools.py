@@ -21,8 +21,8 @@ from blumfeld.node.ports import free_port
 from blumfeld.testing import Cluster, Kafka
 from blumfeld.testing.kafka import unique_name
 from tests.cli.shell import TIMEOUT_S, commit, in_terminal
+from tests.helpers.waiting import wait_until
 from tests.interop.java_tools import JavaTools
-from tests.waiting import wait_until
 
 
 class Result(NamedTuple):

@@ -17,7 +17,7 @@ from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.records import Header, Record, build_batch
 from blumfeld.testing import Kafka
 from tests.cli.shell import TIMEOUT_S, Shell, environment
-from tests.raw import Raw
+from tests.helpers.raw import Raw
 
 RECORDS = [
     Message(b"text", b"k", (("trace", b"x"),), 1_700_000_000_000, 0),

@@ -16,7 +16,7 @@ from blumfeld.cli.records.record_replay import UNLIMITED, Replay, read_retention
 from blumfeld.client.producing import Message
 from blumfeld.client.record_json import InvalidRecordJson
 from tests.cli.shell import blumfeld, commit, in_terminal
-from tests.dead_letter_headers import WRITERS, share_group, spring
+from tests.helpers.dead_letter_headers import WRITERS, share_group, spring
 
 NOW_MS = 1_800_000_000_000
 KEY = b"table-4"

@@ -21,7 +21,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.leave_group import LeaveGroupRequest
 from blumfeld.testing.simulation import World, simulated
 from tests.client.consumer.group_harness import Harness, Worker
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 TIMEOUT_S = 60.0
 

@@ -13,7 +13,7 @@ from blumfeld.client.consumer.assignors import ASSIGNORS, Assignor
 from blumfeld.env.environment import Env
 from blumfeld.testing import unique_name
 from tests.client.consumer.group_harness import Harness
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 
 class LibrdkafkaMember:

@@ -11,7 +11,7 @@ from blumfeld.cluster.controller import events
 from blumfeld.cluster.metadata.delta import MetadataDelta
 from blumfeld.protocol.schema import Record
 from tests.cluster.controller.outage import BLANK, COMPLETE, NEW_DISK, SHORT, Outage
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 
 class Logged(Outage):

@@ -17,7 +17,7 @@ from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 from blumfeld.protocol.messages.metadata_log import ConfigRecord
 from tests.cluster.controller.harness import Controller, new_topic
 from tests.cluster.controller.quorum_harness import Harness
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 PARTITIONS = precompute.EXPENSIVE_PARTITION_COUNT + 1
 

@@ -27,7 +27,7 @@ from blumfeld.protocol.messages.update_features import UpdateFeaturesRequest
 from blumfeld.protocol.schema import Record
 from tests.cluster.controller.harness import new_topic, uuid
 from tests.cluster.controller.quorum_harness import Harness
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from blumfeld.cluster.membership.broker_lifecycle import (
 from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
 from blumfeld.protocol.errors import ErrorCode
 from tests.cluster.membership.lifecycle_harness import EPOCH, LISTENERS, Harness
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 
 async def test_registration_carries_the_broker_identity(harness: Harness) -> None:

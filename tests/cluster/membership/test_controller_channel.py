@@ -22,7 +22,7 @@ from blumfeld.protocol.messages.envelope import EnvelopeRequest, EnvelopeRespons
 from blumfeld.protocol.messages.header import RequestHeader
 from blumfeld.security.principal import ANONYMOUS
 from tests.cluster.peers import CUT, Peer, listening
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 ENV = Env.in_memory()
 HEARTBEAT = BrokerHeartbeatRequest(broker_id=1, current_metadata_offset=0, want_fence=False, want_shut_down=False)

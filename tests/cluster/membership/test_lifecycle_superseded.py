@@ -12,7 +12,7 @@ from blumfeld.cluster.metadata.cluster import BrokerRegistration, ClusterImage, 
 from blumfeld.env.clock import ManualClock
 from blumfeld.protocol.errors import ErrorCode
 from tests.cluster.membership.lifecycle_harness import EPOCH, LISTENERS, Harness
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 OTHER_PROCESS = b"o" * 16
 

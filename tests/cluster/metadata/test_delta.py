@@ -25,9 +25,9 @@ from blumfeld.protocol.messages.metadata_log import (
     UnregisterBrokerRecord,
 )
 from blumfeld.protocol.schema import Record
-from tests.call_counts import count_calls
 from tests.cluster.controller.harness import uuid
 from tests.cluster.metadata.records import partition_record
+from tests.helpers.call_counts import count_calls
 
 ORDERS, USERS = uuid(1), uuid(2)
 

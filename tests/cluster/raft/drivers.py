@@ -24,7 +24,7 @@ from blumfeld.protocol.messages.api_versions import ApiVersionsRequest, ApiVersi
 from blumfeld.protocol.schema import Request
 from blumfeld.rpc.node_client import Closed, Refused, TimedOut
 from tests.cluster.raft.quorum import endpoint_of, key_of, voters_of
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 CLUSTER_ID = "a-cluster"
 DIRECTORY = "/data/__cluster_metadata-0"

@@ -26,7 +26,7 @@ from blumfeld.protocol.records import read_records
 from tests.cluster.raft.drivers import DIRECTORY, Machine, Machines
 from tests.cluster.raft.io.small_storage import opened
 from tests.cluster.raft.quorum import voters_of
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 SEGMENT = f"{DIRECTORY}/{0:020}.log"
 RECORDS = [b"first", b"second", b"last"]

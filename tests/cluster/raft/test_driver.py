@@ -25,7 +25,7 @@ from blumfeld.protocol.messages.remove_raft_voter import RemoveRaftVoterRequest
 from blumfeld.protocol.messages.vote import VoteRequest
 from tests.cluster.raft.drivers import CLUSTER_ID, DIRECTORY, QUICK, JumpingClock, Machines, Recorder
 from tests.cluster.raft.quorum import endpoint_of, key_of
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 TOPIC = "__cluster_metadata"
 

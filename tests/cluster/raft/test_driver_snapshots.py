@@ -13,7 +13,7 @@ from blumfeld.env.disk import RealDisk
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.fetch_snapshot import FetchSnapshotRequest, FetchSnapshotResponse
 from tests.cluster.raft.drivers import DIRECTORY, QUICK, JumpingClock, Machine, Machines
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 TOPIC = "__cluster_metadata"
 

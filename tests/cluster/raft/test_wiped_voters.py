@@ -14,7 +14,7 @@ from blumfeld.cluster.raft.io import backups
 from blumfeld.cluster.raft.io.bootstrap import write_bootstrap_checkpoint
 from tests.cluster.raft.drivers import DIRECTORY, QUICK, Machine, Machines
 from tests.cluster.raft.quorum import Quorum, voters_of
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 OPTIONS = QUICK._replace(blank_voter_wait_ms=math.inf, checks_history=True)
 SEGMENT = f"{0:020}.log"

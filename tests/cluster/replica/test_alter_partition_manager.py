@@ -14,7 +14,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_partition import AlterPartitionResponse
 from blumfeld.testing.simulation.universe import Universe
 from tests.cluster.fake_cluster import FakeCluster
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 
 class Channel:

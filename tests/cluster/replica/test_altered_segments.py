@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from blumfeld.testing.simulation import simulated
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 CHECK_EVERY_SECOND = {"log.retention.check.interval.ms": 1000}
 VALUES = [b"order %d" % number for number in range(10)]

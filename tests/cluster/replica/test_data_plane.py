@@ -13,7 +13,7 @@ from blumfeld.cluster.replica.data_plane import DataPlane
 from blumfeld.cluster.replica.purgatory import Purgatory
 from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.env.environment import Env
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 
 async def test_isr_check_runs_again_after_a_failure(monkeypatch: pytest.MonkeyPatch) -> None:

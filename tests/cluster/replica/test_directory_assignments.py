@@ -15,7 +15,7 @@ from blumfeld.cluster.replica.follower_state import Membership
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.assign_replicas_to_dirs import AssignReplicasToDirsResponse
 from tests.cluster.fake_cluster import FakeCluster
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 A, B = b"a" * 16, b"b" * 16
 TOPIC = b"t" * 16

@@ -9,7 +9,7 @@ from blumfeld.client.admin.leaders import PREFERRED, UNCLEAN, Leaders
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import RequestFailed
 from blumfeld.testing.simulation import simulated
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 VALUES = [b"order %d" % number for number in range(9)]
 CONFIG = {"log.retention.check.interval.ms": 1000, "log.retention.ms": -1}

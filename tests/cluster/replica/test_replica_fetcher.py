@@ -27,7 +27,7 @@ from blumfeld.protocol.messages.metadata_log import BrokerRegistrationChangeReco
 from blumfeld.storage.log.log_config import LogConfig
 from tests.cluster.fake_cluster import FakeBroker, FakeCluster, batch, context
 from tests.cluster.peers import Peer, listening
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 PROMPT_S = 3
 """Shorter than the long polls and socket timeouts that a fetcher must not wait out."""

@@ -11,7 +11,7 @@ import pytest
 
 from blumfeld.control.client import Control
 from blumfeld.testing import Cluster, unique_name
-from tests.waiting import until, wait_until
+from tests.helpers.waiting import until, wait_until
 
 TIMEOUT_S = 90.0
 LOST_RESPONSE, LEADER_MOVE, REBALANCE = 0, 1, 0

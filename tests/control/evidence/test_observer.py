@@ -17,8 +17,8 @@ from blumfeld.protocol.messages.join_group import JoinGroupRequest
 from blumfeld.protocol.messages.leave_group import LeaveGroupRequest
 from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest
 from blumfeld.testing import unique_name
-from tests.raw import Raw
-from tests.waiting import wait_until
+from tests.helpers.raw import Raw
+from tests.helpers.waiting import wait_until
 
 
 @pytest.fixture

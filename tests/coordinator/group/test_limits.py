@@ -6,8 +6,8 @@ import pytest
 
 from blumfeld.coordinator.group import join as join_module
 from blumfeld.protocol.errors import ErrorCode
-from tests.call_counts import count_calls
 from tests.coordinator.group.harness import SESSION_MS, GroupHarness
+from tests.helpers.call_counts import count_calls
 
 
 def joined(world: GroupHarness, count: int) -> list[str]:

@@ -22,7 +22,7 @@ from blumfeld.protocol.records import Record, build_batch, end_transaction_batch
 from blumfeld.storage.producer_state.state_manager import read_marker
 from tests.coordinator.fake_log import FakeLog
 from tests.coordinator.txn.marker_harness import markers
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 WRITE_TIMEOUT_MS = 5_000
 

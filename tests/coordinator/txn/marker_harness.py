@@ -18,7 +18,7 @@ from blumfeld.protocol.messages.metadata_log import RegisterBrokerRecord
 from blumfeld.protocol.messages.write_txn_markers import WriteTxnMarkersRequest, WriteTxnMarkersResponse
 from tests.cluster.fake_cluster import FakeCluster
 from tests.cluster.peers import Handler, Peer, listening
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 CONFIG = Config([Layer("test", {"request.timeout.ms": "30000"})])
 

@@ -11,7 +11,7 @@ from blumfeld.protocol.messages.write_txn_markers import WriteTxnMarkersRequest
 from tests.cluster.fake_cluster import TOPIC
 from tests.cluster.peers import CUT
 from tests.coordinator.txn.marker_harness import MarkerHarness, markers, requested_partitions, respond_with
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 HERE, THERE = (TOPIC, 0), ("elsewhere", 0)
 

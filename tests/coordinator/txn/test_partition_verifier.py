@@ -21,7 +21,7 @@ from blumfeld.protocol.messages.add_partitions_to_txn import (
 from tests.cluster.fake_cluster import FakeCluster
 from tests.cluster.peers import CUT, Peer, listening
 from tests.coordinator.txn.marker_harness import CONFIG, register
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 TOPIC_PARTITIONS = [("t", 0), ("t", 1)]
 

@@ -11,7 +11,7 @@ from blumfeld.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnR
 from blumfeld.protocol.messages.end_txn import EndTxnRequest
 from blumfeld.protocol.messages.init_producer_id import InitProducerIdRequest
 from tests.coordinator.brokers import PARTITIONS, Brokers
-from tests.waiting import until
+from tests.helpers.waiting import until
 
 TOPIC_PARTITION = "orders", 0
 

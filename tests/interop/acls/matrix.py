@@ -23,11 +23,11 @@ from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.protocol.messages.init_producer_id import InitProducerIdRequest
 from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.security.acls import CLUSTER_NAME, Operation, PatternType, Permission, ResourceType
+from tests.helpers.raw import Closed, Raw
+from tests.helpers.waiting import wait_until
 from tests.interop.differential.records import batch
 from tests.interop.java import require_java
 from tests.interop.kafka import ApacheKafka
-from tests.raw import Closed, Raw
-from tests.waiting import wait_until
 
 ADMIN = "127.0.0.1"
 UNAUTHORIZED_HOST = "127.9.0.1"

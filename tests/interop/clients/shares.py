@@ -8,9 +8,9 @@ from typing import Any, Protocol
 from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from blumfeld.testing import Kafka
 from tests.cluster_e2e.helpers import wait_for_configs
+from tests.helpers.raw import Raw
+from tests.helpers.waiting import wait_until
 from tests.interop.java_shares import DeliveredRecord, JavaShares
-from tests.raw import Raw
-from tests.waiting import wait_until
 
 GROUP = 32
 SET = 0

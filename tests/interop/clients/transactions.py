@@ -21,7 +21,7 @@ from kafka.structs import OffsetAndMetadata
 from tests.interop.clients.aio import _loop
 from tests.interop.clients.interface import TIMEOUT_S
 from tests.interop.java_transactions import JavaTransactions
-from tests.leaked_clients import HUNG_CALL
+from tests.plugins.leaked_clients import HUNG_CALL
 
 T = TypeVar("T")
 SESSION_MS = 10_000

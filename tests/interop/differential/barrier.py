@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from blumfeld.protocol.messages.alter_client_quotas import AlterClientQuotasRequest
 from blumfeld.protocol.messages.describe_client_quotas import DescribeClientQuotasRequest
+from tests.helpers.waiting import wait_until
 from tests.interop.differential.script import Script
-from tests.waiting import wait_until
 
 USER = "barrier"
 

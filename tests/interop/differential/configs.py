@@ -8,9 +8,9 @@ from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest
 from blumfeld.protocol.messages.describe_configs import DescribeConfigsRequest
 from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from blumfeld.protocol.messages.list_config_resources import ListConfigResourcesRequest
+from tests.helpers.waiting import wait_until
 from tests.interop.differential.script import Script
 from tests.interop.differential.topics import CONFIGS, create_topics
-from tests.waiting import wait_until
 
 TOPIC, BROKER, LOGGER, METRICS, GROUP = 2, 4, 8, 16, 32
 SET, DELETE, APPEND, SUBTRACT = range(4)

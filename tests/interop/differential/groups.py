@@ -16,9 +16,9 @@ from blumfeld.protocol.messages.offset_delete import OffsetDeleteRequest
 from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
 from blumfeld.protocol.messages.sync_group import SyncGroupRequest
 from blumfeld.protocol.partitioning import partition_for
+from tests.helpers.waiting import wait_until
 from tests.interop.differential.script import LOAD_TIMEOUT_S, Script
 from tests.interop.differential.topics import UNKNOWN_ID, create_topics
-from tests.waiting import wait_until
 
 OFFSETS_PARTITIONS = 50
 MEMBER_TIMEOUT_MS = 600_000

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 
 from blumfeld.protocol.messages.alter_client_quotas import AlterClientQuotasRequest
 from blumfeld.protocol.messages.describe_client_quotas import DescribeClientQuotasRequest
+from tests.helpers.waiting import wait_until
 from tests.interop.differential.script import Script
-from tests.waiting import wait_until
 
 Entity = Mapping[str, str | None]
 ENTITIES: dict[str, tuple[Entity, str]] = {

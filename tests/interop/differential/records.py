@@ -16,9 +16,9 @@ from blumfeld.protocol.messages.offset_for_leader_epoch import OffsetForLeaderEp
 from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.primitives import ZERO_UUID
 from blumfeld.protocol.records import Record, build_batch
+from tests.helpers.waiting import wait_until
 from tests.interop.differential.script import RESPONSE_TIMEOUT_S, Script
 from tests.interop.differential.topics import UNKNOWN_ID, create_topics
-from tests.waiting import wait_until
 
 T0 = 1_700_000_000_000
 LENGTH_AT, EPOCH_AT, MAGIC_AT, CRC_AT, ATTRIBUTES_AT = 8, 12, 16, 17, 21

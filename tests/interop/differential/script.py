@@ -14,7 +14,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, uuid_to_text
 from blumfeld.protocol.schema import Request, Struct
-from tests.raw import Closed, Raw
+from tests.helpers.raw import Closed, Raw
 
 CLOSED = "connection closed"
 NO_RESPONSE = "no answer"

@@ -23,12 +23,12 @@ from blumfeld.protocol.messages.share_fetch import ShareFetchRequest
 from blumfeld.protocol.messages.share_group_describe import ShareGroupDescribeRequest
 from blumfeld.protocol.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
 from blumfeld.protocol.messages.write_share_group_state import WriteShareGroupStateRequest
+from tests.helpers.waiting import wait_until
 from tests.interop.differential.barrier import wait_for_metadata
 from tests.interop.differential.groups import is_loaded, join_request
 from tests.interop.differential.records import batch, topic_data
 from tests.interop.differential.script import LOAD_TIMEOUT_S, Script
 from tests.interop.differential.topics import create_topics
-from tests.waiting import wait_until
 
 GROUP, TOPIC = "sharers", "shared"
 STATES_GROUP = "states"

@@ -16,11 +16,11 @@ from blumfeld.protocol.messages.streams_group_heartbeat import (
     TaskIds,
 )
 from tests.coordinator.group.streams.members import subtopology, topology
+from tests.helpers.waiting import wait_until
 from tests.interop.differential.barrier import wait_for_metadata
 from tests.interop.differential.groups import commit_request, join_request
 from tests.interop.differential.script import Script
 from tests.interop.differential.topics import create_topics, has_leaders
-from tests.waiting import wait_until
 
 GROUP = "streams"
 COUNTING = topology(

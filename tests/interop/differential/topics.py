@@ -12,8 +12,8 @@ from blumfeld.protocol.messages.describe_topic_partitions import DescribeTopicPa
 from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest
 from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.protocol.primitives import ZERO_UUID
+from tests.helpers.waiting import wait_until
 from tests.interop.differential.script import Script
-from tests.waiting import wait_until
 
 UNKNOWN_ID = b"unknown-topic-id"
 ODD_NAMES = (

@@ -20,10 +20,10 @@ from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.messages.txn_offset_commit import TxnOffsetCommitRequest
 from blumfeld.protocol.messages.write_txn_markers import WriteTxnMarkersRequest
 from blumfeld.protocol.partitioning import partition_for
+from tests.helpers.waiting import wait_until
 from tests.interop.differential.records import batch, topic_data
 from tests.interop.differential.script import LOAD_TIMEOUT_S, Script
 from tests.interop.differential.topics import create_topics
-from tests.waiting import wait_until
 
 STATES = ("Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort", "Dead", "What")
 HOUR_MS = 3_600_000

@@ -11,11 +11,11 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.protocol.schema import Request
+from tests.helpers.waiting import wait_until
 from tests.interop.differential import transactions
 from tests.interop.differential.barrier import wait_for_metadata
 from tests.interop.differential.script import LOAD_TIMEOUT_S, RESPONSE_TIMEOUT_S, Script
 from tests.interop.reassignment import reassign_topic
-from tests.waiting import wait_until
 
 LEADER, COORDINATOR = 1, 2
 COORDINATED = {

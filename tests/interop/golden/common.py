@@ -6,8 +6,8 @@ import time
 from collections.abc import Callable, Iterator
 from functools import partial
 
+from tests.helpers.waiting import wait_until
 from tests.interop.clients.interface import Client, ProducerRecord
-from tests.waiting import wait_until
 
 Step = tuple[str, Callable[[], object]]
 

@@ -33,8 +33,8 @@ from confluent_kafka.admin import (
     UserScramCredentialUpsertion,
 )
 
+from tests.helpers.waiting import wait_until
 from tests.interop.golden.common import GROUP, TOPIC, Step
-from tests.waiting import wait_until
 
 NEW_GROUP = f"{GROUP}-consumer"
 

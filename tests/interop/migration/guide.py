@@ -24,10 +24,10 @@ from typing import Any
 
 from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.node.ports import free_port
+from tests.helpers.waiting import WaitFailed
 from tests.interop.java import require_java
 from tests.interop.java_tools import JavaTools, ToolFailed
 from tests.interop.kafka import KafkaServer
-from tests.waiting import WaitFailed
 
 PAGE = Path(__file__).parents[3] / "docs" / "guides" / "migration.md"
 READY_S = 300.0

@@ -15,8 +15,8 @@ from blumfeld.protocol.messages.describe_user_scram_credentials import DescribeU
 from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest as Alter
 from blumfeld.security.authorizer import Authorizer
 from blumfeld.security.principal import ANONYMOUS, Principal
+from tests.helpers.raw import Raw
 from tests.launch.trio import HOST, NODES, Trio
-from tests.raw import Raw
 
 LOGGER = ConfigResourceType.BROKER_LOGGER
 

@@ -18,7 +18,7 @@ from blumfeld.node.plan import PLAN_FILE, PlanError
 from blumfeld.node.ports import free_port
 from blumfeld.testing import Cluster
 from tests.cli.shell import blumfeld
-from tests.waiting import wait_until
+from tests.helpers.waiting import wait_until
 
 PORTS = (9092, 9098, 9095)
 

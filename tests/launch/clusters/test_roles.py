@@ -25,9 +25,9 @@ from blumfeld.protocol.schema import Request
 from blumfeld.rpc.node_client import NodeClient, NodeConnectionError
 from blumfeld.storage.directories.checkpoint import decode_properties
 from blumfeld.testing import Kafka
+from tests.helpers.waiting import wait_until
 from tests.launch.brokers import contents, failed_start_output
 from tests.launch.clusters.roles import CLUSTER_ID, formatted, options
-from tests.waiting import wait_until
 
 HOST = "127.0.0.1"
 CONTROLLERS = (101, 102, 103)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.certificates import Certificates
+from tests.helpers.certificates import Certificates
 from tests.launch.security.admission import variables
 
 

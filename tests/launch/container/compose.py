@@ -12,7 +12,7 @@ from pathlib import Path
 
 from blumfeld.node.ports import free_port
 from blumfeld.node.ready_file import Ready
-from tests.waiting import wait_until
+from tests.helpers.waiting import wait_until
 
 STOP_S = 60.0
 TIMEOUT_S = 60.0

@@ -11,7 +11,7 @@ from blumfeld.config.values import ConfigError
 from blumfeld.config.variables import environment_properties, without_node
 from blumfeld.launch.container import variable_checks
 from blumfeld.launch.settings import inputs
-from tests.certificates import Certificates
+from tests.helpers.certificates import Certificates
 from tests.launch.container.bitnami import bitnami, mount_certificates
 from tests.launch.security.admission import (
     JAAS,

@@ -16,9 +16,9 @@ from blumfeld.launch.settings.planning import StartOptions
 from blumfeld.launch.settings.resolution import resolve
 from blumfeld.protocol.messages.describe_cluster import DescribeClusterRequest
 from blumfeld.testing import Kafka
+from tests.helpers.raw import Raw
 from tests.launch.container.compose import TIMEOUT_S, Services
 from tests.launch.container.dockerfile import image_environment
-from tests.raw import Raw
 
 
 @pytest.mark.slow

@@ -28,8 +28,8 @@ from blumfeld.node.ports import free_port
 from blumfeld.node.ready_file import Ready
 from blumfeld.testing import Kafka, SchemaRegistry
 from blumfeld.testing.helpers.polling import poll
+from tests.helpers.waiting import wait_until
 from tests.launch.container.dockerfile import ROOT, dockerfile, image_environment
-from tests.waiting import wait_until
 
 NOT_KAFKA = {"CLUSTER_ID"}
 READY_S = 60.0

@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 
 from blumfeld.testing import Kafka
-from tests.certificates import Certificates
+from tests.helpers.certificates import Certificates
+from tests.helpers.secured_broker import jaas
+from tests.helpers.waiting import wait_until
 from tests.launch.container.compose import TIMEOUT_S, Services
 from tests.launch.trio import plain_users
-from tests.secured_broker import jaas
-from tests.waiting import wait_until
 
 
 def bitnami_settings(directory: Path) -> tuple[dict[str, str], dict[str, str]]:

@@ -11,7 +11,7 @@ import pytest
 from confluent_kafka import KafkaError, Producer
 
 from blumfeld.node.ports import free_port
-from tests.certificates import Certificates
+from tests.helpers.certificates import Certificates
 from tests.launch.brokers import MountedBroker
 from tests.launch.container.bitnami import bitnami, mount_certificates
 from tests.launch.container.compose import TIMEOUT_S, Services

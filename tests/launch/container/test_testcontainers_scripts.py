@@ -20,10 +20,10 @@ import pytest
 from blumfeld.cli.container import CONFLUENT_DIRECTORY, install
 from blumfeld.node.ports import free_port
 from blumfeld.testing import Kafka
-from tests.certificates import Certificates
 from tests.cli.shell import blumfeld
+from tests.helpers.certificates import Certificates
+from tests.helpers.waiting import wait_until
 from tests.launch.container.dockerfile import dockerfile, image_environment
-from tests.waiting import wait_until
 
 TIMEOUT_S = 120.0
 RUNNING = r"Transitioning from RECOVERY to RUNNING"

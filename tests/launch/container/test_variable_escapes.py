@@ -8,7 +8,7 @@ import pytest
 
 from blumfeld.config.values import ConfigError
 from blumfeld.launch.container.variable_escapes import with_escapes_applied
-from tests.certificates import Certificates
+from tests.helpers.certificates import Certificates
 from tests.launch.security.admission import JAAS, PLAIN, accepts_password, node, principal_by_tls, started, variables
 
 

@@ -19,8 +19,8 @@ from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.protocol.messages.join_group import JoinGroupRequest
 from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.testing import Cluster, Kafka
-from tests.raw import Raw, framed
-from tests.waiting import wait_until
+from tests.helpers.raw import Raw, framed
+from tests.helpers.waiting import wait_until
 
 CONCURRENT_CONNECTIONS = 1_000
 CONNECTIONS_PER_BATCH = 500

@@ -13,8 +13,8 @@ from confluent_kafka.admin import AdminClient
 from blumfeld.node.ports import free_port
 from blumfeld.node.ready_file import Ready
 from blumfeld.testing import Kafka
-from tests.certificates import Certificates
 from tests.cli.shell import blumfeld
+from tests.helpers.certificates import Certificates
 from tests.launch.brokers import RunningBroker, running
 from tests.launch.dynamic_configs import alter
 

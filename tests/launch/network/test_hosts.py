@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from blumfeld.launch.processes.broker import BrokerProcess, StartFailed
+from tests.helpers.waiting import wait_until
 from tests.launch.network.hosts import Hosts
-from tests.waiting import wait_until
 
 NODES = ("kafka-1", "kafka-2", "kafka-3")
 CLIENT = "laptop"

@@ -14,9 +14,9 @@ import pytest
 
 from blumfeld.env.net import RealNetwork
 from blumfeld.testing import Kafka
+from tests.helpers.own_network import has_network_namespaces, in_network_namespace
 from tests.launch.brokers import running
 from tests.launch.dynamic_configs import alter
-from tests.own_network import has_network_namespaces, in_network_namespace
 
 TIMEOUT_S = 60
 API_VERSIONS = bytes.fromhex("0000000a 0012 0000 00000001 ffff")

@@ -23,6 +23,7 @@ from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest
 from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.testing import Kafka
+from tests.helpers.raw import Raw
 from tests.launch.node_process.loop_blocking import (
     MAX_BLOCKED_MS,
     TIMEOUT_S,
@@ -32,7 +33,6 @@ from tests.launch.node_process.loop_blocking import (
     find_coordinator,
     produce,
 )
-from tests.raw import Raw
 
 PARTITIONS, MEMBERS, GROUPS, BATCHES = 4000, 1000, 1000, 20_000
 

@@ -15,6 +15,7 @@ from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.protocol.messages.share_acknowledge import ShareAcknowledgeRequest
 from blumfeld.protocol.messages.share_fetch import ShareFetchRequest, ShareFetchResponse
 from blumfeld.protocol.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
+from tests.helpers.raw import Raw
 from tests.launch.node_process.loop_blocking import (
     MAX_BLOCKED_MS,
     TIMEOUT_S,
@@ -25,7 +26,6 @@ from tests.launch.node_process.loop_blocking import (
     find_coordinator,
     produce,
 )
-from tests.raw import Raw
 
 PARTITIONS = 2000
 """Enough partitions that each request would exceed the limit if it were processed without yielding."""

@@ -18,8 +18,8 @@ from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest
 from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.testing import Cluster
-from tests.raw import Raw
-from tests.waiting import wait_until
+from tests.helpers.raw import Raw
+from tests.helpers.waiting import wait_until
 
 MIB = 1 << 20
 

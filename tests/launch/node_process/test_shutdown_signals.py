@@ -5,8 +5,8 @@ from __future__ import annotations
 import signal
 from pathlib import Path
 
+from tests.helpers.waiting import wait_until
 from tests.launch.brokers import running
-from tests.waiting import wait_until
 
 
 def test_repeated_sigterm_still_shuts_down_cleanly(tmp_path: Path) -> None:

@@ -15,7 +15,7 @@ import pytest
 
 from blumfeld.launch.processes.broker import CAN_FORK, BrokerProcess, StartFailed
 from blumfeld.launch.processes.forkserver import ForkedProcess, ForkServer, get_fork_server
-from tests.waiting import wait_until
+from tests.helpers.waiting import wait_until
 
 TIMEOUT_S = 60.0
 OWNER = """

@@ -24,8 +24,8 @@ from blumfeld.launch.processes.supervisor import Supervisor
 from blumfeld.node.plan import PLAN_FILE, Plan
 from blumfeld.node.ready_file import BANNER_MARKER, Ready, ReadyBroker
 from blumfeld.testing import Kafka
+from tests.helpers.waiting import wait_until
 from tests.node.quorum_requests import voters
-from tests.waiting import wait_until
 
 READY_S = 60.0
 

@@ -10,9 +10,9 @@ from confluent_kafka import Consumer
 
 from bench.steady import SteadyProducer
 from blumfeld.testing import Kafka
-from tests.certificates import Certificates
+from tests.helpers.certificates import Certificates
+from tests.helpers.waiting import wait_until
 from tests.launch.trio import NODES, Trio, plain_users, voters_known_at
-from tests.waiting import wait_until
 
 TIMEOUT_S = 90.0
 PROTOCOLS = "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,BROKERS:SASL_SSL,CONTROLLER_SECURE:SASL_SSL"

@@ -21,9 +21,9 @@ from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlte
 from blumfeld.protocol.messages.sasl_authenticate import SaslAuthenticateRequest
 from blumfeld.protocol.messages.sasl_handshake import SaslHandshakeRequest
 from blumfeld.security.sasl.jaas import JaasError, parse_jaas
-from tests.certificates import Certificates
-from tests.raw import Raw
-from tests.secured_broker import jaas
+from tests.helpers.certificates import Certificates
+from tests.helpers.raw import Raw
+from tests.helpers.secured_broker import jaas
 
 TIMEOUT_S = 60
 

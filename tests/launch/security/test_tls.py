@@ -24,9 +24,9 @@ from kafka import KafkaConsumer, KafkaProducer
 from kafka import TopicPartition as KafkaPythonPartition
 
 from blumfeld.node.ports import free_port
-from tests.certificates import LOCAL_HOSTS, Certificates
+from tests.helpers.certificates import LOCAL_HOSTS, Certificates
+from tests.helpers.waiting import wait_until
 from tests.launch.brokers import RunningBroker, failed_start_output, running
-from tests.waiting import wait_until
 
 VALUES = [b"a", b"b" * 100_000, b"c" * 900_000]
 TIMEOUT_S = 60

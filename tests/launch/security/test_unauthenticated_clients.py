@@ -14,9 +14,9 @@ from blumfeld.broker.network.sasl_listener import MAX_LARGE_PENDING
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.api_versions import ApiVersionsRequest
 from blumfeld.protocol.messages.sasl_handshake import SaslHandshakeRequest
+from tests.helpers.raw import Closed, Raw
+from tests.helpers.secured_broker import SecuredBroker
 from tests.launch.brokers import failed_start_output
-from tests.raw import Closed, Raw
-from tests.secured_broker import SecuredBroker
 from tests.sim.fuzz.run import rss_bytes
 
 FIRST = {ApiKey.API_VERSIONS, ApiKey.SASL_HANDSHAKE}

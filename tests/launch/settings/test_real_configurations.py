@@ -17,12 +17,12 @@ from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.protocol.messages.sasl_authenticate import SaslAuthenticateRequest
 from blumfeld.protocol.messages.sasl_handshake import SaslHandshakeRequest
 from blumfeld.testing import Cluster, Kafka
+from tests.helpers.raw import Closed, Raw
+from tests.helpers.secured_broker import jaas
 from tests.launch.brokers import contents, failed_start_output, running
 from tests.launch.container.compose import TIMEOUT_S, Services
 from tests.launch.container.dockerfile import image_environment
 from tests.launch.security.admission import JAAS, PLAIN, node, started, variables, write_properties
-from tests.raw import Closed, Raw
-from tests.secured_broker import jaas
 
 SECRET = "s3cr3t-of-sam"
 

@@ -23,7 +23,7 @@ from blumfeld.config.variables import FILE_VARIABLES, JAVA_OPTIONS, USERS, varia
 from blumfeld.launch.container import mounted_keys
 from blumfeld.launch.settings.planning import StartOptions
 from blumfeld.launch.settings.resolution import resolve
-from tests.certificates import Certificates
+from tests.helpers.certificates import Certificates
 from tests.launch.security.admission import JAAS, PLAIN, node, started, variables, warnings_of
 
 STANDARD = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"

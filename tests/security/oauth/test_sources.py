@@ -17,7 +17,7 @@ from blumfeld.env.environment import Env
 from blumfeld.security.oauth.sources import token_source
 from blumfeld.security.oauth.unsecured import UnsecuredRules, validate_unsecured_token
 from blumfeld.security.sasl.exchange import AuthenticationError, SaslClientContext
-from tests.certificates import Certificates
+from tests.helpers.certificates import Certificates
 
 ENV = Env.real()
 URL = "sasl.oauthbearer.token.endpoint.url"

@@ -14,7 +14,7 @@ from blumfeld.config.kafka_config import load
 from blumfeld.config.values import ConfigError
 from blumfeld.security.tls.contexts import client_context
 from blumfeld.security.tls.credentials import Credentials
-from tests.certificates import Certificates
+from tests.helpers.certificates import Certificates
 
 pytestmark = [
     pytest.mark.skipif(not shutil.which("openssl"), reason="needs the openssl command"),

@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.serialization import pkcs12
 
 from blumfeld.config.kafka_config import Config
 from blumfeld.security.tls.stores import as_pem, read_key_store
-from tests.certificates import Certificates
+from tests.helpers.certificates import Certificates
 from tests.launch.security.admission import node, principal_by_tls, started, variables
 from tests.security.tls.key_entries import key_entry
 

@@ -37,7 +37,7 @@ from blumfeld.protocol.primitives import ZERO_UUID
 from blumfeld.protocol.schema import Request
 from blumfeld.testing import Cluster
 from blumfeld.testing.cluster import BrokerHandle
-from tests.noisy_clients import noisy_clients
+from tests.helpers.noisy_clients import noisy_clients
 from tests.protocol.golden.exchanges import clients, golden
 from tests.sim.fuzz.batches import Batches, make_bombs
 from tests.sim.fuzz.mutate import Mutant, Mutator

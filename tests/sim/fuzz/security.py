@@ -29,7 +29,7 @@ from blumfeld.protocol.schema import Request
 from blumfeld.security.client_security import client_security_from_properties
 from blumfeld.security.sasl.exchange import AuthenticationError, ClientLogin
 from blumfeld.security.sasl.oauthbearer import OAuthBearerClient
-from tests.secured_broker import PASSWORD, PASSWORD_MECHANISMS, USER, SecuredBroker, jaas
+from tests.helpers.secured_broker import PASSWORD, PASSWORD_MECHANISMS, USER, SecuredBroker, jaas
 from tests.sim.fuzz.mutate import Mutant
 from tests.sim.fuzz.run import (
     PIPELINED_TIMEOUT_S,

@@ -13,8 +13,8 @@ from kafka.errors import KafkaError
 from blumfeld.control.client import ControlRefused
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import Kafka
+from tests.helpers.waiting import wait_until
 from tests.testing import by_http
-from tests.waiting import wait_until
 
 ORDERS = [b"two coffees", b"a tea"]
 LINGER_MS = 60_000

@@ -7,8 +7,8 @@ import pytest
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 from blumfeld.protocol.messages.metadata_log import ConfigRecord, PartitionRecord, TopicRecord
-from tests.call_counts import count_calls
 from tests.cluster.controller.harness import Controller, new_topic, uuid
+from tests.helpers.call_counts import count_calls
 
 
 @pytest.fixture

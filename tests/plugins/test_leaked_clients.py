@@ -12,7 +12,7 @@ import asyncio
 
 import aiokafka, confluent_kafka, kafka as kafka_python
 
-from tests import leaked_clients
+from tests.plugins import leaked_clients
 
 leaked_clients.THREAD_EXIT_S = 0.2
 KEPT = []
@@ -44,7 +44,7 @@ def test_in_a_reference_cycle(kafka_clients):
 @pytest.mark.skipif(sys.platform != "linux", reason="Only Linux lists the threads of librdkafka")
 def test_only_the_tests_that_leak_a_client_fail(tmp_path):
     (tmp_path / "test_leaks.py").write_text(TESTS)
-    command = [sys.executable, "-m", "pytest", "-p", "tests.leaked_clients", "-rE", str(tmp_path)]
-    output = subprocess.run(command, cwd=Path(__file__).parents[1], capture_output=True, text=True, check=False).stdout
+    command = [sys.executable, "-m", "pytest", "-p", "tests.plugins.leaked_clients", "-rE", str(tmp_path)]
+    output = subprocess.run(command, cwd=Path(__file__).parents[2], capture_output=True, text=True, check=False).stdout
     assert re.findall(r"^ERROR \S*::test_(\w+)", output, re.MULTILINE) == ["librdkafka", "kafka_python", "aiokafka"]
     assert "5 passed" in output

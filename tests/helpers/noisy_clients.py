@@ -12,7 +12,7 @@ from contextlib import contextmanager, suppress
 
 from blumfeld.protocol.messages.fetch import FetchRequest
 from blumfeld.protocol.messages.metadata import MetadataRequest
-from tests.raw import Closed, Raw, framed
+from tests.helpers.raw import Closed, Raw, framed
 
 CONNECTIONS = 4
 PIPELINED_REQUESTS = 300

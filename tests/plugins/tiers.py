@@ -19,7 +19,7 @@ TIERS = ("quick", "system", "interop")
 INTEROP_PROGRAMS = ("java", "javac", "keytool", "mvn", "go", "node", "npm", "chromium")
 FAILING_PROGRAM = """\
 #!/bin/sh
-echo "This test runs ${0##*/}, so it needs the marker java or interop (see tests/tiers.py)." >&2
+echo "This test runs ${0##*/}, so it needs the marker java or interop (see tests/plugins/tiers.py)." >&2
 exit 1
 """
 

@@ -18,7 +18,11 @@ UNSHARE = ("unshare", "--user", "--map-root-user", "--net")
 
 def in_network_namespace(*command: str) -> list[str]:
     """Return a command line that runs `command` in a new network namespace, if possible."""
-    return [*UNSHARE, sys.executable, "-m", "tests.own_network", *command] if has_network_namespaces() else [*command]
+    return (
+        [*UNSHARE, sys.executable, "-m", "tests.helpers.own_network", *command]
+        if has_network_namespaces()
+        else [*command]
+    )
 
 
 @contextmanager

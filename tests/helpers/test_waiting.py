@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from blumfeld.testing.simulation.universe import Universe
-from tests.waiting import DEFAULT_TIMEOUT_S, WaitFailed, until, wait_until
+from tests.helpers.waiting import DEFAULT_TIMEOUT_S, WaitFailed, until, wait_until
 
 
 def test_the_first_true_value_is_returned():

@@ -13,7 +13,7 @@ from typing import Any, Final
 from blumfeld.node.ports import free_port
 from blumfeld.security.sasl.jaas import format_login_module
 from blumfeld.testing import Cluster
-from tests.certificates import Certificates
+from tests.helpers.certificates import Certificates
 from tests.security.oauth.tokens import key_set, token
 
 HOST: Final = "127.0.0.1"

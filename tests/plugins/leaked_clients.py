@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 from aiokafka import AIOKafkaClient
 
-from tests.waiting import WaitFailed, wait_until
+from tests.helpers.waiting import WaitFailed, wait_until
 
 NATIVE_THREADS = Path("/proc/self/task")
 CLIENT_THREAD = re.compile(r"rdk:main|kafka-io-.*|.*-network-thread")
