@@ -57,7 +57,6 @@ _PURE = {
     "types",
     "typing",
     "unicodedata",
-    "urllib.parse",
     "weakref",
     "zlib",
 }
@@ -85,7 +84,7 @@ _SHARED = {
     },
     "sys": {"float_info", "modules", "stdout"},
     "threading": {"Event", "Lock"},
-    "urllib.parse": {"parse_qsl", "quote", "unquote"},
+    "urllib.parse": {"parse_qsl", "quote", "unquote", "urlsplit"},
 }
 """The allowed names of modules that can also open connections or start threads and processes."""
 
