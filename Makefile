@@ -9,7 +9,7 @@ FRAMES ?= 100000
 # Set CONSTRAINTS= to install the newest versions instead of the pinned ones.
 CONSTRAINTS ?= constraints.txt
 
-.PHONY: help constraints docs run test test-system test-interop test-full test-install test-compiled wheel test-containers test-frameworks test-kafka smoke check check-platforms accidents bench bench-cluster chaos churn fuzz fuzz-compiled mutants sim sim-cluster sim-full-disk sim-groups sim-raft sim-shares sim-storage sim-transactions clean venv
+.PHONY: help constraints docs run test test-system test-interop test-full test-install test-compiled wheel test-containers test-frameworks test-kafka smoke check check-platforms accidents bench bench-cluster robustness churn fuzz fuzz-compiled mutants sim sim-cluster sim-full-disk sim-groups sim-raft sim-shares sim-storage sim-transactions clean venv
 
 venv: $(VENV)/.installed  ## install all extras and the development tools
 
@@ -139,11 +139,11 @@ mutants: venv  ## measure which share of random changes to the core fails a test
 
 SECONDS ?= 180
 
-chaos: venv  ## kill, pause and partition three real brokers under load (SECONDS=180 ARGS="--seed 7")
-	$(BIN)/python -m tests.crash.chaos --seconds $(SECONDS) $(ARGS)
+robustness: venv  ## kill, pause and partition three real brokers under load (SECONDS=180 ARGS="--seed 7")
+	$(BIN)/python -m tests.robustness.under_load --seconds $(SECONDS) $(ARGS)
 
 churn: venv  ## start, stop and kill group members and their coordinators (SECONDS=60 ARGS="--seed 7")
-	$(BIN)/python -m tests.crash.churn --seconds $(SECONDS) $(ARGS)
+	$(BIN)/python -m tests.robustness.churn --seconds $(SECONDS) $(ARGS)
 
 bench-cluster: venv  ## benchmark three brokers beside Apache Kafka: start-up, throughput, latency and failover
 	$(BIN)/python -m bench.cluster $(ARGS)

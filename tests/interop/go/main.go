@@ -1,4 +1,4 @@
-// A franz-go group member, equivalent to tests/crash/churn_member.py. Arguments: ASSIGNOR SERVERS GROUP TOPIC NAME.
+// A franz-go group member, equivalent to tests/robustness/churn_member.py. Arguments: ASSIGNOR SERVERS GROUP TOPIC NAME.
 package main
 
 import (

@@ -10,7 +10,7 @@ import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.TopicPartition;
 
-/** A group member like tests/crash/churn_member.py. Arguments: PROTOCOL|ASSIGNOR SERVERS GROUP TOPIC NAME. */
+/** A group member like tests/robustness/churn_member.py. Arguments: PROTOCOL|ASSIGNOR SERVERS GROUP TOPIC NAME. */
 public class ChurnMember {
     public static void main(String[] arguments) throws Exception {
         Properties properties = new Properties();

@@ -3,8 +3,8 @@
 No client is killed, because an abandoned transaction would block `read_committed` consumers until it times out. One
 transaction stays open throughout, in its own topic, and is committed at the end.
 
-The history is checked as in `tests/crash/`: no record is lost, duplicated, reordered or read before it is committed; no
-partition has two owners; no committed offset decreases; and no acknowledged share record is redelivered.
+The history is checked as in `tests/robustness/`: no record is lost, duplicated, reordered or read before it is
+committed; no partition has two owners; no committed offset decreases; and no acknowledged share record is redelivered.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ from confluent_kafka import Producer
 
 from blumfeld.testing import Kafka
 from tests.cluster_e2e.helpers import wait_for_markers
-from tests.crash.checker import check
-from tests.crash.churn import PARTITIONS, Group, Member, foreign_programs
-from tests.crash.history import CommittedReadHistory, History
-from tests.crash.settling import settle
-from tests.crash.transforming import Transformers
-from tests.crash.workload import FAST_RECONNECT, ConfluentMember, ConfluentProducer, Load
 from tests.interop.clients.shares import set_group_config
+from tests.robustness.checker import check
+from tests.robustness.churn import PARTITIONS, Group, Member, foreign_programs
+from tests.robustness.history import CommittedReadHistory, History
+from tests.robustness.settling import settle
+from tests.robustness.transforming import Transformers
+from tests.robustness.workload import FAST_RECONNECT, ConfluentMember, ConfluentProducer, Load
 
 TOPICS = {"exact": 2, "source": 2}
 TARGET = "target"
@@ -54,7 +54,7 @@ class Clients:
     def __init__(
         self, servers: str, home: Path, members: Sequence[tuple[str, str]], foreign: Sequence[str] = ()
     ) -> None:
-        """Create the clients. `members` holds pairs of group name and member kind, as in `tests/crash/churn.py`."""
+        """Create the clients. `members` holds pairs of group name and member kind, as in `robustness/churn.py`."""
         self.history = history = History()
         self._servers = servers
         self._kafka = Kafka(servers, timeout_s=TIMEOUT_S)

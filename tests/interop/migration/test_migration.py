@@ -29,7 +29,7 @@ def settings(replicas: int) -> dict[str, str]:
 
 
 def migrate_and_return(home: Path, nodes: int, members: Sequence[tuple[str, str]], *foreign: str) -> None:
-    """Migrate to Apache Kafka and back with `nodes` nodes. `members` is as in `tests/crash/churn.py`."""
+    """Migrate to Apache Kafka and back with `nodes` nodes. `members` is as in `tests/robustness/churn.py`."""
     with Guide(home, nodes, settings(nodes)) as guide:
         guide.begin()
         servers = ",".join(guide.address(node) for node in (1, 4, 7))

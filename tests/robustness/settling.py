@@ -7,9 +7,9 @@ import sys
 from collections.abc import Mapping
 
 from blumfeld.testing import Kafka
-from tests.crash.history import History
-from tests.crash.transforming import Transformers
-from tests.crash.workload import Load
+from tests.robustness.history import History
+from tests.robustness.transforming import Transformers
+from tests.robustness.workload import Load
 
 SETTLE_S = 60.0
 

@@ -1,7 +1,7 @@
 """Runs a group member that reports its assignment and can be killed at any time.
 
-`python -m tests.crash.churn_member KIND SERVERS GROUP TOPIC NAME` prints a line of JSON for each change, and leaves the
-group when standard input closes. A member with a NAME is static. The lines are:
+`python -m tests.robustness.churn_member KIND SERVERS GROUP TOPIC NAME` prints a line of JSON for each change, and
+leaves the group when standard input closes. A member with a NAME is static. The lines are:
 
     ["owns", GENERATION, GAINED, ALL]    the partitions gained in that generation, and all owned partitions
     ["took", [[VALUE, DELIVERIES], …]], ["confirmed", [[VALUE, DELIVERIES], …]]    share groups only

@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from blumfeld.protocol.batch import RecordBatch, iterate_batches
 from blumfeld.protocol.records import ControlType, control_type, read_records
-from tests.crash.history import CommittedReadHistory, History, ProcessorHistory, RecordPosition
+from tests.robustness.history import CommittedReadHistory, History, ProcessorHistory, RecordPosition
 
 MAX_OPEN_MS = 20_000
 """How long a transaction may stay open while the cluster is available: its timeout plus one or two elections."""

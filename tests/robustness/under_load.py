@@ -1,6 +1,6 @@
 """Injects faults into three broker processes under steady load, then verifies that no data was lost.
 
-    python -m tests.crash.chaos --seconds 180 --seed 7
+    python -m tests.robustness.under_load --seconds 180 --seed 7
 
 A run is valid only if it reaches a minimum number of faults, acknowledgements and transactions. On a slow machine it
 continues for up to five times the requested duration, with longer intervals between faults. A failed run keeps its
@@ -23,21 +23,21 @@ from itertools import groupby, pairwise
 from pathlib import Path
 
 from blumfeld.testing.kafka import Kafka
-from tests.crash.checker import CheckResult, check
-from tests.crash.history import CommittedReadHistory, GroupHistory, History
-from tests.crash.nemesis import KINDS, Nemesis
-from tests.crash.proxied import ProxiedCluster
-from tests.crash.settling import SETTLE_S, settle
-from tests.crash.transformers.clients import CLIENTS
-from tests.crash.transforming import JAVA, Transformers, has_java
-from tests.crash.workload import (
+from tests.helpers.noisy_clients import noisy_clients
+from tests.robustness.checker import CheckResult, check
+from tests.robustness.history import CommittedReadHistory, GroupHistory, History
+from tests.robustness.nemesis import KINDS, Nemesis
+from tests.robustness.proxied import ProxiedCluster
+from tests.robustness.settling import SETTLE_S, settle
+from tests.robustness.transformers.clients import CLIENTS
+from tests.robustness.transforming import JAVA, Transformers, has_java
+from tests.robustness.workload import (
     ConfluentMember,
     ConfluentProducer,
     KafkaPythonMember,
     KafkaPythonProducer,
     Load,
 )
-from tests.helpers.noisy_clients import noisy_clients
 
 CONFIG = {
     "min.insync.replicas": "2",
@@ -103,7 +103,7 @@ class MinimumActivity:
 
 @dataclass
 class Outcome:
-    """The result of one chaos run."""
+    """The result of one robustness run."""
 
     seed: int
     history: History
@@ -259,7 +259,7 @@ def journal(outcome: Outcome) -> str:
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run one or more consecutive seeds, and return 0 if all of them pass."""
-    parser = argparse.ArgumentParser(prog="tests.crash.chaos", description=__doc__.split("\n", 1)[0])
+    parser = argparse.ArgumentParser(prog="tests.robustness.under_load", description=__doc__.split("\n", 1)[0])
     parser.add_argument("--seconds", type=float, default=180.0)
     parser.add_argument("--seed", type=int, default=None, help="Random seed (default: chosen at random)")
     parser.add_argument("--runs", type=int, default=1, help="Number of consecutive seeds to run")
@@ -277,7 +277,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     )
     failed = 0
     for number in range(seed, seed + options.runs):
-        directory = Path(tempfile.mkdtemp(prefix="chaos-"))
+        directory = Path(tempfile.mkdtemp(prefix="robustness-"))
         logging.basicConfig(
             filename=directory / "clients.log", level="INFO", format="%(asctime)s %(name)s %(message)s", force=True
         )

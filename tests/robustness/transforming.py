@@ -1,4 +1,4 @@
-"""Supervises the exactly-once consume-transform-produce processors of a chaos run.
+"""Supervises the exactly-once consume-transform-produce processors of a robustness run.
 
 Each processor has its own transactional ID and group, and processes the whole input. Processors that use the same
 client library share a process (`transformers/`), because transactions mostly wait. Some transactions are aborted, and a
@@ -22,8 +22,8 @@ from pathlib import Path
 from typing import IO
 
 from bench.peers.jars import JarsMissing, kafka_jars
-from tests.crash.history import History, ProcessorHistory, Transaction
 from tests.interop.java import java_command
+from tests.robustness.history import History, ProcessorHistory, Transaction
 
 JAVA = "java"
 PROGRAM = Path(__file__).parent / "transformers" / "Transformer.java"
@@ -96,7 +96,7 @@ class Transformers:
         if self._client == JAVA:
             command = [*java_command(kafka_jars()), str(PROGRAM)]
         else:
-            command = [sys.executable, "-m", "tests.crash.transformers", self._client]
+            command = [sys.executable, "-m", "tests.robustness.transformers", self._client]
         processors = [f"{name}:{self._lives[name]}:{len(one.transactions)}" for name, one in self._all.items()]
         return [*command, *self._arguments, *processors]
 

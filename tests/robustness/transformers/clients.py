@@ -18,8 +18,8 @@ from kafka import KafkaProducer
 from kafka import TopicPartition as KafkaPythonPartition
 from kafka.structs import OffsetAndMetadata
 
-from tests.crash.transformers.source import Source
-from tests.crash.workload import FAST_RECONNECT
+from tests.robustness.transformers.source import Source
+from tests.robustness.workload import FAST_RECONNECT
 
 TIMEOUT_MS = 5000
 """The transaction timeout."""

@@ -1,6 +1,6 @@
 """Runs TCP proxies between brokers that can block traffic from one node to another.
 
-    python -m tests.crash.links
+    python -m tests.robustness.links
 
 There is one proxy for each inter-broker and controller listener. The process reads one JSON command per line from
 standard input and prints a line when the command is done:

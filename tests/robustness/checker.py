@@ -1,4 +1,4 @@
-"""Checks the logs on disk against the history that the clients recorded during a chaos run.
+"""Checks the logs on disk against the history that the clients recorded during a robustness run.
 
 Invariants:
 - Replicas are byte-for-byte identical, and offsets have no gaps.
@@ -20,9 +20,9 @@ from typing import NamedTuple
 
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.records import read_records
-from tests.crash.exactly_once import TransactionalRecord, check_transactions, read_outcomes
-from tests.crash.history import Fault, GroupHistory, History, ProducerHistory, RecordPosition
-from tests.crash.workload import parse
+from tests.robustness.exactly_once import TransactionalRecord, check_transactions, read_outcomes
+from tests.robustness.history import Fault, GroupHistory, History, ProducerHistory, RecordPosition
+from tests.robustness.workload import parse
 
 BEFORE_S = 2.25
 """The window before a fault in which an acks=1 record may still be unreplicated. A lagging follower leaves the ISR

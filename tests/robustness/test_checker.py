@@ -1,4 +1,4 @@
-"""Tests that the chaos and churn checkers detect each kind of violation."""
+"""Tests that the robustness and churn checkers detect each kind of violation."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from blumfeld.coordinator.group.streams.tasks import Owned
 from blumfeld.coordinator.runtime.decision import LogRecord
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.records import Record, build_batch, end_transaction_batch
-from tests.crash.checker import check
-from tests.crash.exactly_once import MAX_OPEN_MS, check_transactions, read_outcomes
-from tests.crash.history import (
+from tests.robustness.checker import check
+from tests.robustness.exactly_once import MAX_OPEN_MS, check_transactions, read_outcomes
+from tests.robustness.history import (
     Ack,
     CommittedReadHistory,
     Fault,
@@ -30,9 +30,9 @@ from tests.crash.history import (
     RecordPosition,
     Transaction,
 )
-from tests.crash.owners import check_owners
-from tests.crash.transformers import value_of as transformed
-from tests.crash.workload import value_of
+from tests.robustness.owners import check_owners
+from tests.robustness.transformers import value_of as transformed
+from tests.robustness.workload import value_of
 
 NODES = 3
 COUNT = 20

@@ -1,6 +1,6 @@
 """Runs processors that copy each record of one topic to another in transactions.
 
-    python -m tests.crash.transformers CLIENT SERVERS SOURCE TARGET PARTITIONS ABANDONED NAME:LIVES:TRANSACTIONS …
+    python -m tests.robustness.transformers CLIENT SERVERS SOURCE TARGET PARTITIONS ABANDONED NAME:LIVES:TRANSACTIONS …
 
 ABANDONED is the fraction of transactions that are left open. The process runs until it is killed or standard input
 closes. Each processor prints one line per event:
@@ -23,9 +23,9 @@ import sys
 import threading
 import time
 
-from tests.crash.transformers import value_of
-from tests.crash.transformers.clients import CLIENTS
-from tests.crash.transformers.source import Source
+from tests.robustness.transformers import value_of
+from tests.robustness.transformers.clients import CLIENTS
+from tests.robustness.transformers.source import Source
 
 SIZES = (1, 1, 1, 2, 5)
 """The choices for the maximum number of records in a transaction."""

@@ -18,7 +18,7 @@ from kafka import KafkaConsumer as PythonConsumer
 from kafka import KafkaProducer as PythonProducer
 from kafka.errors import KafkaError
 
-from tests.crash.history import Ack, GroupHistory, History, ProducerHistory
+from tests.robustness.history import Ack, GroupHistory, History, ProducerHistory
 
 BACKLOG = 4000
 SEND_INTERVAL_S = 0.25
@@ -39,8 +39,8 @@ FAST_RECONNECT = {
 
 
 LOGGER = logging.getLogger("rdkafka")
-DEBUG = {"debug": os.environ["CHAOS_DEBUG"], "log_level": 7} if "CHAOS_DEBUG" in os.environ else {}
-"""Debug settings for librdkafka's consumers, for example from `CHAOS_DEBUG=cgrp,fetch,topic,metadata`."""
+DEBUG = {"debug": os.environ["ROBUSTNESS_DEBUG"], "log_level": 7} if "ROBUSTNESS_DEBUG" in os.environ else {}
+"""Debug settings for librdkafka's consumers, for example from `ROBUSTNESS_DEBUG=cgrp,fetch,topic,metadata`."""
 
 
 def value_of(name: str, partition: int, number: int) -> bytes:

@@ -1,4 +1,4 @@
-"""Records the sends, acknowledgements, consumed records and faults of a chaos run."""
+"""Records the sends, acknowledgements, consumed records and faults of a robustness run."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Runs the chaos test for 30 seconds; `make chaos SECONDS=…` runs it for longer and with other seeds."""
+"""Runs the robustness test for 30 seconds; `make robustness SECONDS=…` runs it for longer and with other seeds."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.crash.chaos import MinimumActivity, journal, report, run
+from tests.robustness.under_load import MinimumActivity, journal, report, run
 
 SECONDS = 30
-SEED = int(os.environ.get("CHAOS_SEED", "7"))
+SEED = int(os.environ.get("ROBUSTNESS_SEED", "7"))
 
 
 @pytest.mark.slow

@@ -30,10 +30,10 @@ from blumfeld.protocol.primitives import uuid_from_text, uuid_to_text
 from blumfeld.protocol.schema import Request
 from blumfeld.rpc.node_client import NodeClient, NodeConnectionError
 from blumfeld.storage.directories.checkpoint import META_PROPERTIES, decode_properties
-from tests.crash.history import Fault, History
-from tests.crash.links import HOST
-from tests.crash.proxied import Node, ProxiedCluster
 from tests.helpers.waiting import WaitFailed, wait_until
+from tests.robustness.history import Fault, History
+from tests.robustness.links import HOST
+from tests.robustness.proxied import Node, ProxiedCluster
 
 KINDS = (
     "kill",

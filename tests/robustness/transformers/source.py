@@ -6,7 +6,7 @@ import time
 
 from confluent_kafka import Consumer, KafkaException, TopicPartition
 
-from tests.crash.workload import FAST_RECONNECT
+from tests.robustness.workload import FAST_RECONNECT
 
 EMPTY_S = 0.1
 

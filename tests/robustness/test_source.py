@@ -1,4 +1,4 @@
-"""Tests that a processor of the chaos run does not rewind to the outdated offsets of a replaced coordinator."""
+"""Tests that a processor of the robustness run does not rewind to the outdated offsets of a replaced coordinator."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from confluent_kafka import Consumer, KafkaException, TopicPartition
 
 from blumfeld.testing import Cluster
 from tests.cluster_e2e.helpers import coordinator
-from tests.crash.transformers.source import Source
 from tests.helpers.waiting import wait_until
+from tests.robustness.transformers.source import Source
 
 GROUP = "processor"
 CONFIG = {"offsets.topic.num.partitions": "1", "offsets.commit.timeout.ms": "1000"}

@@ -1,4 +1,4 @@
-"""Runs a minimal churn test; `python -m tests.crash.churn` runs larger ones with other seeds."""
+"""Runs a minimal churn test; `python -m tests.robustness.churn` runs larger ones with other seeds."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from blumfeld.testing import Cluster
-from tests.crash.churn import Group, Member, run
-from tests.crash.churn_member import LIBRDKAFKA
+from tests.robustness.churn import Group, Member, run
+from tests.robustness.churn_member import LIBRDKAFKA
 
 
 @pytest.mark.slow

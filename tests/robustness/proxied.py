@@ -18,7 +18,7 @@ from typing import Any
 from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.node.plan import PLAN_FILE, NodePlan, Plan
 from blumfeld.node.ports import free_port
-from tests.crash.links import HOST
+from tests.robustness.links import HOST
 
 PROTOCOLS = "INTERNAL:PLAINTEXT,CLIENT:PLAINTEXT,CONTROLLER:PLAINTEXT"
 READY_S = 60.0
@@ -30,7 +30,7 @@ class Links:
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._process = subprocess.Popen(
-            [sys.executable, "-m", "tests.crash.links"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+            [sys.executable, "-m", "tests.robustness.links"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
         )
 
     def do(self, **command: Any) -> None:

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.crash import transforming
-from tests.crash.history import History, Transaction
-from tests.crash.transforming import Transformers
 from tests.helpers.waiting import wait_until
+from tests.robustness import transforming
+from tests.robustness.history import History, Transaction
+from tests.robustness.transforming import Transformers
 
 FAKE_PROCESSOR = """
 import time

@@ -1,6 +1,6 @@
 """Joins, stops and kills members of every group type, and kills their coordinators.
 
-    python -m tests.crash.churn --seconds 60 --members 20 --seed 7
+    python -m tests.robustness.churn --seconds 60 --members 20 --seed 7
 
 Each member is a real client in its own process (`churn_member.py`), connected to three brokers. The seed determines the
 sequence of actions, but not their timing.
@@ -34,11 +34,11 @@ from blumfeld.coordinator.group.records import decode
 from blumfeld.protocol.messages.describe_share_group_offsets import DescribeShareGroupOffsetsRequest
 from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.testing import Cluster, Kafka
-from tests.crash.owners import check_owners
 from tests.helpers.raw import Raw
 from tests.interop.clients.shares import set_group_config
 from tests.interop.java import java_command
 from tests.interop.java_program import PROGRAMS
+from tests.robustness.owners import check_owners
 
 ROOT = Path(__file__).parents[2]
 GO = ROOT / "tests" / "interop" / "go"
@@ -76,7 +76,7 @@ SETTINGS = {
 }
 
 
-PYTHON = (sys.executable, "-m", "tests.crash.churn_member")
+PYTHON = (sys.executable, "-m", "tests.robustness.churn_member")
 Programs: TypeAlias = Mapping[str, Sequence[str]]
 """The command that starts each kind of non-Python member."""
 
