@@ -15,6 +15,7 @@ from typing import cast
 import click
 
 import blumfeld
+from blumfeld.cli.common.closed_pipes import ignoring_closed_pipe
 from blumfeld.cli.common.option_forwarding import ForwardingGroup
 from blumfeld.env.printable import escape_terminal_output
 from blumfeld.kernel import FORM, REQUEST_PATH_FORM
@@ -90,6 +91,9 @@ COMMAND_SUGGESTIONS = {
 }
 """Commonly guessed command names, and the command to suggest for each."""
 
+_END_WITH_THEIR_READER = ("consume", "dump-log")
+"""The commands whose only work is their output. All others finish their work even if the output pipe is closed."""
+
 
 class LazyGroup(ForwardingGroup):
     """The top-level command group, which imports each subcommand on first use."""
@@ -149,6 +153,10 @@ def cli(**for_the_command: object) -> None:
       blumfeld produce orders hello
       blumfeld consume orders --from-start
     """
+    context = click.get_current_context()
+    context.with_resource(ignoring_closed_pipe("stderr"))
+    if context.invoked_subcommand not in _END_WITH_THEIR_READER:
+        context.with_resource(ignoring_closed_pipe("stdout"))
 
 
 def main(arguments: Sequence[str] | None = None) -> None:

@@ -6,20 +6,47 @@ import re
 from contextlib import suppress
 from typing import Final
 
-from blumfeld.config.durations import duration
-from blumfeld.env.times import parse_timestamp_ms
+from blumfeld.config.durations import duration, refuse_ambiguous_unit
+from blumfeld.env.times import iso_utc, parse_timestamp_ms
 
 _AGO: Final = r"(\d{1,6}) ?(s|sec|min|m|h|hours?|d|days?)(?: ago)?"
+_COMPACT_DATE: Final = r"((?:19[7-9]|20\d)\d{5})(\d{4}|\d{6}|\d{9})?"
+"""The output of `date +%Y%m%d`, alone or with the time to the minute, second or millisecond."""
+_FINER_UNITS: Final = {"microseconds": 1000, "nanoseconds": 1_000_000}
+_PLAUSIBLE_MS: Final = range(946_684_800_000, 4_102_444_800_000)
+"""The years 2000 to 2099."""
+
+
+def refuse_ambiguous_number(text: str) -> None:
+    """Raise ValueError if a number of Unix milliseconds can also be a date, or a Unix time in a finer unit."""
+    digits = text.strip().replace("_", "")  # `int` accepts 20200131_000000
+    if not re.fullmatch("[0-9]{1,19}", digits):
+        return
+    number = int(digits)
+    readings = {f"Unix {unit}": number // per_ms for unit, per_ms in _FINER_UNITS.items()}
+    readings = {name: time_ms for name, time_ms in readings.items() if time_ms in _PLAUSIBLE_MS}
+    if date := re.fullmatch(_COMPACT_DATE, digits):
+        with suppress(ValueError):
+            readings["a date"] = parse_timestamp_ms(f"{date[1]}T{(date[2] or '00')[:6]}")
+    for name, time_ms in readings.items():
+        as_milliseconds = "after the year 9999" if iso_utc(number).isdecimal() else iso_utc(number)
+        raise ValueError(
+            f"{text} can mean {name} ({iso_utc(time_ms)}) or Unix milliseconds ({as_milliseconds}). Give the time in "
+            "the form 2026-01-31T18:00."
+        )
 
 
 def parse_time(text: str, now_ms: int) -> int:
     """Parse a time and return it in Unix milliseconds.
 
     The text is a date and time such as `2026-12-24 18:00` (UTC by default), an age such as `15 min`, `1d12h` or
-    `PT1H`, or a Unix time in milliseconds. Raises ValueError if it is invalid.
+    `PT1H`, or a Unix time in milliseconds. Raises ValueError if it is invalid or ambiguous.
     """
-    if text.isascii() and text.isdecimal() and 8 < len(text) < 16:
-        return int(text)
+    if text.isascii() and text.isdecimal() and len(text) > 8:
+        refuse_ambiguous_number(text)
+        if len(text) < 16:
+            return int(text)
+    refuse_ambiguous_unit(text)
     ago = re.fullmatch(_AGO, text.lower())
     with suppress(ValueError):
         return max(now_ms - duration(ago[1] + ago[2][0] if ago else text), 0)

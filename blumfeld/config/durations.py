@@ -32,6 +32,13 @@ def milliseconds(text: str) -> int:
     return total
 
 
+def refuse_ambiguous_unit(text: str) -> None:
+    """Raise ValueError for a duration such as `6M`, which can mean months or minutes."""
+    if found := re.fullmatch(r"([0-9]{1,18}) ?M(?: (?i:ago))?", text):
+        count = int(found[1])
+        raise ValueError(f"{text!r} can mean months or minutes: use {count * 30}d for days, or {count}m for minutes")
+
+
 def duration(text: str) -> int:
     """Parse a duration into milliseconds. Accept ISO 8601 or a short form such as `90m` or `1d12h`.
 
@@ -42,6 +49,7 @@ def duration(text: str) -> int:
             f"{text!r} uses months or years, which have no fixed length: use days (P30D or 30d);"
             " one minute is PT1M or 1m"
         )
+    refuse_ambiguous_unit(text)
     iso = text
     if (short := re.fullmatch(_SHORT, text, _FLAGS)) is not None:
         days, *time = short.groups("")

@@ -2,17 +2,27 @@
 
 from __future__ import annotations
 
+import re
 from datetime import UTC, datetime, timedelta
+
+_AMBIGUOUS = {
+    r"\d{9,}": "a Unix time or a date without separators",
+    r"(\d{4}-\d\d-\d\d[+-]|\d{8}\+)(0\d|1[0-4])(:?\d\d)?": "a date with a time zone or with a time of day",
+    r"\d{4}-?\d\d-?\d\d\D\d\d(:?\d\d)?[.,]\d.*": "a decimal fraction or the next field of the time",
+}
+"""The forms that `datetime.fromisoformat` can misread, and their possible meanings."""
+_ADVICE = "use the form 2026-01-31T18:00 (UTC) or 2026-01-31T18:00+01:00"
 
 
 def parse_timestamp_ms(text: str) -> int:
     """Parse an ISO 8601 timestamp into epoch milliseconds, assuming UTC as Kafka does. Raise ValueError if invalid."""
+    for pattern, meanings in _AMBIGUOUS.items():
+        if re.fullmatch(pattern, text):
+            raise ValueError(f"{text!r} can mean {meanings}; {_ADVICE}")
     try:
         parsed = datetime.fromisoformat(text)
     except ValueError:
-        raise ValueError(
-            f"{text!r} is not a valid timestamp; use the form 2026-01-31T18:00 (UTC) or 2026-01-31T18:00+01:00"
-        ) from None
+        raise ValueError(f"{text!r} is not a valid timestamp; {_ADVICE}") from None
     return max(int((parsed if parsed.tzinfo else parsed.replace(tzinfo=UTC)).timestamp() * 1000), 0)
 
 

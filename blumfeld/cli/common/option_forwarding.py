@@ -1,7 +1,7 @@
 """Forwarding of options given before a subcommand, as in `blumfeld -b HOST topics delete NAME`.
 
-Forwarded options are inserted before the subcommand's own arguments, so if an option is given in both places, the value
-after the subcommand wins. An option that the subcommand does not accept is reported, never silently dropped.
+Forwarded options are inserted before the subcommand's own arguments, so an option in both places counts as repeated
+(see `option_rules.py`). An option that the subcommand does not accept is reported, never silently dropped.
 """
 
 from __future__ import annotations
@@ -12,6 +12,8 @@ from typing import Any
 
 import click
 from click.core import ParameterSource
+
+from blumfeld.cli.common.option_rules import check_arguments, parameter_name
 
 _KCAT_HINTS = {
     ("consume", "-o"): "Start with --from-start, --offset, --timestamp or --tail, and end with --until or --ranges.",
@@ -41,6 +43,8 @@ class ForwardingGroup(click.Group):
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         ctx.meta.setdefault(_ARGUMENTS, list(args))
+        if ctx.parent is None and not ctx.resilient_parsing:
+            check_arguments(ctx, args)
         try:
             return super().parse_args(ctx, args)
         except click.NoSuchOption as error:
@@ -82,7 +86,11 @@ class ForwardingGroup(click.Group):
                 f"{self._unknown_command_hint}."
             )
         name, subcommand, rest = super().resolve_command(ctx, args)
-        return name, subcommand, rest if subcommand is None else [*_forwarded_arguments(ctx, subcommand), *rest]
+        if subcommand is not None:
+            rest = [*_forwarded_arguments(ctx, subcommand), *rest]
+            if not ctx.resilient_parsing:
+                check_arguments(click.Context(subcommand, ctx, name, **subcommand.context_settings), rest)
+        return name, subcommand, rest
 
 
 def _find_command(word: str, context: click.Context | None) -> str | None:
@@ -108,9 +116,8 @@ def _forwarded_arguments(context: click.Context, subcommand: click.Command) -> l
             continue
         matching = next((parameter for parameter in subcommand.params if parameter.name == option.name), None)
         if matching is not None:
-            arguments.append(
-                _long_name(matching) if option.is_flag else f"{_long_name(matching)}={context.params[option.name]}"
-            )
+            name = parameter_name(matching)
+            arguments.append(name if option.is_flag else f"{name}={context.params[option.name]}")
         elif not context.resilient_parsing:
             _report_unused(context, option, subcommand)
     return arguments
@@ -122,11 +129,7 @@ def _report_unused(context: click.Context, option: click.Option, subcommand: cli
     A boolean flag causes only a warning, because such flags affect only the output format. An option that takes a value
     causes a usage error.
     """
-    message = f"{_long_name(option)} does not apply to `{subcommand.name}`"
+    message = f"{parameter_name(option)} does not apply to `{subcommand.name}`"
     if not option.is_flag:
         context.fail(message)
     click.echo(f"Warning: {message}", err=True)
-
-
-def _long_name(option: click.Parameter) -> str:
-    return next(spelling for spelling in option.opts if spelling.startswith("--"))

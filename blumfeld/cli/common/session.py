@@ -26,7 +26,7 @@ from blumfeld.cli.common.client_config import (
 )
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError, NoBroker, NoKafka, OutOfReach, RequestFailed
-from blumfeld.client.start_times import parse_time
+from blumfeld.client.start_times import parse_time, refuse_ambiguous_number
 from blumfeld.env.clock import SystemClock
 from blumfeld.env.environment import Env
 from blumfeld.env.printable import printable, unescaped
@@ -72,7 +72,11 @@ def parse_escapes(text: str) -> bytes:
 
 
 def parse_timestamp(given: str) -> int:
-    """Convert a date or an age to Unix milliseconds. A plain number is always in that unit."""
+    """Convert a date or an age to Unix milliseconds. A plain number is in that unit, unless it is ambiguous."""
+    try:
+        refuse_ambiguous_number(given)
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from error
     with suppress(ValueError):
         if 0 <= int(given) < 1 << 63:
             if len(given) == 10:
@@ -207,7 +211,7 @@ def client_command(function: Callable[..., Awaitable[None]]) -> Callable[..., No
             raise click.ClickException(str(error)) from error
         except (KeyboardInterrupt, asyncio.CancelledError):
             sys.exit(0)
-        except BrokenPipeError:
+        except BrokenPipeError:  # only `consume` lets a closed pipe end it
             sys.stderr.close()
             sys.exit(0)
 

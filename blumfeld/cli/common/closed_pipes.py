@@ -1,0 +1,50 @@
+"""Let a command finish its work after the reader of its output, such as `grep -q` or `head`, has exited."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any, TextIO
+
+
+class _DiscardingStream:
+    """A text stream that discards its output once the pipe is closed, as Java's `System.out` does."""
+
+    def __init__(self, stream: TextIO) -> None:
+        self._stream = stream
+
+    def write(self, text: str) -> int:
+        try:
+            return self._stream.write(text)
+        except BrokenPipeError:
+            self._discard()
+            return len(text)
+
+    def flush(self) -> None:
+        try:
+            self._stream.flush()
+        except BrokenPipeError:
+            self._discard()
+
+    def _discard(self) -> None:
+        with open(os.devnull, "wb") as null:  # the flush at exit must not fail either
+            os.dup2(null.fileno(), self._stream.fileno())
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._stream, name)
+
+
+@contextmanager
+def ignoring_closed_pipe(name: str) -> Iterator[None]:
+    """Keep writes to the stream `name`, which is `stdout` or `stderr`, from raising BrokenPipeError."""
+    stream = getattr(sys, name)
+    if stream is None or stream.isatty():
+        yield
+        return
+    setattr(sys, name, _DiscardingStream(stream))
+    try:
+        yield
+    finally:
+        setattr(sys, name, stream)

@@ -1,0 +1,109 @@
+"""Refuse the repeated and empty values that a command would ignore or misread.
+
+`ForwardingGroup` checks the arguments of every command before the command parses them. The rules are strict unless a
+table below lists the parameter, so a new option is safe by default:
+
+- An option that takes one value is refused if it is repeated with another value.
+- An empty option or argument is refused, because an unset shell variable produces one.
+
+The tables map the name of a command, or `*` for all commands, to option names and upper-case argument names.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+import click
+
+_START_SETTINGS: Final = "--brokers --console --registry --ready-file"
+_PLAIN_SETTINGS: Final = {
+    "*": (
+        "--bootstrap --port --ports --node-ids --metrics-port --control-port --profile --default-profile --as-version"
+        " --sasl --timeout --throttle --partitions --replication-factor"
+    ),
+    "up": _START_SETTINGS,
+    "run": f"{_START_SETTINGS} --chaos --chaos-log --audit-json",
+    "clone": f"{_START_SETTINGS} --records",
+    "config": _START_SETTINGS,
+    "format": "--brokers --release-version",
+    "console": "--registry --registry-credentials",
+    "registry": "--url-file",
+    "produce": "--key --key-separator --partitioner --delimiter --encoding --on-error --codec --acks",
+    "consume": "--count --format --null --delimiter --registry",
+    "schemas": "--registry --type --set",
+    "token": "--expires",
+    "crash-test": "--registry",
+    "fault": "--delay --drop --close --times --after --probability --seed",
+    "dump-log": "--values",
+}
+"""The options that select nothing and name no input file. Neither rule applies to them."""
+
+_LAST_VALUE_WINS: Final = {
+    "*": "--password",
+    "clone": "--save",
+    "format": "--cluster-id",
+    "console": "--host",
+    "registry": "--host",
+    "produce": "--registry",
+}
+"""The settings that can be repeated, but must not be empty."""
+
+_MAY_BE_EMPTY: Final = {
+    "*": "--registry-ca --registry-cert WORDS",
+    "produce": "VALUES",
+    "quotas": "--client-id",
+    "token": "--scope",
+}
+"""The parameters for which an empty value is data, or has no effect."""
+
+
+def check_arguments(context: click.Context, arguments: Sequence[str]) -> None:
+    """Check the arguments of the command of `context`. Raises UsageError."""
+    for parameter, values in _given_values(context, arguments).items():
+        name = parameter_name(parameter)
+        if isinstance(parameter.type, click.types.FloatParamType) and any("nan" in each.lower() for each in values):
+            context.fail(f"{name} needs a number.")  # NaN passes every range check
+        if _is_listed(_PLAIN_SETTINGS, context, parameter):
+            continue
+        if "" in values and not _is_listed(_MAY_BE_EMPTY, context, parameter):
+            context.fail(f"{name} is empty. Give it a value. If it comes from a shell variable, check that it is set.")
+        takes_one = not parameter.multiple and parameter.nargs == 1
+        if takes_one and len(set(values)) > 1 and not _is_listed(_LAST_VALUE_WINS, context, parameter):
+            context.fail(f"{name} was given more than once, but takes only one value. Give it once.")
+
+
+def _given_values(context: click.Context, arguments: Sequence[str]) -> dict[click.Parameter, list[str]]:
+    """Return all the values that `arguments` give to each parameter, without converting them or running callbacks.
+
+    The result is empty for a request for help, and for a syntax error, which the command's own parser reports.
+    """
+    parameters = context.command.get_params(context)
+    collectors = [copy.copy(parameter) for parameter in parameters]
+    for collector in collectors:
+        collector.multiple = isinstance(collector, click.Option)
+    parser = click.Command(None, params=collectors, add_help_option=False).make_parser(context)
+    try:
+        parsed, _, _ = parser.parse_args(list(arguments))
+    except click.UsageError:
+        return {}
+    given = {}
+    for parameter in parameters:
+        found = parsed.get(parameter.name or "")
+        if found and "--help" in parameter.opts:
+            return {}
+        values = found if isinstance(found, list | tuple) else [found]
+        given[parameter] = [value for value in values if isinstance(value, str)]
+    return given
+
+
+def parameter_name(parameter: click.Parameter) -> str:
+    """Return the first long name of an option, or the upper-case name of an argument."""
+    return next((name for name in parameter.opts if name.startswith("--")), parameter.opts[0].upper())
+
+
+def _is_listed(table: Mapping[str, str], context: click.Context, parameter: click.Parameter) -> bool:
+    while context.parent is not None and context.parent.parent is not None:
+        context = context.parent
+    return parameter_name(parameter) in f"{table['*']} {table.get(context.command.name or '', '')}".split()
