@@ -39,11 +39,6 @@ def at_most(bound: float) -> Goal:
     return Goal(bound, at_most=True, of_ratio=False)
 
 
-def at_least(bound: float) -> Goal:
-    """Return a lower bound on the median."""
-    return Goal(bound, at_most=False, of_ratio=False)
-
-
 def ratio_at_most(bound: float) -> Goal:
     """Return an upper bound on the ratio to the other broker's median."""
     return Goal(bound, at_most=True, of_ratio=True)

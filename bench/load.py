@@ -12,8 +12,6 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 QUIET = {"log_level": 2}
 """Hides librdkafka's messages about lost brokers and closing handles. Real failures are asserted."""
-SECURITY_SETTINGS: dict[str, str] = {}
-"""The security settings that all clients use, if the brokers require any."""
 PRODUCER = {**QUIET, "linger.ms": 5, "batch.size": 64 << 10, "queue.buffering.max.messages": 500_000}
 NO_BATCHING = {**QUIET, "linger.ms": 0, "socket.nagle.disable": True}
 CONSUMER = {
@@ -37,7 +35,7 @@ class Latencies:
 
 def create_topic(servers: str, name: str, partitions: int, replicas: int = 1) -> None:
     """Create a topic, retrying until the cluster is ready."""
-    admin = AdminClient({"bootstrap.servers": servers, **SECURITY_SETTINGS, **QUIET})
+    admin = AdminClient({"bootstrap.servers": servers, **QUIET})
     deadline = time.monotonic() + CREATE_TIMEOUT_S
     while True:
         try:
@@ -52,13 +50,13 @@ def create_topic(servers: str, name: str, partitions: int, replicas: int = 1) ->
 
 def delete_topic(servers: str, name: str) -> None:
     """Delete a topic, so that writeback of its dirty pages does not affect later workloads."""
-    admin = AdminClient({"bootstrap.servers": servers, **SECURITY_SETTINGS, **QUIET})
+    admin = AdminClient({"bootstrap.servers": servers, **QUIET})
     admin.delete_topics([name])[name].result(30)
 
 
 def produce(servers: str, topic: str, partitions: int, size: int, count: int, acks: str = "1") -> float:
     """Produce `count` records of `size` bytes round-robin, and return the acknowledged records per second."""
-    producer = Producer({"bootstrap.servers": servers, "acks": acks, **SECURITY_SETTINGS, **PRODUCER})
+    producer = Producer({"bootstrap.servers": servers, "acks": acks, **PRODUCER})
     producer.list_topics(topic, timeout=10)
     value = b"x" * size
     send, poll = producer.produce, producer.poll
@@ -85,31 +83,9 @@ def produce(servers: str, topic: str, partitions: int, size: int, count: int, ac
     return count / elapsed
 
 
-class TransactionalProducer:
-    """A producer that commits transactions back to back."""
-
-    def __init__(self, servers: str, transactional_id: str) -> None:
-        self._producer = Producer(
-            {"bootstrap.servers": servers, "transactional.id": transactional_id, **SECURITY_SETTINGS, **NO_BATCHING}
-        )
-        self._producer.init_transactions(TIMEOUT_S)
-
-    def transact(self, topic: str, partitions: int, size: int, records: int, seconds: float) -> int:
-        """Commit transactions of `records` records each for `seconds`, and return their number."""
-        producer, value, count = self._producer, b"x" * size, 0
-        ends = time.perf_counter() + seconds
-        while time.perf_counter() < ends:
-            producer.begin_transaction()
-            for n in range(records):
-                producer.produce(topic, value, partition=n % partitions)
-            producer.commit_transaction(TIMEOUT_S)
-            count += 1
-        return count
-
-
 def consume(servers: str, topic: str, partitions: int, count: int) -> float:
     """Consume `count` records from the beginning, and return the records per second after the first one."""
-    consumer = Consumer({"bootstrap.servers": servers, **SECURITY_SETTINGS, **CONSUMER})
+    consumer = Consumer({"bootstrap.servers": servers, **CONSUMER})
     consumer.list_topics(topic, timeout=10)  # Otherwise the topic lookup is retried only after half a second.
     consumer.assign([TopicPartition(topic, p, OFFSET_BEGINNING) for p in range(partitions)])
     deadline = time.monotonic() + TIMEOUT_S
@@ -126,7 +102,7 @@ def consume(servers: str, topic: str, partitions: int, count: int) -> float:
 
 def ack_latencies(servers: str, topic: str, count: int = 3000, size: int = 100, acks: str = "1") -> Latencies:
     """Measure acknowledgement latency with one record in flight and no linger, ignoring the first tenth."""
-    producer = Producer({"bootstrap.servers": servers, "acks": acks, **SECURITY_SETTINGS, **NO_BATCHING})
+    producer = Producer({"bootstrap.servers": servers, "acks": acks, **NO_BATCHING})
     producer.list_topics(topic, timeout=10)
     value, times = b"x" * size, []
     for _ in range(count):

@@ -13,8 +13,7 @@ import statistics
 import time
 from typing import Any
 
-from bench.figures import at_most
-from bench.lines import missed, print_result
+from bench.figures import MISSED, at_most
 from blumfeld.broker.api_table import SERVED
 from blumfeld.broker.dispatch import Dispatcher
 from blumfeld.broker.middleware.chain import Layer
@@ -120,6 +119,8 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--requests", type=int, default=1000, help="Number of requests per round")
     options = parser.parse_args(arguments)
     bare, more = asyncio.run(measure(options.rounds, options.requests))
-    print_result("produce request, without metrics", bare, "µs of CPU")
-    print_result("additional cost with metrics", more, "µs of CPU", at_most(2.0))
-    return bool(missed)
+    goal = at_most(2.0)
+    verdict = goal.evaluate(more, None)
+    print(f"produce request, without metrics {bare:8.2f} µs of CPU")
+    print(f"additional cost with metrics     {more:8.2f} µs of CPU   must be {goal}: {verdict}")
+    return int(verdict == MISSED)

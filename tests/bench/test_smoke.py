@@ -13,21 +13,7 @@ from pathlib import Path
 import pytest
 
 from bench import __main__ as everything
-from bench import (
-    background,
-    broker,
-    cluster,
-    failover,
-    metrics,
-    neighbours,
-    protocol,
-    rebalance,
-    scale,
-    topic_churn,
-    topics,
-    transactions,
-    workloads,
-)
+from bench import broker, cluster, failover, metrics, neighbours, scale, workloads
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="benchmarks read /proc")
 
@@ -45,24 +31,6 @@ def test_broker_benchmark_fills_every_row(capsys: pytest.CaptureFixture[str], mo
     assert broker.main(["--alone", "--starts", "1", "--repeats", "1", "--scale", "0.001", "--warm-up", "0"]) == 0
     found = rows(capsys.readouterr().out)
     assert len(found) == 20
-    assert all(found.values())
-
-
-@pytest.mark.slow
-def test_topics_benchmark_fills_every_row(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(topics, "SETTLE_S", 0.05)
-    assert topics.main(["--alone", "--topics", "10", "--rounds", "1", "--watch", "0.05"]) == 0
-    found = rows(capsys.readouterr().out)
-    assert len(found) == 8
-    assert all(found.values())
-
-
-@pytest.mark.slow
-def test_topic_churn_benchmark_fills_every_row(capsys, monkeypatch):
-    monkeypatch.setattr(topic_churn, "SETTLE_S", 0.05)
-    assert topic_churn.main(["--partitions", "200"]) == 0
-    found = rows(capsys.readouterr().out)
-    assert len(found) == 4
     assert all(found.values())
 
 
@@ -100,15 +68,6 @@ def test_workloads_benchmark_fills_every_row_for_both_checkouts(capsys: pytest.C
         assert all(rows(output, column).values())
 
 
-@pytest.mark.full
-def test_background_benchmark_fills_every_row(capsys, monkeypatch):
-    monkeypatch.setattr(background, "PARTITIONS", 1)
-    assert background.main(["--alone", "--rounds", "1", "--records", "4000"]) == 0
-    found = rows(capsys.readouterr().out)
-    assert len(found) == 3
-    assert all(found.values())
-
-
 @pytest.mark.slow
 def test_scale_benchmark_fills_every_row(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(scale, "SETTLE_S", 0.0)
@@ -120,36 +79,6 @@ def test_scale_benchmark_fills_every_row(capsys: pytest.CaptureFixture[str], mon
     assert all(found.values())
 
 
-@pytest.mark.slow
-def test_transactions_benchmark_fills_every_row(capsys: pytest.CaptureFixture[str]) -> None:
-    assert transactions.main(["--alone", "--rounds", "1", "--seconds", "0.05"]) == 0
-    found = rows(capsys.readouterr().out)
-    assert len(found) == 2 * 2 * len(transactions.SIZES)
-    assert all(found.values())
-
-
-@pytest.mark.slow
-def test_rebalance_benchmark_fills_every_row(
-    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(rebalance, "PAUSE_S", 0.0)
-    monkeypatch.setattr(rebalance, "CONSUMER_INTERVAL_S", 0.1)
-    monkeypatch.setattr(rebalance, "CLASSIC_INTERVAL_S", 0.1)
-    assert rebalance.main(["--alone", "--rounds", "1", "--idle", "2"]) == 0
-    found = rows(capsys.readouterr().out)
-    assert len(found) == 3 * len(rebalance.KINDS) + 2
-    assert all(found.values())
-
-
-@pytest.mark.slow
-def test_protocol_benchmark_evaluates_the_decode_goal(capsys: pytest.CaptureFixture[str]) -> None:
-    assert protocol.main(["--scale", "0.001"]) == 0
-    lines = capsys.readouterr().out.splitlines()
-    (judged,) = [line for line in lines if line.startswith("Produce v9, decode")]
-    assert re.search(r"must be ≤ 2\.5×: (met|missed)$", judged)
-    assert lines[-1].startswith(("missed: Produce v9, decode", "every goal"))
-
-
 def test_metrics_benchmark_evaluates_its_goal(capsys: pytest.CaptureFixture[str]) -> None:
     metrics.main(["--rounds", "3", "--requests", "20"])
     assert re.search(
@@ -157,20 +86,10 @@ def test_metrics_benchmark_evaluates_its_goal(capsys: pytest.CaptureFixture[str]
     )
 
 
-def test_single_broker_benchmarks_run_by_default(monkeypatch: pytest.MonkeyPatch) -> None:
-    ran: list[tuple[str, list[str]]] = []
-
-    def run(name: str, arguments: list[str]) -> int:
-        ran.append((name, arguments))
-        return 0
-
-    monkeypatch.setattr(everything, "run", run)
-    common = ["--alone", "--patience", "5"]
-    assert everything.main(common) == 0
-    assert ran == [("broker", common), ("topics", common), ("protocol", [])]
-    assert everything.main(["topics", "--rounds", "1"]) == 0
-    assert ran[3:] == [("topics", ["--rounds", "1"])]
-    with pytest.raises(SystemExit):
-        everything.main(["--rounds", "1"])
+def test_the_name_selects_the_benchmark_and_defaults_to_one_broker(monkeypatch):
+    monkeypatch.setattr(sys, "argv", [])
+    monkeypatch.setattr(broker, "main", lambda: 3)
+    monkeypatch.setattr(scale, "main", lambda: 4)
+    assert (everything.main(["--alone"]), sys.argv) == (3, ["bench broker", "--alone"])
+    assert (everything.main(["scale", "--rounds", "1"]), sys.argv) == (4, ["bench scale", "--rounds", "1"])
     assert everything.main(["nonsense"]) == 2
-    assert len(ran) == 4
