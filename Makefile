@@ -9,7 +9,7 @@ FRAMES ?= 100000
 # Set CONSTRAINTS= to install the newest versions instead of the pinned ones.
 CONSTRAINTS ?= constraints.txt
 
-.PHONY: help constraints docs run test test-system test-interop test-full test-install test-compiled wheel test-containers test-frameworks test-kafka smoke check check-platforms accidents bench bench-cluster robustness churn fuzz fuzz-compiled mutants sim sim-cluster sim-full-disk sim-groups sim-raft sim-shares sim-storage sim-transactions clean venv
+.PHONY: help constraints docs run test test-system test-interop test-full test-install test-compiled wheel test-containers test-frameworks test-kafka smoke check check-platforms accidents bench bench-cluster robustness churn fuzz fuzz-compiled mutants sim clean venv
 
 venv: $(VENV)/.installed  ## install all extras and the development tools
 
@@ -99,33 +99,11 @@ fuzz-compiled: wheel  ## the same against the compiled wheel
 bench: venv  ## benchmark one broker beside Apache Kafka; needs Java and Maven
 	$(BIN)/python -m bench $(ARGS)
 
+SIM ?= universe
 SEEDS ?= 1000
 
-sim-groups: venv  ## simulate the group coordinator and consumers under faults (SEEDS=10000)
-	$(BIN)/python -m tests.sim.groups --seeds $(SEEDS) --workers $(WORKERS) $(ARGS)
-
-sim: venv  ## simulate whole clusters and their clients under faults (SEEDS=1000 WORKERS=2)
-	$(BIN)/python -m tests.sim.universe --seeds $(SEEDS) --workers $(WORKERS) $(ARGS)
-
-sim-raft: venv  ## simulate the Raft core under faults (SEEDS=10000)
-	$(BIN)/python -m tests.sim.raft --seeds $(SEEDS) --workers $(WORKERS) $(ARGS)
-
-sim-storage: venv  ## simulate one log on a disk that loses unflushed writes (SEEDS=10000)
-	$(BIN)/python -m tests.sim.storage --seeds $(SEEDS) --workers $(WORKERS) $(ARGS)
-	$(BIN)/python -m tests.sim.storage.moves --seeds $(SEEDS)
-
-sim-full-disk: venv  ## simulate one log and whole clusters on disks that fill up
-	$(BIN)/python -m tests.sim.full_disk storage --seeds 300
-	$(BIN)/python -m tests.sim.full_disk cluster --seeds 50
-
-sim-cluster: venv  ## simulate the controller, replicas and logs under faults (SEEDS=10000)
-	$(BIN)/python -m tests.sim.cluster --seeds $(SEEDS) --workers $(WORKERS) $(ARGS)
-
-sim-transactions: venv  ## simulate the transaction coordinator and producers under faults (SEEDS=10000)
-	$(BIN)/python -m tests.sim.transactions --seeds $(SEEDS) --workers $(WORKERS) $(ARGS)
-
-sim-shares: venv  ## simulate share groups under faults (SEEDS=10000)
-	$(BIN)/python -m tests.sim.shares --seeds $(SEEDS) --workers $(WORKERS) $(ARGS)
+sim: venv  ## simulate whole clusters under faults, or one part (SIM=raft SEEDS=10000; docs/internals/test-suite.md lists them)
+	$(BIN)/python -m tests.sim.$(SIM) --seeds $(SEEDS) --workers $(WORKERS) $(ARGS)
 
 SEED ?= 0
 

@@ -10,34 +10,29 @@ from __future__ import annotations
 import argparse
 import os
 import sys
-import traceback
 from collections import Counter
+from functools import partial
 
-from tests.sim.full_disk import cluster, storage
-
-COMMAND = "python -m tests.sim.full_disk"
-WORLDS = {"storage": storage.FullDiskWorld, "cluster": cluster.FullDiskWorld}
+from tests.sim.full_disk.runner import COMMAND, WORLDS, run_seed
+from tests.sim.workers import workers
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog=COMMAND, description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
-    parser.add_argument("world", choices=WORLDS)
+    parser.add_argument("world", choices=WORLDS, nargs="?", default="storage")
     parser.add_argument("--seeds", type=int, default=50, help="Number of seeds to run")
     parser.add_argument("--first", type=int, default=0, help="First seed")
+    parser.add_argument("--workers", type=int, default=1, help="Number of worker processes")
     options = parser.parse_args()
     counts: Counter[str] = Counter()
     failures = 0
-    for seed in range(options.first, options.first + options.seeds):
-        world = WORLDS[options.world](seed)
-        try:
-            world.run()
-        except Exception as error:
-            failures += 1
-            if options.seeds == 1:
-                print(world.universe.story(2000) if options.world == "cluster" else "", traceback.format_exc())
-            print(f"seed {seed}: {type(error).__name__}: {str(error).splitlines()[0]}")
-            print(f"  replay: {COMMAND} {options.world} --first {seed} --seeds 1", flush=True)
-        counts += world.counts
+    run = partial(run_seed, options.world, with_trace=options.seeds == 1)
+    with workers(options.workers) as pool:
+        for found, failure in pool.map(run, range(options.first, options.first + options.seeds)):
+            counts += found
+            if failure:
+                failures += 1
+                print(failure, flush=True)
     for what, times in sorted(counts.items()):
         if any(word in what for word in ("disk f", "full disk", "refused", "without", "Cannot open")):
             print(f"  {what[:90]:<90} {times:>7}")

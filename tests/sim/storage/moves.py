@@ -19,6 +19,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import Executor, Future
 from contextlib import contextmanager
+from itertools import repeat
 from random import Random
 from types import SimpleNamespace
 from typing import Any, cast
@@ -38,6 +39,7 @@ from blumfeld.storage.log.unified_log import FUTURE, Log
 from blumfeld.storage.log_manager import LogManager
 from tests.sim import start_checks
 from tests.sim.storage.world import SimulationFailure
+from tests.sim.workers import workers
 
 TOPIC_ID = b"t" * 16
 DIRECTORIES = ("/a", "/b", "/c")
@@ -422,11 +424,16 @@ def main() -> int:
     parser.add_argument("--seeds", type=int, default=300)
     parser.add_argument("--first", type=int, default=0)
     parser.add_argument("--seed", type=int)
+    parser.add_argument("--workers", type=int, default=1)
     options = parser.parse_args()
     if options.seed is not None:
         print(dict(World(options.seed).run().counts))
         return 0
-    occurrences, failures = run_seeds(options.first, options.seeds)
+    occurrences, failures = Counter(), []
+    with workers(options.workers) as pool:
+        for found, failed in pool.map(run_seeds, range(options.first, options.first + options.seeds), repeat(1)):
+            occurrences += found
+            failures += failed
     for what, seeds in sorted(occurrences.items()):
         print(f"{what:<36} in {100 * seeds / options.seeds:5.1f} % of seeds")
     print(f"{options.seeds} seeds, {len(failures)} failures", *failures[:5], sep="\n")
