@@ -5,6 +5,7 @@ table below lists the parameter, so a new option is safe by default:
 
 - An option that takes one value is refused if it is repeated with another value.
 - An empty option or argument is refused, because an unset shell variable produces one.
+- Two flags that choose different actions, such as `--preferred --unclean`, are refused.
 
 The tables map the name of a command, or `*` for all commands, to option names and upper-case argument names.
 """
@@ -30,9 +31,9 @@ _PLAIN_SETTINGS: Final = {
     "format": "--brokers --release-version",
     "console": "--registry --registry-credentials",
     "registry": "--url-file",
-    "produce": "--key --key-separator --partitioner --delimiter --encoding --on-error --codec --acks",
+    "produce": "--partitioner --delimiter --encoding --on-error --codec --acks",
     "consume": "--count --format --null --delimiter --registry",
-    "schemas": "--registry --type --set",
+    "schemas": "--type --set",
     "token": "--expires",
     "crash-test": "--registry",
     "fault": "--delay --drop --close --times --after --probability --seed",
@@ -46,32 +47,48 @@ _LAST_VALUE_WINS: Final = {
     "format": "--cluster-id",
     "console": "--host",
     "registry": "--host",
-    "produce": "--registry",
+    "produce": "--registry --key-separator",
 }
 """The settings that can be repeated, but must not be empty."""
 
 _MAY_BE_EMPTY: Final = {
     "*": "--registry-ca --registry-cert WORDS",
-    "produce": "VALUES",
+    "produce": "VALUES --key",
+    "groups": "GROUP",  # a valid group ID; the command refuses it unless that group exists
     "quotas": "--client-id",
     "token": "--scope",
 }
 """The parameters for which an empty value is data, or has no effect."""
 
 
-def check_arguments(context: click.Context, arguments: Sequence[str]) -> None:
-    """Check the arguments of the command of `context`. Raises UsageError."""
+def check_arguments(context: click.Context, arguments: Sequence[str], forwarded: Sequence[str] = ()) -> None:
+    """Check the arguments of the command of `context`, which override the `forwarded` ones. Raises UsageError."""
+    inherited = _given_values(context, forwarded) if forwarded else {}
     for parameter, values in _given_values(context, arguments).items():
-        name = parameter_name(parameter)
-        if isinstance(parameter.type, click.types.FloatParamType) and any("nan" in each.lower() for each in values):
-            context.fail(f"{name} needs a number.")  # NaN passes every range check
-        if _is_listed(_PLAIN_SETTINGS, context, parameter):
-            continue
-        if "" in values and not _is_listed(_MAY_BE_EMPTY, context, parameter):
-            context.fail(f"{name} is empty. Give it a value. If it comes from a shell variable, check that it is set.")
-        takes_one = not parameter.multiple and parameter.nargs == 1
-        if takes_one and len(set(values)) > 1 and not _is_listed(_LAST_VALUE_WINS, context, parameter):
-            context.fail(f"{name} was given more than once, but takes only one value. Give it once.")
+        _check_values(context, parameter, values)
+        earlier = inherited.get(parameter, [])
+        if (earlier or parameter.name == "bootstrap") and len({*earlier, *values}) > 1:
+            click.echo(
+                f"Warning: {parameter_name(parameter)} was given more than once. The last one is used.", err=True
+            )
+
+
+def _check_values(context: click.Context, parameter: click.Parameter, values: Sequence[str]) -> None:
+    name = parameter_name(parameter)
+    if parameter.secondary_opts:
+        opposite = parameter.secondary_opts[0]
+        if len(set(values)) > 1 and not opposite.startswith("--no-"):
+            context.fail(f"{name} cannot be combined with {opposite}.")
+        return
+    if isinstance(parameter.type, click.types.FloatParamType) and any("nan" in each.lower() for each in values):
+        context.fail(f"{name} needs a number.")  # NaN passes every range check
+    if _is_listed(_PLAIN_SETTINGS, context, parameter):
+        return
+    if "" in values and not _is_listed(_MAY_BE_EMPTY, context, parameter):
+        context.fail(f"{name} is empty. Give it a value. If it comes from a shell variable, check that it is set.")
+    takes_one = not parameter.multiple and parameter.nargs == 1
+    if takes_one and len(set(values)) > 1 and not _is_listed(_LAST_VALUE_WINS, context, parameter):
+        context.fail(f"{name} was given more than once, but takes only one value. Give it once.")
 
 
 def _given_values(context: click.Context, arguments: Sequence[str]) -> dict[click.Parameter, list[str]]:
@@ -94,7 +111,7 @@ def _given_values(context: click.Context, arguments: Sequence[str]) -> dict[clic
         if found and "--help" in parameter.opts:
             return {}
         values = found if isinstance(found, list | tuple) else [found]
-        given[parameter] = [value for value in values if isinstance(value, str)]
+        given[parameter] = [str(value) for value in values if isinstance(value, str | bool)]
     return given
 
 
