@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import sys
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from typing import Any
 
 import click
 
 from blumfeld.cli.common.option_forwarding import ForwardingGroup
 from blumfeld.cli.common.session import bootstrap_option, client_command, command_config_option, json_option, show
+from blumfeld.client.admin.acl_selection import AclSelection
 from blumfeld.client.admin.acls import create_acls, delete_acls, list_acls
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.launch.security.acl_options import AclSelection, acl_options
-from blumfeld.security.acls import AclBinding
+from blumfeld.launch.security.acl_options import acl_options, read_selection
+from blumfeld.security.acls import AclBinding, Permission
 
 COLUMNS = ("principal", "permission", "operation", "resource", "name", "pattern", "host")
 HEADINGS = {"resource": "resource type", "name": "resource name", "pattern": "pattern type"}
@@ -56,9 +59,11 @@ async def list_command(cluster: ClusterClient, as_json: bool, **options: Any) ->
       blumfeld acls list alice
       blumfeld acls list --topic orders
     """
+    with _selected(options) as selection:
+        filters = selection.filters()
     found: dict[AclBinding, None] = {}
-    for selection in AclSelection.of(options).filters():
-        found.update(dict.fromkeys(await list_acls(cluster, selection)))
+    for acl_filter in filters:
+        found.update(dict.fromkeys(await list_acls(cluster, acl_filter)))
     _show(
         found,
         as_json=as_json,
@@ -82,7 +87,8 @@ async def add(cluster: ClusterClient, as_json: bool, **options: Any) -> None:
       blumfeld acls add bob --consumer --topic orders --group billing
       blumfeld acls add carol --operation describe --topic pay --prefixed
     """
-    rules = AclSelection.of(options).rules()
+    with _selected(options) as selection:
+        rules = selection.rules()
     await create_acls(cluster, rules)
     _show(rules, as_json=as_json)
 
@@ -94,16 +100,42 @@ async def add(cluster: ClusterClient, as_json: bool, **options: Any) -> None:
 async def remove(cluster: ClusterClient, as_json: bool, **options: Any) -> None:
     """Remove the ACLs that match the options, and print them.
 
+    An option that you omit matches any value, so PRINCIPAL selects both allow and deny ACLs.
+
     \b
     Example:
       blumfeld acls remove alice --topic orders
     """
-    selection = AclSelection.of(options)
-    if not (selection.allowed or selection.denied or selection.resources):
+    with _selected(options) as selection:
+        filters = selection.filters()
+    if not (selection.has_principal or selection.resources):
         raise click.UsageError(
             "Specify the ACLs to remove: give a PRINCIPAL or a resource, such as --topic or --group."
         )
-    _show(await delete_acls(cluster, selection.filters()), as_json=as_json, empty_message="No matching ACLs found.")
+    removed = await delete_acls(cluster, filters)
+    if removed or as_json or not sys.stdout.isatty():
+        _show(removed, as_json=as_json)
+    denied = sorted({rule.principal for rule in removed if rule.permission_type == Permission.DENY})
+    if not removed:
+        click.echo("No matching ACLs found.", err=True)
+    elif denied and not (selection.denied or selection.deny_hosts):
+        click.echo(
+            f"Warning: deny ACLs of {', '.join(denied)} were removed, which can grant access. To remove only allow "
+            "ACLs, use --allow-principal.",
+            err=True,
+        )
+
+
+@contextmanager
+def _selected(options: dict[str, Any]) -> Iterator[AclSelection]:
+    """Yield the options' selection, and then print its warnings. A ValueError becomes a usage error."""
+    try:
+        selection = read_selection(options)
+        yield selection
+    except ValueError as error:
+        raise click.UsageError(str(error)) from error
+    for warning in selection.warnings():
+        click.echo(f"Warning: {warning}", err=True)
 
 
 def _show(rules: Iterable[AclBinding], *, as_json: bool, empty_message: str = "") -> None:

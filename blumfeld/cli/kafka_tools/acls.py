@@ -5,10 +5,10 @@ from __future__ import annotations
 import sys
 from argparse import ArgumentTypeError, Namespace
 from collections.abc import Iterable, Sequence
-
-import click
+from dataclasses import replace
 
 from blumfeld.cli.kafka_tools.common import ToolParser, run_with_client
+from blumfeld.client.admin.acl_selection import ROLES
 from blumfeld.client.admin.acls import (
     AclBinding,
     AclFilter,
@@ -21,11 +21,10 @@ from blumfeld.client.admin.acls import (
     list_acls,
 )
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.launch.security.acl_options import AclSelection
+from blumfeld.launch.security.acl_options import read_selection
 
 _RESOURCES = ("topic", "group", "transactional-id", "delegation-token", "user-principal")
 _PRINCIPALS = ("allow-principal", "deny-principal", "allow-host", "deny-host")
-_ROLES = ("producer", "consumer", "idempotent")
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -35,7 +34,7 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_actions("add", "remove", "list")
     for name in (*_RESOURCES, *_PRINCIPALS, "principal"):
         parser.add_argument(f"--{name}", action="append", default=[], type=str.strip)
-    for name in (*_ROLES, "force"):
+    for name in (*ROLES, "force"):
         parser.add_argument(f"--{name}", action="store_true")
     parser.add_argument(
         "--cluster",
@@ -46,36 +45,40 @@ def main(arguments: Sequence[str]) -> int:
     )
     parser.add_argument("--operation", action="append", default=[], type=_operation)
     patterns = ("literal", "prefixed", "match", "any")
-    parser.add_argument("--resource-pattern-type", type=str.lower, choices=patterns, default="literal")
+    parser.add_argument(
+        "--resource-pattern-type", dest="patterns", action="append", default=[], type=str.lower, choices=patterns
+    )
     options = parser.parse(arguments)
-    parser.allow_only_with(options, ["add", "remove"], *_PRINCIPALS, *_ROLES, "operation")
+    parser.allow_only_with(options, ["add", "remove"], *_PRINCIPALS, *ROLES, "operation")
     parser.allow_only_with(options, ["list"], "principal")
-    for permission in ("allow", "deny"):
-        if getattr(options, f"{permission}_host") and not getattr(options, f"{permission}_principal"):
-            parser.error(f"--{permission}-host requires --{permission}-principal")
+    if "" in options.principal:
+        parser.error("--principal is empty")
     try:
-        selection = AclSelection.of(
+        selection = read_selection(
             vars(options)
             | {
                 "principals": (),
-                "operations": tuple(options.operation),
+                "principal": (),
+                "operations": options.operation,
                 "on_cluster": options.cluster is not None,
-                "pattern": options.resource_pattern_type,
+                "prefixed": False,
             }
         )
         if options.action != "list" and not selection.resources:
             parser.error(f"--{options.action} requires a resource, such as --topic, --group or --cluster")
-        has_principal = bool(selection.allowed or selection.denied)
-        if not has_principal and (options.action == "add" or selection.operations or selection.roles):
+        # Without a principal, this tool removes all of a resource's ACLs, so no other option could narrow that.
+        is_narrowed = selection.operations or selection.roles or selection.allow_hosts or selection.deny_hosts
+        if not selection.has_principal and (options.action == "add" or is_narrowed):
             parser.error("--allow-principal or --deny-principal is required")
         rules = []
-        if has_principal:
-            rules = (selection if options.action == "add" else selection._replace(pattern="literal")).rules()
-    except click.UsageError as error:
-        parser.error(error.message)
-    pattern = PatternType[options.resource_pattern_type.upper()]
+        if selection.has_principal:
+            rules = (selection if options.action == "add" else replace(selection, pattern=None)).rules()
+    except ValueError as error:
+        parser.error(str(error))
+    for warning in selection.warnings():
+        print(f"Warning: {warning}", file=sys.stderr)
     resources = [
-        AclFilter(kind, name, PatternType.LITERAL if kind is ResourceType.CLUSTER else pattern)
+        AclFilter(kind, name, selection.pattern_of(kind, PatternType.LITERAL))
         for kind, name in dict.fromkeys(selection.resources)
     ]
 
@@ -157,7 +160,8 @@ async def _remove(
             prompt = f"delete all ACLs for resource filter `{_pattern_text(resource)}`"
         if options.force or _confirm(f"Are you sure you want to {prompt}? (y/n)"):
             filters = [AclFilter(*rule)._replace(pattern_type=resource.pattern_type) for rule in entries]
-            await delete_acls(cluster, filters or [resource])
+            if not await delete_acls(cluster, filters or [resource]):
+                print(f"No matching ACLs found for `{_pattern_text(resource)}`.", file=sys.stderr)
 
 
 def _confirm(prompt: str) -> bool:
@@ -165,7 +169,7 @@ def _confirm(prompt: str) -> bool:
     reply = sys.stdin.readline()
     if not reply:
         raise ValueError(
-            "no ACLs were removed, because standard input ended before the confirmation. Use --force in scripts."
+            "these ACLs were not removed, because standard input ended before the confirmation. Use --force in scripts."
         )
     return reply.strip().lower() == "y"
 

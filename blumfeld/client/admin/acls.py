@@ -110,6 +110,7 @@ async def delete_acls(cluster: ClusterClient, filters: Iterable[AclFilter]) -> l
         for result in (await cluster.any_broker(request)).filter_results:
             check(result.error_code, ACLS, result.error_message)
             for a in result.matching_acls:
+                check(a.error_code, ACLS, a.error_message)
                 rule = AclBinding(
                     a.resource_type,
                     a.resource_name,

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from typing import Final
 
 from starlette.responses import Response
 
+from blumfeld.client.admin.acl_selection import CLUSTER, RESOURCE_OPTIONS, AclSelection
 from blumfeld.client.admin.acls import (
     CLUSTER_NAME,
     SUPPORTED_OPERATIONS,
@@ -16,13 +18,13 @@ from blumfeld.client.admin.acls import (
     AclFilter,
     Operation,
     PatternType,
-    Permission,
     ResourceType,
     create_acls,
     delete_acls,
     list_acls,
 )
 from blumfeld.console.commands import command
+from blumfeld.console.forms import Form
 from blumfeld.console.page import Page
 from blumfeld.console.pages.access import Unavailable, load_if_available
 from blumfeld.console.tables import Column, Table
@@ -37,17 +39,7 @@ PRODUCE: Final = "produce"
 CONSUME: Final = "consume"
 """Shorthands for several ACLs, like the `--producer` and `--consumer` options of the CLI."""
 _O, _R = Operation, ResourceType
-_ROLES: Final[Mapping[str, tuple[tuple[ResourceType, Operation], ...]]] = {
-    PRODUCE: ((_R.TOPIC, _O.WRITE), (_R.TOPIC, _O.DESCRIBE), (_R.TOPIC, _O.CREATE)),
-    CONSUME: ((_R.TOPIC, _O.READ), (_R.TOPIC, _O.DESCRIBE), (_R.GROUP, _O.READ)),
-}
-_RESOURCE_OPTIONS: Final = {
-    _R.TOPIC: "--topic",
-    _R.GROUP: "--group",
-    _R.TRANSACTIONAL_ID: "--transactional-id",
-    _R.DELEGATION_TOKEN: "--delegation-token",
-    _R.USER: "--user-principal",
-}
+_ROLES: Final = {PRODUCE: "producer", CONSUME: "consumer"}
 
 
 def _columns(*, has_links: bool) -> tuple[Column[AclBinding], ...]:
@@ -109,44 +101,58 @@ async def new(visit: Visit) -> Response:
 @page.post("/access/acls/new", on=new, changes=False)
 async def preview(visit: Visit) -> Response:
     """Preview the ACLs that the form would create."""
-    form = visit.form
-    user, name, group = (form[field].strip() for field in ("who", "name", "group"))
-    principal = user if ":" in user else f"User:{user}"
-    permission = Permission.DENY if form["permission"] == "deny" else Permission.ALLOW
-    host = form["host"].strip() or WILDCARD
-    pattern = PatternType.PREFIXED if form["pattern"] == "prefixed" else PatternType.LITERAL
-    if not user:
+    selection = _selection(visit.form)
+    rules = selection.rules()
+    return visit.render(
+        "acl_preview.html",
+        warnings=list(selection.warnings()),
+        acls=Table(_columns(has_links=False), rules, {}),
+        previewed_json=json.dumps([rule.display_fields for rule in rules]),
+        command=command(visit, "acls add", None, *_cli_options(visit.form["what"], rules)),
+    )
+
+
+def _selection(form: Form) -> AclSelection:
+    """Convert the form for new ACLs to a selection. Raises ValueError."""
+    principal, what = form["who"].strip(), form["what"]
+    if not principal:
         raise ValueError("Enter a principal, or * for all users.")
-    if form["what"] not in dict(_choices()):
-        raise ValueError(f"{form['what']!r} is not a valid operation")
-    parts = _ROLES.get(form["what"])
-    if parts is not None and permission is Permission.DENY:
+    if what not in dict(_choices()):
+        raise ValueError(f"{what!r} is not a valid operation")
+    for field, choices in (("permission", ("allow", "deny")), ("pattern", ("literal", "prefixed"))):
+        if field in form and form[field] not in choices:
+            raise ValueError(f"{form[field]!r} is not a valid {field}. Choose {' or '.join(choices)}.")
+    if what in _ROLES and form["permission"] == "deny":
         raise ValueError(
             "A deny ACL needs a single operation, but the selected option combines several. Select one operation. "
             "For example, to block the consumers of a topic, deny the read operation on that topic."
         )
-    if parts is None:
-        kind, _, single = form["what"].partition(".")
-        parts = ((_R[kind.upper()], _O[single.upper()]),)
-    rules = []
-    for resource_type, operation in parts:
-        resource_name = (
-            CLUSTER_NAME
-            if resource_type is _R.CLUSTER
-            else group
-            if resource_type is _R.GROUP and form["what"] == CONSUME
-            else name
-        )
+    selection = AclSelection(
+        operations=[] if what in _ROLES else [_O[what.partition(".")[2].upper()]],
+        roles=[_ROLES[what]] if what in _ROLES else [],
+        resources=_resources(what, form["name"].strip(), form["group"].strip()),
+        pattern=PatternType.PREFIXED if form["pattern"] == "prefixed" else PatternType.LITERAL,
+    )
+    hosts = [form["host"].strip() or WILDCARD]
+    if form["permission"] == "deny":
+        return replace(selection, denied=[principal], deny_hosts=hosts)
+    return replace(selection, allowed=[principal], allow_hosts=hosts)
+
+
+def _resources(what: str, name: str, group: str) -> list[tuple[ResourceType, str]]:
+    """Return the resources for the chosen operation. Raises ValueError if a name is missing or would be ignored."""
+    kind = _R.TOPIC if what in _ROLES else _R[what.partition(".")[0].upper()]
+    if group and what != CONSUME:
+        raise ValueError("The consumer group applies only to consuming from a topic. Leave that field empty.")
+    if kind is _R.CLUSTER:
+        if name not in ("", WILDCARD, CLUSTER_NAME):
+            raise ValueError(f"A cluster operation cannot be limited to {name}. Leave the resource name empty.")
+        return [CLUSTER]
+    resources = [(kind, name), (_R.GROUP, group)] if what == CONSUME else [(kind, name)]
+    for resource_type, resource_name in resources:
         if not resource_name:
             raise ValueError(f"Enter the {resource_type.name.lower().replace('_', ' ')} name, or * for all.")
-        pattern_type = PatternType.LITERAL if resource_type is _R.CLUSTER else pattern
-        rules.append(AclBinding(resource_type, resource_name, pattern_type, principal, host, operation, permission))
-    return visit.render(
-        "acl_preview.html",
-        acls=Table(_columns(has_links=False), rules, {}),
-        previewed_json=json.dumps([rule.display_fields for rule in rules]),
-        command=command(visit, "acls add", None, *_cli_options(form["what"], rules)),
-    )
+    return resources
 
 
 def _cli_options(operation: str, rules: list[AclBinding]) -> list[str]:
@@ -158,7 +164,7 @@ def _cli_options(operation: str, rules: list[AclBinding]) -> list[str]:
         [f"--{operation}r"] if operation in _ROLES else ["--operation", first.display_fields[2].replace("_", "-")]
     )
     for kind, name in dict.fromkeys((rule.resource_type, rule.resource_name) for rule in rules):
-        options += ["--cluster"] if kind == _R.CLUSTER else [_RESOURCE_OPTIONS[_R(kind)], name]
+        options += ["--cluster"] if kind == _R.CLUSTER else [RESOURCE_OPTIONS[_R(kind)], name]
     return [*options, "--resource-pattern-type", first.display_fields[5]]
 
 
@@ -185,6 +191,7 @@ async def confirm_remove(visit: Visit) -> Response:
         acls=Table(_columns(has_links=False), rules, {}),
         previewed_json=json.dumps([rule.display_fields for rule in rules]),
         command=command(visit, "acls remove", None, *_cli_options("", rules)) if len(rules) == 1 else "",
+        wanted=wanted,
         principal=rules[0].principal,
         others=sum(rule.principal == rules[0].principal for rule in found) - len(rules),
     )

@@ -79,6 +79,11 @@ def test_options_expand_to_the_expected_acls(text: str, rules: set[str]) -> None
         ),
         ("alice --topic t --operation fly", "'fly' is not a valid operation. Choose from all, read"),
         ("alice --topic t --resource-pattern-type match", "can only be used to list or remove ACLs"),
+        ("bob --deny-host 192.0.2.7 --topic t", "--deny-host requires --deny-principal"),
+        ("--deny-principal eve --host 192.0.2.7 --topic t", "--allow-host requires --allow-principal"),
+        ("alice --consumer --topic t --group g --cluster", "--consumer selects nothing on --cluster"),
+        ("alice --topic t --prefixed --resource-pattern-type literal", "cannot be combined"),
+        ("alice --topic '' --prefixed", "--topic name is empty"),
         ("alice --topics t", "No such option"),
         ("alice --topic 't", "No closing quotation"),
     ],
@@ -86,3 +91,17 @@ def test_options_expand_to_the_expected_acls(text: str, rules: set[str]) -> None
 def test_invalid_options_are_rejected_with_the_reason(text: str, message: str) -> None:
     with pytest.raises(click.BadParameter, match=message.replace("?", r"\?")):
         parse_rules(text)
+
+
+@pytest.mark.parametrize(
+    ("text", "warning"),
+    [
+        ("alice --producer --topic t --group g", "--group has no effect with --producer"),
+        ("alice --topic * --prefixed", "only names that start with *"),
+        ("--deny-principal User: --topic t", "matches no user"),
+        ("--deny-principal eve --deny-host laptop --topic t", "matches no client"),
+    ],
+)
+def test_a_part_without_effect_causes_a_warning(text: str, warning: str, capsys: pytest.CaptureFixture[str]) -> None:
+    assert parse_rules(text)
+    assert warning in capsys.readouterr().err
