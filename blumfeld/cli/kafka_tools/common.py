@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from argparse import SUPPRESS, Action, ArgumentParser, Namespace
+from argparse import SUPPRESS, Action, ArgumentParser, ArgumentTypeError, Namespace
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any, NoReturn, TextIO
 
@@ -32,8 +32,9 @@ class SingleValue(Action):
     """An argparse action that rejects an option if it is repeated with a different value."""
 
     def __call__(self, parser: ArgumentParser, options: Namespace, value: object, name: str | None = None) -> None:
+        value = self.const if self.nargs == 0 else value
         if getattr(options, self.dest) not in (None, value):
-            parser.error(f"{name} was given more than once")
+            parser.error(f"{name}, or an alternative to it, was given more than once")
         setattr(options, self.dest, value)
 
 
@@ -50,14 +51,25 @@ class ToolParser(ArgumentParser):
     def error(self, message: str) -> NoReturn:
         self.exit(2, f"{self.prog}: {message}\nRun `{self.prog} --help` for the supported options.\n")
 
-    def add_bootstrap(self, *synonyms: str, config_synonyms: Sequence[str] = ()) -> None:
-        """Add the options that select a cluster and authenticate with it."""
+    def add_bootstrap(
+        self, *synonyms: str, config_synonyms: Sequence[str] = (), last_config_wins: bool = False
+    ) -> None:
+        """Add the options that select a cluster and authenticate with it.
+
+        `last_config_wins` is for the tools whose original accepts a repeated `--command-config`.
+        """
         self._needs_cluster = True
         self.add_argument(
             "--bootstrap-server", *synonyms, dest="bootstrap", action=SingleValue, type=with_hosts, metavar="HOST:PORT"
         )
         names = ("--command-config", "--producer.config", "--consumer.config", *config_synonyms)
-        self.add_argument(*names, dest="command_config", metavar="FILE", help="Client properties file.")
+        self.add_argument(
+            *names,
+            dest="command_config",
+            action="store" if last_config_wins else SingleValue,
+            metavar="FILE",
+            help="Client properties file.",
+        )
         self.add_argument("--zookeeper", type=self._reject_zookeeper, help=SUPPRESS)
 
     def add_client_properties(self, synonym: str, known: Sequence[str]) -> None:
@@ -103,6 +115,18 @@ class ToolParser(ArgumentParser):
                 self.error(f"--{name} cannot be used with --{options.action}")
 
 
+def explained(parse: Callable[[str], object]) -> Callable[[str], object]:
+    """Return an argparse type that shows the message of a ValueError from `parse`, which argparse would hide."""
+
+    def convert(text: str) -> object:
+        try:
+            return parse(text)
+        except ValueError as error:
+            raise ArgumentTypeError(str(error)) from error
+
+    return convert
+
+
 def with_hosts(servers: str) -> str:
     """Replace an empty host, as in `:9092`, with localhost. Java resolves it that way."""
     return re.sub(r"(^|,|://)\s*:(?=\d+\s*(,|$))", r"\1localhost:", servers)
@@ -139,7 +163,7 @@ def connect(options: Namespace, timeout_s: float = TIMEOUT_S, servers: str | Non
 
 def client_setting(options: Namespace, name: str, choices: Sequence[str], option: str | None = None) -> str:
     """Return the value of `option`, else of the client property `name`, else the first choice. Raises ValueError."""
-    value: str = (option or options.client_properties.get(name, choices[0])).strip().lower()
+    value: str = (options.client_properties.get(name, choices[0]) if option is None else option).strip().lower()
     if value not in choices:
         raise ValueError(f"{name}={value} is not supported with these options; use {' or '.join(choices)}")
     return value

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import re
-from argparse import Namespace
+from argparse import ArgumentTypeError, Namespace
 from collections.abc import Mapping, Sequence
 
-from blumfeld.cli.kafka_tools.common import ToolParser, run_with_client
+from blumfeld.cli.kafka_tools.common import SingleValue, ToolParser, run_with_client
 from blumfeld.client.admin import quotas, users
 from blumfeld.client.admin.configs import EVERY_BROKER, ConfigResourceType, Configs, ConfigSource
 from blumfeld.client.cluster import ClusterClient
@@ -51,12 +51,12 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("--entity-name", dest="names", action="append", default=[], type=_entity_name)
     parser.add_argument("--entity-default", dest="names", action="append_const", const=DEFAULT_ENTITY)
     for kind in (*_RESOURCES, *_QUOTA_TYPES):
-        parser.add_argument(f"--{kind[:-1]}", dest=kind, type=_entity_name, metavar="NAME")
+        parser.add_argument(f"--{kind[:-1]}", dest=kind, action=SingleValue, type=_entity_name, metavar="NAME")
         if kind in _HAVE_DEFAULTS:
-            parser.add_argument(f"--{kind[:-1]}-defaults", dest=kind, action="store_const", const=DEFAULT_ENTITY)
+            parser.add_argument(f"--{kind[:-1]}-defaults", dest=kind, action=SingleValue, nargs=0, const=DEFAULT_ENTITY)
     parser.add_argument("--all", action="store_true", help="Include static and default configs.")
     parser.add_argument("--add-config", action="append", default=[], metavar="NAME=VALUE,NAME=[A,B]")
-    parser.add_argument("--add-config-file", metavar="FILE")
+    parser.add_argument("--add-config-file", action=SingleValue, metavar="FILE")
     parser.add_argument("--delete-config", action="append", default=[], metavar="NAME,NAME")
     options = parser.parse(arguments)
     parser.allow_only_with(options, ["alter"], "add-config", "add-config-file", "delete-config")
@@ -80,12 +80,12 @@ def main(arguments: Sequence[str]) -> int:
 
 
 def _entity_name(text: str) -> str:
-    """Return the entity name, or raise ValueError if it is empty.
+    """Return the entity name, or raise ArgumentTypeError if it is empty.
 
     An empty name, for example from an unset shell variable, would select the cluster-wide default.
     """
     if not text:
-        raise ValueError(text)
+        raise ArgumentTypeError("the name is empty; check for an unset shell variable")
     return text
 
 

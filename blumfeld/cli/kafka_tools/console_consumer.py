@@ -11,7 +11,14 @@ from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import aclosing, suppress
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.cli.kafka_tools.common import ToolParser, client_setting, is_true, parse_tool_properties, run_with_client
+from blumfeld.cli.kafka_tools.common import (
+    SingleValue,
+    ToolParser,
+    client_setting,
+    is_true,
+    parse_tool_properties,
+    run_with_client,
+)
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
@@ -34,10 +41,12 @@ def main(arguments: Sequence[str]) -> int:
     parser = ToolParser("kafka-console-consumer")
     parser.add_bootstrap()
     parser.add_client_properties("--consumer-property", _SETTINGS)
-    parser.add_argument("--topic", required=True)
-    parser.add_argument("--group")
-    parser.add_argument("--partition", type=int)
-    parser.add_argument("--offset", type=str.lower, help="A number, earliest or latest. Requires --partition.")
+    parser.add_argument("--topic", action=SingleValue, required=True)
+    parser.add_argument("--group", action=SingleValue)
+    parser.add_argument("--partition", action=SingleValue, type=int)
+    parser.add_argument(
+        "--offset", action=SingleValue, type=str.lower, help="A number, earliest or latest. Requires --partition."
+    )
     parser.add_argument("--from-beginning", action="store_true")
     parser.add_argument("--isolation-level")
     parser.add_argument("--max-messages", type=int, default=-1)
@@ -99,7 +108,8 @@ async def _records(cluster: ClusterClient, options: Namespace) -> AsyncGenerator
         raise ValueError("use only one of --group, a different group.id, and --partition")
     if options.offset is not None and (options.partition is None or options.from_beginning):
         raise ValueError("--offset requires --partition, and cannot be used with --from-beginning")
-    offset = options.offset or ("earliest" if options.from_beginning else "latest")
+    default_offset = "earliest" if options.from_beginning else "latest"
+    offset = default_offset if options.offset is None else options.offset
     if offset not in ends and not offset.isdecimal():
         raise ValueError(f"--offset must be earliest, latest or a number that is not negative, but is {offset!r}")
     topic = options.topic

@@ -9,7 +9,14 @@ from argparse import Namespace
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, NoReturn
 
-from blumfeld.cli.kafka_tools.common import ToolParser, client_setting, is_true, parse_tool_properties, run_with_client
+from blumfeld.cli.kafka_tools.common import (
+    SingleValue,
+    ToolParser,
+    client_setting,
+    is_true,
+    parse_tool_properties,
+    run_with_client,
+)
 from blumfeld.cli.records.input_lines import BYTES, InputLines, InvalidLine
 
 if TYPE_CHECKING:
@@ -37,7 +44,7 @@ def main(arguments: Sequence[str]) -> int:
     parser = ToolParser("kafka-console-producer")
     parser.add_bootstrap("--broker-list")
     parser.add_client_properties("--producer-property", _SETTINGS)
-    parser.add_argument("--topic", required=True)
+    parser.add_argument("--topic", action=SingleValue, required=True)
     parser.add_argument("--request-required-acks", dest="acks")
     parser.add_argument("--compression-codec", nargs="?", const="gzip", choices=_CODECS)
     parser.add_argument("--sync", action="store_true", help="Send one record at a time.")

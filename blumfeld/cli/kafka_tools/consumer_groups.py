@@ -9,7 +9,7 @@ import sys
 from argparse import Namespace
 from collections.abc import Sequence
 
-from blumfeld.cli.kafka_tools.common import TIMEOUT_S, ToolParser, run_with_client
+from blumfeld.cli.kafka_tools.common import TIMEOUT_S, SingleValue, ToolParser, explained, run_with_client
 from blumfeld.client.admin import group_members
 from blumfeld.client.admin.group_members import CONSUMER, Group, Member
 from blumfeld.client.admin.group_offsets import (
@@ -48,20 +48,24 @@ def main(arguments: Sequence[str]) -> int:
     groups.add_argument("--group", action="append", default=[])
     groups.add_argument("--all-groups", action="store_true")
     topics = parser.add_mutually_exclusive_group()
-    topics.add_argument("--topic", action="append", default=[], type=parse_topic_partitions, metavar="TOPIC[:0,1]")
+    topics.add_argument(
+        "--topic", action="append", default=[], type=explained(parse_topic_partitions), metavar="TOPIC[:0,1]"
+    )
     topics.add_argument("--all-topics", action="store_true")
     views = parser.add_mutually_exclusive_group()
     views.add_argument("--offsets", action="store_true")
     views.add_argument("--members", action="store_true")
-    views.add_argument("--state", nargs="?", const="")
-    parser.add_argument("--type", nargs="?", const="")
+    views.add_argument("--state", action=SingleValue, nargs="?", const="")
+    parser.add_argument("--type", action=SingleValue, nargs="?", const="")
     targets = parser.add_mutually_exclusive_group()
     for name in ("to-earliest", "to-latest", "to-current"):
         targets.add_argument(f"--{name}", action="store_const", const=True)
-    targets.add_argument("--to-offset", type=int)
-    targets.add_argument("--shift-by", type=int)
-    targets.add_argument("--to-datetime", type=times.parse_timestamp_ms, metavar="YYYY-MM-DDTHH:mm:SS.sss")
-    targets.add_argument("--by-duration", type=duration, metavar="PnDTnHnMnS")
+    targets.add_argument("--to-offset", action=SingleValue, type=int)
+    targets.add_argument("--shift-by", action=SingleValue, type=int)
+    targets.add_argument(
+        "--to-datetime", action=SingleValue, type=explained(times.parse_timestamp_ms), metavar="YYYY-MM-DDTHH:mm:SS.sss"
+    )
+    targets.add_argument("--by-duration", action=SingleValue, type=explained(duration), metavar="PnDTnHnMnS")
     modes = parser.add_mutually_exclusive_group()
     modes.add_argument("--execute", action="store_true")
     modes.add_argument("--dry-run", action="store_true")
@@ -246,7 +250,9 @@ async def _reset_offsets(cluster: ClusterClient, options: Namespace) -> int:
             continue
         offsets = GroupOffsets(cluster, group_id, "" if group is None else group.kind)
         moves = await offsets.plan(destination, _partitions(options) or None)
-        if options.execute and moves:
+        if not moves:
+            print(f"Group '{group_id}' has no offsets to reset.", file=sys.stderr)
+        elif options.execute:
             await offsets.reset(moves)
         rows += [[group_id, move.topic, move.partition, move.offset] for move in moves]
     print()

@@ -21,7 +21,7 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("action", choices=["kafka-ready", "sr-ready"])
     parser.add_argument("brokers", type=int)
     parser.add_argument("timeout", type=float, metavar="SECONDS")
-    parser.add_bootstrap("-b", "--bootstrap_broker_list", config_synonyms=("-c", "--config"))
+    parser.add_bootstrap("-b", "--bootstrap_broker_list", config_synonyms=("-c", "--config"), last_config_wins=True)
     options = parser.parse(arguments)
 
     async def wait(cluster: ClusterClient) -> None:

@@ -22,7 +22,7 @@ _COLUMNS = ("NodeId", "DirectoryId", "LogEndOffset", "Lag", "LastFetchTimestamp"
 def main(arguments: Sequence[str]) -> int:
     """Run the emulated `kafka-metadata-quorum` tool and return its exit code."""
     parser = ToolParser("kafka-metadata-quorum")
-    parser.add_bootstrap()
+    parser.add_bootstrap(last_config_wins=True)
     parser.add_argument("--bootstrap-controller", type=with_hosts, metavar="HOST:PORT")
     parser.add_argument("command", choices=["describe"])
     parser.add_actions("status", "replication")

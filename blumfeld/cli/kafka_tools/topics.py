@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from argparse import Namespace
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
@@ -41,6 +42,8 @@ def main(arguments: Sequence[str]) -> int:
     parser.allow_only_with(options, ["describe", "list"], *_FILTERS)
     if not options.topic and options.action in ("create", "alter", "delete"):  # "" may be an unset shell variable
         parser.error("--topic is missing or empty")
+    if options.action == "create" and any("=" not in setting for setting in options.config):
+        parser.error("--config must be NAME=VALUE")
     if options.action == "delete":
         parser.allow_only_with(options, [], "partitions", "replication-factor", "config")
     if options.action == "alter":
@@ -61,13 +64,39 @@ async def _matching_topics(cluster: ClusterClient, options: Namespace) -> list[M
     found = [
         t for t in all_topics if pattern.fullmatch(t.name or "") and not (t.is_internal and options.exclude_internal)
     ]
-    if options.topic and not found and options.action != "list" and not options.if_exists:
-        raise ValueError(f"Topic '{options.topic}' does not exist as expected")
+    if options.topic and not found and options.action != "list":
+        if not options.if_exists:
+            raise ValueError(f"Topic '{options.topic}' does not exist as expected")
+        print(f"No topic matches '{options.topic}'.", file=sys.stderr)
     return sorted(found, key=lambda topic: topic.name or "")
 
 
 async def _list_topics(cluster: ClusterClient, options: Namespace) -> None:
-    print("\n".join(topic.name or "" for topic in await _matching_topics(cluster, options)))
+    topics = await _matching_topics(cluster, options)
+    if _has_filter(options):
+        topics = [topic for topic in topics if await _filtered_partitions(cluster, topic, options)]
+    print("\n".join(topic.name or "" for topic in topics))
+
+
+def _has_filter(options: Namespace) -> bool:
+    return any(getattr(options, name.replace("-", "_")) for name in _FILTERS)
+
+
+async def _filtered_partitions(
+    cluster: ClusterClient, topic: MetadataResponse.Topic, options: Namespace
+) -> list[MetadataResponse.Topic.Partition]:
+    """Return the partitions that match a filter option, such as `--unavailable-partitions`."""
+    needs_min_isr = options.under_min_isr_partitions or options.at_min_isr_partitions
+    settings = await _configs(cluster, topic.name or "") if needs_min_isr else {}
+    min_isr = int(settings.get("min.insync.replicas") or 1)
+    return [
+        p
+        for p in sorted(topic.partitions, key=lambda p: p.partition_index)
+        if (options.under_replicated_partitions and len(p.isr_nodes) < len(p.replica_nodes))
+        or (options.unavailable_partitions and p.leader_id < 0)
+        or (options.under_min_isr_partitions and (p.leader_id < 0 or len(p.isr_nodes) < min_isr))
+        or (options.at_min_isr_partitions and len(p.isr_nodes) == min_isr)
+    ]
 
 
 async def _create_topic(cluster: ClusterClient, options: Namespace) -> None:
@@ -80,6 +109,7 @@ async def _create_topic(cluster: ClusterClient, options: Namespace) -> None:
     except RequestFailed as error:
         if error.code != ErrorCode.TOPIC_ALREADY_EXISTS or not options.if_not_exists:
             raise
+        print(f"Topic {options.topic} already exists and is unchanged.", file=sys.stderr)
     else:
         print(f"Created topic {options.topic}.")
 
@@ -102,26 +132,18 @@ async def _delete_topics(cluster: ClusterClient, options: Namespace) -> None:
 async def _describe_topics(cluster: ClusterClient, options: Namespace) -> None:
     from blumfeld.protocol.primitives import uuid_to_text
 
-    needs_min_isr = options.under_min_isr_partitions or options.at_min_isr_partitions
-    is_selective = options.under_replicated_partitions or options.unavailable_partitions or needs_min_isr
     for topic in await _matching_topics(cluster, options):
         partitions = sorted(topic.partitions, key=lambda p: p.partition_index)
-        settings = await _configs(cluster, topic.name or "") if needs_min_isr or not is_selective else {}
-        min_isr = int(settings.get("min.insync.replicas") or 1)
-        if not is_selective:
+        if _has_filter(options):
+            partitions = await _filtered_partitions(cluster, topic, options)
+        else:
+            settings = await _configs(cluster, topic.name or "")
             configs = ",".join(f"{name}={value}" for name, value in settings.items())
             print(
                 f"Topic: {topic.name}\tTopicId: {uuid_to_text(topic.topic_id)}\tPartitionCount: {len(partitions)}"
                 f"\tReplicationFactor: {len(partitions[0].replica_nodes)}\tConfigs: {configs}"
             )
         for p in partitions:
-            if is_selective and not (
-                (options.under_replicated_partitions and len(p.isr_nodes) < len(p.replica_nodes))
-                or (options.unavailable_partitions and p.leader_id < 0)
-                or (options.under_min_isr_partitions and (p.leader_id < 0 or len(p.isr_nodes) < min_isr))
-                or (options.at_min_isr_partitions and len(p.isr_nodes) == min_isr)
-            ):
-                continue
             print(
                 f"\tTopic: {topic.name}\tPartition: {p.partition_index}"
                 f"\tLeader: {'none' if p.leader_id < 0 else p.leader_id}"

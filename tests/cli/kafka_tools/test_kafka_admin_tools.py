@@ -110,6 +110,23 @@ def test_version_needs_no_other_option(name: str) -> None:
         "kafka-configs --alter --topic t --add-config a=b,c",
         "kafka-configs --describe --topic t --add-config a=b",
         "kafka-configs --describe --entity-type client-metrics",
+        "kafka-configs --alter --topic one --topic two --add-config a=b",
+        "kafka-configs --alter --user ann --user-defaults --add-config a=b",
+        "kafka-configs --alter --broker-defaults --broker 1 --add-config a=b",
+        f"kafka-configs --alter --topic t --add-config a=b --add-config-file f --add-config-file {os.devnull}",
+        "kafka-topics --list --command-config a --command-config b",
+        "kafka-topics --create --topic t --config cleanup.policy",
+        "kafka-console-producer --topic a --topic b",
+        "kafka-console-consumer --topic a --topic b",
+        "kafka-console-consumer --topic t --group a --group b",
+        "kafka-console-consumer --topic t --partition 0 --partition 1",
+        "kafka-get-offsets --topic a --topic b",
+        "kafka-get-offsets --time earliest --time latest",
+        "kafka-consumer-groups --list --state empty --state stable",
+        "kafka-consumer-groups --reset-offsets --group g --all-topics --shift-by 1 --shift-by 2",
+        "kafka-acls --list --principal ''",
+        "kafka-acls --remove --force --topic t --deny-host 192.0.2.7",
+        "kafka-acls --remove --force --topic t --resource-pattern-type literal --resource-pattern-type any",
         "kafka-acls --remove --force",
         "kafka-acls --remove --force --topic t --operation Read",
         "kafka-acls --add --topic t --allow-principal User:a --deny-host 10.0.0.1",
@@ -134,6 +151,26 @@ def test_partitions_are_filtered_by_min_isr(admin: Admin) -> None:
     describe = f"kafka-topics --describe --topic {at},{under}"
     assert {row[1] for row in table(admin(f"{describe} --under-min-isr-partitions"))} == {under}
     assert {row[1] for row in table(admin(f"{describe} --at-min-isr-partitions"))} == {at}
+    assert admin(f"kafka-topics --list --topic {at},{under} --under-min-isr-partitions") == f"{under}\n"
+
+
+@pytest.mark.parametrize(
+    ("line", "exit_code", "message"),
+    [
+        ("kafka-topics --delete --topic missing --if-exists", 0, "No topic matches"),
+        ("kafka-topics --create --topic {topic} --if-not-exists", 0, "is unchanged"),
+        ("kafka-acls --remove --force --topic {topic}", 0, "No matching ACLs"),
+        ("kafka-acls --add --allow-principal User:a --producer --topic {topic} --group g", 0, "has no effect"),
+        ("kafka-consumer-groups --reset-offsets --group missing --all-topics --to-latest", 0, "no offsets to reset"),
+        ("kafka-consumer-groups --reset-offsets --group g --all-topics --by-duration 6M", 2, "months"),
+        ("kafka-console-consumer --topic {topic} --isolation-level ''", 1, "isolation.level"),
+        ("kafka-console-consumer --topic {topic} --partition 0 --offset ''", 1, "--offset must be"),
+    ],
+)
+def test_a_tool_explains_what_it_did_not_do(admin: Admin, line: str, exit_code: int, message: str) -> None:
+    result = admin.call(line.format(topic=admin.kafka.topic()))
+    assert result.exit_code == exit_code, result
+    assert message in result.errors
 
 
 def test_the_cluster_resource_may_be_named(admin: Admin) -> None:
