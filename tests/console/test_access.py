@@ -106,6 +106,7 @@ async def test_acls_are_previewed_before_they_are_added_or_removed(guarded: Clus
         all_of_bob = await surfer.get("/access/acls/remove?principal=User:bob")
         assert len(rules(all_of_bob)) == 2
         assert "Removed 2 ACLs." in (await surfer.send(all_of_bob, "Remove")).main
+        assert "matches no client" in (await surfer.send(form, "Preview", who="bob", name="x", host="laptop")).main
         for fields, complaint in (
             ({"who": " "}, "Enter a principal"),
             ({"who": "bob", "what": "topic.read"}, "Enter the topic name"),
@@ -114,6 +115,9 @@ async def test_acls_are_previewed_before_they_are_added_or_removed(guarded: Clus
                 {"who": "bob", "what": "consume", "name": "x", "group": "g", "permission": "deny"},
                 "needs a single operation",
             ),
+            ({"who": "bob", "what": "cluster.all", "name": "orders"}, "cannot be limited to orders"),
+            ({"who": "bob", "what": "group.read", "name": "*", "group": "g"}, "applies only to consuming"),
+            ({"who": "bob", "what": "topic.read", "name": "x", "permission": ""}, "is not a valid permission"),
             ({"who": "bob", "what": "topic.dance", "name": "x"}, "is not a valid operation"),
         ):
             refused = await surfer.send(form, "Preview", **fields)
@@ -136,7 +140,7 @@ async def test_user_passwords_are_set_but_never_shown(guarded: Cluster, caplog: 
 
     async with root(guarded) as surfer:
         form = await surfer.get("/access/users/user")
-        for fields in ({"name": "bób"}, {"name": "bob", "mechanism": "PLAIN"}):
+        for fields in ({"name": "bób"}, {"name": "alice"}, {"name": "bob", "mechanism": "PLAIN"}):
             refused = await surfer.send(form, "Create", password="open sesame", **fields)
             assert refused.status == 400
             assert "open sesame" not in refused.html
@@ -160,6 +164,10 @@ async def test_quotas_are_set_and_removed(guarded: Cluster) -> None:
         (row,) = made.rows()
         assert (row["entity"], row["producer byte rate"]) == ("user alice, any client-id", "1.5 MB")
         one = await surfer.get(made.soup.select_one("td a")["href"])
+        for other in ("", "2000"):  # the form for a new quota does not show the existing ones
+            added = await surfer.send(new, "Save", **{"user": "alice", "client-id": "*", "consumer_byte_rate": other})
+            assert added.rows()[0]["producer byte rate"] == "1.5 MB"
+            assert ("nothing was changed" in added.main) == (not other)
         typed = {"producer_byte_rate": "", "request_percentage": "12.5"}
         changed = await surfer.send(one, "Save", **typed)
         assert (changed.rows()[0]["producer byte rate"], changed.rows()[0]["request percentage"]) == ("–", "12.5")
@@ -167,6 +175,10 @@ async def test_quotas_are_set_and_removed(guarded: Cluster) -> None:
         for fields, complaint in (
             ({"user": "alice", "ip": "127.0.0.1"}, "For an IP quota, enter only the IP address"),
             ({"user": "alice", "producer_byte_rate": "much"}, "invalid quota 'much'"),
+            ({"user": "alice", "request_percentage": "1,500"}, "either 1.500 or 1500"),
+            ({"user": "alice", "producer_byte_rate": "1,5"}, "is ambiguous"),
+            ({"user": "alice", "connection_creation_rate": "5"}, "does not apply to user alice"),
+            ({"ip": "192.0.2.7", "producer_byte_rate": "5"}, "does not apply to ip"),
             ({"user": "alice", "producer_byte_rate": "0"}, "must be greater than 0"),
         ):
             refused = await surfer.send(new, "Save", **fields)

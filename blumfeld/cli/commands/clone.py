@@ -26,7 +26,9 @@ _UP_OPTIONS: Final = [option for option in up.command.params if option.name != "
 @click.command("clone")
 @click.argument("source", metavar="[HOST:PORT[,…]]", required=False)
 @command_config_option
-@click.option("--topic", "-t", "topics", multiple=True, help="Copy only this topic; repeatable.")
+@click.option(
+    "--topic", "-t", "topics", multiple=True, help="Copy only this topic, without the ACLs of other topics; repeatable."
+)
 @click.option(
     "--records",
     type=click.IntRange(0),
@@ -78,20 +80,24 @@ def command(
         raise click.UsageError(
             "Missing the source cluster: give HOST:PORT, or set bootstrap.servers in the --command-config file."
         )
+    if to_command_config is not None and to is None:
+        raise click.UsageError("--to-command-config requires --to. For the source cluster, use --command-config.")
     if to is not None or save is not None:
         for option in _UP_OPTIONS:
             if context.get_parameter_source(str(option.name)) is ParameterSource.COMMANDLINE:
                 raise click.UsageError(
                     f"{option.opts[0]} applies only to a new cluster and cannot be combined with --to or --save."
                 )
-    seeds: list[Seed] = []
+    seeds: list[tuple[Seed, str | None]] = []
     client_command(_read)(bootstrap=source, command_config=command_config, topics=topics, records=records, seeds=seeds)
-    (seed,) = seeds
+    seed, acl_error = seeds[0]
+    if acl_error is not None:
+        click.echo(f"Warning: ACLs were not copied: {acl_error}", err=True)
     record_count = sum(len(topic.records) for topic in seed.topics)
     hint = "" if records else " (use --records N to copy the last N records of each partition)"
     click.echo(f"{source}: topics {len(seed.topics)}, records {record_count}{hint}, ACLs {len(seed.acls)}", err=True)
     if to is not None:
-        client_command(_write)(bootstrap=to, command_config=to_command_config, seed=seed)
+        client_command(_write)(bootstrap=to, command_config=to_command_config, seed=seed, lacks_acls=bool(acl_error))
     if save is not None:
         with _report_os_errors(save):
             _save(seed, save)
@@ -112,17 +118,16 @@ def command(
 command.params += _UP_OPTIONS
 
 
-async def _read(cluster: ClusterClient, topics: tuple[str, ...], records: int, seeds: list[Seed]) -> None:
+async def _read(
+    cluster: ClusterClient, topics: tuple[str, ...], records: int, seeds: list[tuple[Seed, str | None]]
+) -> None:
     from blumfeld.launch.seed.export import export_seed
 
-    seed, acl_error = await export_seed(cluster, topics, records)
-    if acl_error is not None:
-        click.echo(f"Warning: ACLs were not copied: {acl_error}", err=True)
-    seeds.append(seed)
+    seeds.append(await export_seed(cluster, topics, records))
 
 
-async def _write(cluster: ClusterClient, seed: Seed) -> None:
-    from blumfeld.client.admin.acls import create_acls
+async def _write(cluster: ClusterClient, seed: Seed, lacks_acls: bool) -> None:
+    from blumfeld.client.admin.acls import AclFilter, create_acls, list_acls
     from blumfeld.client.errors import RequestFailed
     from blumfeld.launch.security.acl_options import parse_rules
     from blumfeld.launch.seed.seed_file import apply_seed
@@ -131,13 +136,19 @@ async def _write(cluster: ClusterClient, seed: Seed) -> None:
     created = await apply_seed(cluster, seed)
     for topic in seed.topics:
         click.echo(f"{'Created' if topic.name in created else 'Already exists:'} {topic.name}")
-    if seed.acls:
-        try:
+    try:
+        if seed.acls:
             await create_acls(cluster, [rule for text in seed.acls for rule in parse_rules(text)])
-        except RequestFailed as error:
-            if error.code != ErrorCode.SECURITY_DISABLED:
-                raise
-            click.echo("Warning: ACLs were not copied because the target cluster has no authorizer.", err=True)
+        elif lacks_acls:
+            await list_acls(cluster, AclFilter())  # a target without an authorizer does not need them
+            raise click.ClickException(
+                "The topics were copied without their ACLs. Run the command again as a user who has the Describe "
+                "permission on the source cluster."
+            )
+    except RequestFailed as error:
+        if error.code != ErrorCode.SECURITY_DISABLED:
+            raise
+        click.echo("Warning: ACLs were not copied because the target cluster has no authorizer.", err=True)
 
 
 def _save(seed: Seed, path: str) -> None:

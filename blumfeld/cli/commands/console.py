@@ -8,7 +8,6 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 import click
-from click.core import ParameterSource
 
 from blumfeld.cli.common.client_config import is_generated
 from blumfeld.cli.common.session import (
@@ -20,7 +19,7 @@ from blumfeld.cli.common.session import (
 )
 from blumfeld.cli.registry.registry_options import RegistryOptions, registry_options, warn_of_ignored_registry
 from blumfeld.cli.servers.broker_options import Integer
-from blumfeld.cli.servers.server_files import read_password, read_ready_files
+from blumfeld.cli.servers.server_files import check_one_cluster, is_given, read_password, read_ready_files
 from blumfeld.client.cluster import ClusterClient, parse_servers
 from blumfeld.env.platform import system
 from blumfeld.launch.healthcheck import READY_FILE
@@ -92,9 +91,7 @@ CONNECT_TIMEOUT_MS = 3_000
     help="File with the schema registry's USER:PASSWORD. The CLI commands shown in the console refer to this file.",
 )
 @registry_options
-@click.pass_context
 def command(
-    context: click.Context,
     servers: str | None,
     bootstrap: str,
     command_config: str | None,
@@ -121,15 +118,18 @@ def command(
     try:
         has_explicit_servers = (
             servers
-            or context.get_parameter_source("bootstrap") is ParameterSource.COMMANDLINE
+            or is_given("bootstrap")
             or (read_bootstrap_servers(command_config) and not is_generated(command_config))
         )
-        if password_file is not None:
-            password = read_password(password_file)
+        password = read_password(password, password_file, PASSWORD, no_password=no_password)
+        check_one_cluster(servers, bootstrap, ready_files)
         nodes = [] if has_explicit_servers else read_ready_files(ready_files)
         if command_config is None:
             command_config = next((node.clients["java"] for node in nodes if "java" in node.clients), None)
         bootstrap_servers = ",".join(node.bootstrap_servers for node in nodes if node.brokers) or servers or bootstrap
+        if is_given("ready_files") and not nodes:
+            reason = "another address is given" if has_explicit_servers else "it does not exist"
+            click.echo(f"Warning: using {bootstrap_servers} instead of --ready-file, because {reason}.", err=True)
         access = read_client_security(command_config)
         client = _create_registry_client(registry, may_hold_credentials=bool(password) or no_password)
         has_credentials = access.login is not None or (client is not None and client.has_credentials)

@@ -8,6 +8,7 @@ up a dynamic quorum (KIP-853), give every controller the same `--initial-control
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
@@ -38,6 +39,8 @@ def _levels(release: str | None, features: Sequence[str]) -> Mapping[str, int] |
 def _credentials(users: Sequence[str], env: Env) -> Sequence[Record]:
     from blumfeld.node.bootstrap_metadata import parse_user
 
+    if any(re.search(r'[\[,]\s*password\s*=("")?(,|\]\s*$)', text) for text in users):
+        raise click.UsageError("--add-scram has an empty password. Give one, and check for an unset shell variable.")
     return [parse_user(text, env.entropy) for text in users]
 
 
@@ -186,6 +189,8 @@ def command(
                 users=credentials,
                 levels=levels,
             )
+            if not formatted:
+                click.echo(f"Node {node.id} is already formatted, and keeps its users, features and voters.", err=True)
             for path in formatted:
                 click.echo(f"Formatted {path} for node {node.id} of cluster {plan.cluster_id}")
         # Start scripts often format a node with a temporary file, which a later start must not depend on.

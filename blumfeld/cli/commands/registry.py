@@ -12,7 +12,6 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 import click
-from click.core import ParameterSource
 
 from blumfeld.cli.common.client_config import build_client_security, is_generated
 from blumfeld.cli.common.session import (
@@ -25,7 +24,7 @@ from blumfeld.cli.common.session import (
 )
 from blumfeld.cli.servers.broker_options import Integer
 from blumfeld.cli.servers.registry_variables import PREFIX, Listener, Variables, listener_context
-from blumfeld.cli.servers.server_files import read_password, read_ready_files
+from blumfeld.cli.servers.server_files import check_one_cluster, is_given, read_password, read_ready_files
 from blumfeld.client.cluster import ClusterClient, parse_servers
 from blumfeld.client.errors import ClientError, NoBroker, NodeConnectionError, RequestFailed
 from blumfeld.env.environment import Env
@@ -181,7 +180,10 @@ def command(
     variables = Variables(os.environ)
     try:
         _remove(url_file)
-        password = read_password(password_file) if password_file else password
+        password = read_password(password, password_file, PASSWORD, no_password=no_password)
+        if is_given("user") and not (password or no_password):
+            raise StartError(f"--user needs a password: set ${PASSWORD} or use --password-file.")
+        check_one_cluster(servers, bootstrap, ready_files)
         variables.check_access_control(has_password=bool(password))
         servers, command_config = _find_cluster(servers, bootstrap, command_config, ready_files, variables)
         cluster, has_credentials = _connect(servers, command_config, variables)
@@ -225,13 +227,14 @@ def _find_cluster(
 
     Command-line arguments take precedence over environment variables.
     """
-    source_of = click.get_current_context().get_parameter_source
-    if servers or source_of("bootstrap") is ParameterSource.COMMANDLINE:
+    if servers or is_given("bootstrap"):
         return servers or bootstrap, command_config
     in_file = read_bootstrap_servers(command_config)
-    if in_file and source_of("command_config") is ParameterSource.COMMANDLINE and not is_generated(command_config):
+    if in_file and is_given("command_config") and not is_generated(command_config):
+        if is_given("ready_files"):
+            click.echo(f"Warning: using {in_file} from {command_config}, not --ready-file.", err=True)
         return in_file, command_config
-    is_ready_file_given = source_of("ready_files") is ParameterSource.COMMANDLINE
+    is_ready_file_given = is_given("ready_files")
     if not is_ready_file_given and (in_variable := variables.text("KAFKASTORE_BOOTSTRAP_SERVERS")):
         return in_variable, command_config
     nodes = [node for node in read_ready_files(ready_files) if node.brokers]

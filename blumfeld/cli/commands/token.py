@@ -6,6 +6,7 @@ import re
 from pathlib import Path
 
 import click
+from click.core import ParameterSource
 
 from blumfeld.cli.common.session import bootstrap_option
 
@@ -15,6 +16,11 @@ _UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86_400}
 def _parse_seconds(context: click.Context, parameter: click.Parameter, text: str) -> float:
     found = re.fullmatch(r"(\d{1,9}(?:\.\d+)?)(ms|s|m|h|d)", text.strip())
     if found is None:
+        if ambiguous := re.fullmatch(r"(\d+)(M?)", text.strip()):
+            number, readings = ambiguous[1], "minutes or months" if ambiguous[2] else "seconds or another unit"
+            raise click.BadParameter(
+                f"{text!r} can mean {readings}. Use a duration such as {number}s, {number}m or 30d"
+            )
         raise click.BadParameter(f"{text!r} is not a duration such as 5s, 10m or 1h")
     return float(found[1]) * _UNITS[found[2]]
 
@@ -45,6 +51,8 @@ def command(name: str, expires: float, scopes: tuple[str, ...], data: str | None
     from blumfeld.launch.security.token_issuer import KEY_FILE, sign
     from blumfeld.node.cluster_security import ClusterSecurity, security_directory_for_port
 
+    if data and click.get_current_context().get_parameter_source("bootstrap") is ParameterSource.COMMANDLINE:
+        click.echo(f"Warning: --bootstrap has no effect, because the token is for the cluster in {data}.", err=True)
     port = bootstrap.partition(",")[0].rpartition(":")[2]
     try:
         directory = (

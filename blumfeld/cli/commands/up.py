@@ -262,6 +262,8 @@ def command(
             security, registry, seed, console, notes, is_inspected=inspection_port or console is not None
         )
         if len(resolved.plan.nodes) == 1 or node is not None:
+            if restart:
+                click.echo("Warning: --restart has no effect on a single broker.", err=True)
             sys.exit(serve(resolved, services, ready_file, stop_with_stdin))
         sys.exit(_run_cluster(resolved, services, ready_file, stop_with_stdin, restart=restart))
 
@@ -292,9 +294,11 @@ def _new_data_notes(data: str, resolved: Resolved) -> tuple[str, ...]:
 
 def _console(address: str, security: ClusterSecurity | None, registry: RegistryProcess | None) -> ConsoleProcess:
     """Create the console process, which connects to the cluster as a superuser and stops when this command ends."""
-    from blumfeld.launch.processes.console import ConsoleProcess
+    from blumfeld.cli.servers.server_files import check_password_variable
+    from blumfeld.launch.processes.console import PASSWORD, ConsoleProcess
     from blumfeld.launch.seed.seed_file import superuser_properties
 
+    check_password_variable(PASSWORD)
     secured = "cluster" if security and security.mechanisms else "registry" if registry and registry.user_info else ""
     console = ConsoleProcess(address, superuser_properties(security, lifetime_s=ONE_YEAR_S), secured=secured)
     return click.get_current_context().with_resource(console)

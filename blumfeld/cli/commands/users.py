@@ -6,7 +6,7 @@ import click
 
 from blumfeld.cli.common.option_forwarding import ForwardingGroup
 from blumfeld.cli.common.session import bootstrap_option, client_command, command_config_option, json_option, show
-from blumfeld.client.admin.users import MECHANISMS, list_users, remove_user, set_password
+from blumfeld.client.admin.users import MECHANISMS, change_password, list_users, remove_user
 from blumfeld.client.cluster import ClusterClient
 
 PASSWORD = "BLUMFELD_PASSWORD"  # noqa: S105  a variable name, not a secret
@@ -68,21 +68,24 @@ async def list_command(cluster: ClusterClient, as_json: bool) -> None:
 )
 @click.option(
     "--sasl",
-    "mechanism",
+    "mechanisms",
+    multiple=True,
     type=click.Choice(MECHANISMS, case_sensitive=False),
-    default=MECHANISMS[0],
-    show_default=True,
-    help="SCRAM mechanism of the credential.",
+    help=(
+        "Set the password only for this SCRAM mechanism; repeatable.  [default: the user's existing mechanisms, and "
+        "SCRAM-SHA-512 or, if the brokers enable only that, SCRAM-SHA-256]"
+    ),
 )
 @client_command
-async def set_command(cluster: ClusterClient, name: str, password: str, mechanism: str) -> None:
+async def set_command(cluster: ClusterClient, name: str, password: str, mechanisms: tuple[str, ...]) -> None:
     """Create the user NAME, or change that user's password.
 
     \b
     Example:
       blumfeld users set alice --password secret
     """
-    await set_password(cluster, name, password, mechanism)
+    for warning in await change_password(cluster, name, password, mechanisms):
+        click.echo(f"Warning: {warning}", err=True)
     click.echo(f"Set the password of {name}")
 
 

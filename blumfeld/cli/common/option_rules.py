@@ -21,14 +21,14 @@ import click
 _START_SETTINGS: Final = "--brokers --console --registry --ready-file"
 _PLAIN_SETTINGS: Final = {
     "*": (
-        "--bootstrap --port --ports --node-ids --metrics-port --control-port --profile --default-profile --as-version"
+        "--bootstrap --port --ports --node-ids --metrics-port --control-port --profile --default-profile"
         " --sasl --timeout --throttle --partitions --replication-factor"
     ),
     "up": _START_SETTINGS,
     "run": f"{_START_SETTINGS} --chaos --chaos-log --audit-json",
     "clone": f"{_START_SETTINGS} --records",
     "config": _START_SETTINGS,
-    "format": "--brokers --release-version",
+    "format": "--brokers",
     "console": "--registry --registry-credentials",
     "registry": "--url-file",
     "produce": "--partitioner --delimiter --encoding --on-error --codec --acks",
@@ -42,9 +42,9 @@ _PLAIN_SETTINGS: Final = {
 """The options that select nothing and name no input file. Neither rule applies to them."""
 
 _LAST_VALUE_WINS: Final = {
-    "*": "--password",
+    "*": "--as-version --password",
     "clone": "--save",
-    "format": "--cluster-id",
+    "format": "--release-version --cluster-id",
     "console": "--host",
     "registry": "--host",
     "produce": "--registry --key-separator",

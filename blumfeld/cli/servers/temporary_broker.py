@@ -26,6 +26,7 @@ _OTHER_CLUSTER_VARIABLES: Final = (
     OWN_URL,
     AUDIT_VARIABLE,
 )
+_INPUT_WARNINGS: Final = (" Seed topic", "Warning: --", "Warning: ACL rule ")
 _CONTROL_PORT_VARIABLE: Final = "KAFKA_BLUMFELD_CONTROL_PORT"
 
 
@@ -109,11 +110,11 @@ def open_control_port(broker: UpProcess, ready: Ready, cleanup: ExitStack) -> st
 
 
 def show_seed_warnings(log_file: str) -> None:
-    """Print the warnings about seed values that lost digits, which matter even if the command succeeds."""
+    """Print the warnings about the seed and about options without effect, which matter even if the command succeeds."""
     from blumfeld.cli.servers.broker_warnings import find_warnings
 
     with suppress(OSError), open(log_file, encoding="utf-8", errors="replace") as log:
-        for warning in find_warnings(line for line in log if " Seed topic " in line):
+        for warning in find_warnings(line for line in log if any(mark in line for mark in _INPUT_WARNINGS)):
             click.echo(warning, err=True)
 
 

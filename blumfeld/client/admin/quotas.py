@@ -75,8 +75,10 @@ async def change_quotas(cluster: ClusterClient, entity: Entity, changes: Mapping
 
 def rate(text: str) -> float:
     """Parse a quota value. Raise ValueError if the text is not a non-negative decimal number."""
+    if re.fullmatch(r"[0-9]+,[0-9]+", text):
+        raise ValueError(f"invalid quota {text!r}: write either {text.replace(',', '.')} or {text.replace(',', '')}")
     if not re.fullmatch(r"[0-9]{1,18}(\.[0-9]{1,9})?", text):
-        raise ValueError(f"invalid quota {text!r}: expected a non-negative number")
+        raise ValueError(f"invalid quota {text!r}: expected a non-negative number without a unit")
     return float(text)
 
 

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from blumfeld.client.errors import check
+from blumfeld.client.admin.configs import ConfigResourceType, Configs
+from blumfeld.client.errors import ClientError, NodeConnectionError, check
 from blumfeld.protocol.messages.alter_user_scram_credentials import AlterUserScramCredentialsRequest
 from blumfeld.protocol.messages.describe_user_scram_credentials import DescribeUserScramCredentialsRequest
 from blumfeld.security.sasl.scram import MIN_ITERATIONS, SCRAM_MECHANISMS
@@ -44,6 +45,46 @@ async def list_users(cluster: ClusterClient) -> list[User]:
         )
 
     return await cluster.retry(attempt)
+
+
+async def change_password(cluster: ClusterClient, name: str, password: str, chosen: Sequence[str] = ()) -> list[str]:
+    """Set a user's password for the `chosen` mechanisms, keeping the iteration counts, and return any warnings.
+
+    By default, replace all of the user's credentials, and make sure that one is for a mechanism that the brokers have
+    enabled. Raise ValueError if an argument is invalid.
+    """
+    existing = next((user.mechanisms for user in await list_users(cluster) if user.name == name), {})
+    enabled = await _enabled_mechanisms(cluster)
+    defaults = MECHANISMS if enabled is None else (enabled or MECHANISMS)[:1]
+    mechanisms = dict.fromkeys(chosen or (*existing, *defaults))
+    for mechanism in mechanisms:
+        await set_password(cluster, name, password, mechanism, existing.get(mechanism, MIN_ITERATIONS))
+    warnings = [
+        f"The {mechanism} password of {name} is unchanged. To change it too, set the password without a mechanism."
+        for mechanism in existing
+        if mechanism not in mechanisms
+    ]
+    if enabled is not None and mechanisms.keys().isdisjoint(enabled):
+        warnings.append(
+            f"This password has no effect until a listener has {' or '.join(mechanisms)} in sasl.enabled.mechanisms. "
+            "PLAIN passwords are set in the brokers' sasl.jaas.config."
+        )
+    return warnings
+
+
+async def _enabled_mechanisms(cluster: ClusterClient) -> list[str] | None:
+    """Return the SCRAM mechanisms of a broker's listeners, or None if the client cannot read that broker's configs."""
+    brokers = (await cluster.retry(lambda: cluster.metadata([]))).brokers
+    if not brokers:
+        return None
+    try:
+        configs = await Configs(cluster).describe(ConfigResourceType.BROKER, str(brokers[0].node_id))
+    except (ClientError, NodeConnectionError):  # changing a password needs neither that broker nor that permission
+        return None
+    values = [config.value for config in configs if config.name.endswith("sasl.enabled.mechanisms")]
+    if not values or None in values:
+        return None
+    return [mechanism for mechanism in MECHANISMS if any(mechanism in str(value).upper() for value in values)]
 
 
 async def set_password(

@@ -21,6 +21,7 @@ from blumfeld.client.admin.quotas import (
 )
 from blumfeld.console import texts
 from blumfeld.console.commands import command
+from blumfeld.console.forms import plain_number
 from blumfeld.console.page import Page
 from blumfeld.console.pages.access import Unavailable, load_if_available
 from blumfeld.console.tables import Column, Table
@@ -39,10 +40,16 @@ DESCRIPTIONS: Final = {
     "connection_creation_rate": "new connections per second, per broker",
 }
 """The description of each quota type."""
+_FRACTIONAL: Final = ("request_percentage", "controller_mutation_rate")
 
 
 def _entity_params(entity: Entity) -> dict[str, str]:
     return {kind: DEFAULT_ENTITY if name is None else name for kind, name in entity.items()}
+
+
+def _is_new(visit: Visit) -> bool:
+    """Return whether the form asks for the entity. Such a form does not show the entity's current quotas."""
+    return not any(visit.query.get(kind) for kind in (USER, CLIENT_ID, IP))
 
 
 def _entity(visit: Visit) -> Entity:
@@ -81,7 +88,7 @@ async def quotas(visit: Visit) -> Response:
 @page.get("/access/quotas/quota")
 async def quota(visit: Visit) -> Response:
     """Show the form for an entity's quotas, or for a new entity."""
-    is_new = not any(visit.query.get(kind) for kind in (USER, CLIENT_ID, IP))
+    is_new = _is_new(visit)
     entity = {} if is_new else _entity(visit)
     known = await visit.cached("quotas", lambda: list_quotas(visit.cluster))
     rates = next((quota.rates for quota in known if quota.entity == entity), {})
@@ -96,11 +103,20 @@ async def quota(visit: Visit) -> Response:
 
 @page.post("/access/quotas/quota", on=quota)
 async def save(visit: Visit) -> Response:
-    """Set the submitted quotas and remove those whose fields are empty."""
+    """Set the submitted quotas, and remove those whose fields were cleared."""
     entity = _entity(visit)
+    applicable = IP_QUOTA_KEYS if IP in entity else CLIENT_QUOTA_KEYS
     changes: dict[str, float | None] = {}
-    for name in IP_QUOTA_KEYS if IP in entity else CLIENT_QUOTA_KEYS:
-        submitted = visit.form[name].replace(",", "").strip()
-        changes[name] = rate(submitted) if submitted else None
+    for name in DESCRIPTIONS:
+        label, submitted = name.replace("_", " "), visit.form[name].strip()
+        if submitted and name not in applicable:
+            raise ValueError(f"The {label} does not apply to {format_entity(entity)}. Leave that field empty.")
+        if submitted:
+            # In a quota that can have a fraction, 1,500 may mean 1.5.
+            changes[name] = rate(submitted if name in _FRACTIONAL else plain_number(label, submitted))
+        elif name in applicable and name in visit.form and not _is_new(visit):
+            changes[name] = None
+    if not changes:
+        return visit.redirect("/access/quotas", "No quota was entered, so nothing was changed.")
     await change_quotas(visit.cluster, entity, changes)
     return visit.redirect("/access/quotas", f"Updated the quotas of {format_entity(entity)}.")

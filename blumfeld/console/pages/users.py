@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from starlette.responses import Response
 
-from blumfeld.client.admin.users import MECHANISMS, User, list_users, remove_user, set_password
+from blumfeld.client.admin.users import MECHANISMS, User, change_password, list_users, remove_user
 from blumfeld.console.commands import command
 from blumfeld.console.page import Page
 from blumfeld.console.pages.access import Unavailable, load_if_available
@@ -43,18 +43,21 @@ async def user(visit: Visit) -> Response:
         "user.html",
         name=name,
         user=known.get(name),
-        mechanisms=[(mechanism, mechanism) for mechanism in MECHANISMS],
+        mechanisms=[("", "Those of the user and the cluster"), *((each, f"Only {each}") for each in MECHANISMS)],
         remove_command=command(visit, "users remove", name),
     )
 
 
 @page.post("/access/users/user", on=user)
 async def save(visit: Visit) -> Response:
-    """Set a user's SCRAM password, which creates the user if necessary."""
+    """Create a user, or set the SCRAM password of the user in the query string."""
     form = visit.form
     name = visit.query.get("name") or form["name"].strip()
-    await set_password(visit.cluster, name, form["password"], form["mechanism"])
-    return visit.redirect("/access/users", f"Set the password of {name}.")
+    if not visit.query.get("name") and any(user.name == name for user in await list_users(visit.cluster)):
+        raise ValueError(f"User {name} already exists. To change the password, open that user from the list.")
+    chosen = [form["mechanism"]] if form["mechanism"] else []
+    warnings = await change_password(visit.cluster, name, form["password"], chosen)
+    return visit.redirect("/access/users", " ".join([f"Set the password of {name}.", *warnings]))
 
 
 @page.post("/access/users/remove", on=user)

@@ -99,4 +99,4 @@ class ConsoleProcess(ServerProcess):
         arguments = [word for file in files for word in ("--ready-file", file)]
         if ready.registry_credentials:
             arguments += ["--registry-credentials", ready.registry_credentials]
-        self._launch(arguments, {**environment, PASSWORD: self._password})
+        self._launch(arguments, {**environment, PASSWORD: self._password} if self._password else environment)

@@ -59,10 +59,10 @@ def set_up_security(
     is_new = data is None or not holds_data(data)
     issuer = None
     if users or (seed and seed.users) or security.read_saved("users.json"):
-        from blumfeld.launch.security.users import enable_users
+        from blumfeld.launch.security.users import enable_users, with_seed_users
 
-        named = dict(users) if seed is None else seed.users_with(security, dict(users), is_new=is_new)
-        if needs_superuser and is_new:
+        named = with_seed_users(security, users, seed.users if seed else {}, is_new=is_new)
+        if is_new and (needs_superuser or seed is not None):
             named[NODES] = security.files[NODES_SECRET]
         enable_users(security, named, mechanism, is_new=is_new)
     if oauth or security.read_saved("issuer-key.pem"):

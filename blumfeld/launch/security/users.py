@@ -11,6 +11,8 @@ from base64 import b64encode
 from secrets import token_bytes
 from typing import TYPE_CHECKING, Final
 
+import click
+
 from blumfeld.config.properties import escape
 from blumfeld.launch.text_files import read_text_file
 from blumfeld.node.errors import StartError
@@ -67,6 +69,27 @@ def _lines_of(path: str) -> list[tuple[str, str]]:
         if not line.partition(":")[0].isprintable():
             raise StartError(f"--user: a user name contains control characters{location}. Save the file as UTF-8 text")
     return lines
+
+
+def with_seed_users(
+    security: ClusterSecurity, users: Mapping[str, str], seeded: Mapping[str, str], *, is_new: bool
+) -> dict[str, str]:
+    """Return `users` followed by a seed's users. A password in `users` takes precedence.
+
+    An existing SCRAM user who was created with the seed's password keeps it, with a warning.
+    """
+    saved = {} if is_new else json.loads(security.read_saved(FILE) or "{}")
+    existing = saved["users"] if saved.get("mechanism") in SCRAM_MECHANISMS else {}
+    merged = dict(users)
+    for name, password in seeded.items():
+        if merged.setdefault(name, password) != password and existing.get(name) == password:
+            merged[name] = password
+            click.echo(
+                f"Warning: --user {name} has no effect, because this user was created with the seed's password. "
+                f"Change the password with `blumfeld users set {name}`.",
+                err=True,
+            )
+    return merged
 
 
 def enable_users(

@@ -41,6 +41,7 @@ async def export_seed(cluster: ClusterClient, topics: Collection[str], records: 
     """Export a cluster's topics as a seed.
 
     If no topics are given, all topics are exported. The seed has up to `records` of the latest records per partition.
+    It omits the ACLs that apply only to other topics than the given ones.
 
     Return the seed and an error message, which is None unless reading the ACLs failed. Raises ClientError and
     NodeConnectionError.
@@ -67,6 +68,13 @@ async def export_seed(cluster: ClusterClient, topics: Collection[str], records: 
         return seed, None if error.code == ErrorCode.SECURITY_DISABLED else str(error)
     from blumfeld.launch.security.acl_options import format_rule
 
+    if topics:
+        applying = [AclFilter(ResourceType.TOPIC, name, PatternType.MATCH) for name in names]
+        rules = [
+            rule
+            for rule in rules
+            if rule.resource_type != ResourceType.TOPIC or any(each.matches(rule) for each in applying)
+        ]
     seed.acls = [format_rule(rule) for rule in sorted(rules)]
     return seed, None
 

@@ -10,8 +10,10 @@ from __future__ import annotations
 
 import asyncio
 import json
+import logging
 import os
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from difflib import get_close_matches
 from functools import partial
@@ -88,15 +90,6 @@ class Seed:
     refresh_timestamps: bool = False
     """Whether to replace the timestamps of a topic's records with the current time if they would expire soon."""
     schemas: list[SeedSchema] = field(default_factory=list)
-
-    def users_with(self, security: ClusterSecurity, users: dict[str, str], *, is_new: bool) -> dict[str, str]:
-        """Return the given users together with the users defined in the seed file.
-
-        For a new cluster, the result also includes the superuser that imports the seed file's data.
-        """
-        from blumfeld.node.cluster_security import NODES, NODES_SECRET
-
-        return {**users, **self.users, **({NODES: security.files[NODES_SECRET]} if is_new else {})}
 
 
 def read_seed(given: SeedSource) -> Seed:
@@ -416,27 +409,40 @@ async def apply_seed_at(
     cluster = ClusterClient(env, bootstrap_servers, client_id="blumfeld-seed", timeout_s=TIMEOUT_S, access=access)
     try:
         if registry is None or not seed.schemas:
-            await apply_seed(cluster, seed)
+            created = await apply_seed(cluster, seed, undo_failure=True)
         else:
             from blumfeld.launch.seed.schemas import register_schemas
 
             client = registry.client()
             await asyncio.to_thread(register_schemas, client, seed.schemas)  # this loop may also run the broker
-            await apply_seed(cluster, seed, registry=client)
+            created = await apply_seed(cluster, seed, registry=client, undo_failure=True)
     except (ClientError, NodeConnectionError, ValueError) as error:
         raise StartError(f"Cannot load the seed: {error}") from error
     finally:
         await cluster.close()
+    if skipped := [topic.name for topic in seed.topics if topic.name not in created and topic != SeedTopic(topic.name)]:
+        logging.getLogger("blumfeld").warning(
+            "Seed topics that already exist keep their records and settings: %s", ", ".join(skipped)
+        )
 
 
 async def apply_seed(
-    cluster: ClusterClient, seed: Seed, now_ms: int | None = None, registry: RegistryClient | None = None
+    cluster: ClusterClient,
+    seed: Seed,
+    now_ms: int | None = None,
+    registry: RegistryClient | None = None,
+    *,
+    undo_failure: bool = False,
 ) -> list[str]:
     """Create the seed's missing topics, produce their initial records, and return the names of the created topics.
 
     `now_ms` is the brokers' time, if it differs from the local time. `registry` must already have the seed's schemas,
     and a record that does not match its schema raises ValueError. Also raises ClientError and NodeConnectionError.
+
+    `undo_failure` deletes a new topic whose records could not all be written, so that a corrected seed loads them. Use
+    it only before the cluster is announced as ready, because other clients may write to the topic afterwards.
     """
+    from blumfeld.client.errors import ClientError, NodeConnectionError
     from blumfeld.client.producing import IdempotentProducer
 
     existing = {topic.name for topic in (await cluster.metadata()).topics}
@@ -446,9 +452,11 @@ async def apply_seed(
 
         missing = [await asyncio.to_thread(encode_records, registry, topic, seed.schemas) for topic in missing]
     producer = IdempotentProducer(cluster)
+    unfinished = None
     try:
         for topic in missing:
             await cluster.create_topic(topic.name, topic.partitions, topic.replication_factor, topic.config)
+            unfinished = topic.name
             records = topic.records
             if seed.refresh_timestamps and await _expires_soon(cluster, topic, now_ms or cluster.env.clock.time_ms()):
                 records = [replace(record, timestamp=None) for record in records]
@@ -458,8 +466,12 @@ async def apply_seed(
             await producer.flush()
             for delivery in deliveries:
                 (await delivery).partition_and_offset()
+            unfinished = None
     finally:
         await producer.close()
+        if unfinished is not None and undo_failure:
+            with suppress(ClientError, NodeConnectionError):  # report the error that stopped the seed
+                await cluster.delete_topic(unfinished)
     return [topic.name for topic in missing]
 
 
