@@ -6,20 +6,27 @@ In the interop tier, bytes, field names and values are also compared with Apache
 from __future__ import annotations
 
 from collections.abc import Iterator
+from random import Random
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.protocol.schema import Message, Struct
 from tests.interop.java import require_java
 from tests.protocol.messages.catalogue import Versioned, all_versions
-from tests.protocol.messages.conftest import sized
 from tests.protocol.messages.oracles import Kafka, KafkaPython, Kio, Oracle, disagreements
-from tests.protocol.messages.strategies import messages
+from tests.protocol.messages.random_messages import random_message
 
 ORACLES: tuple[Oracle, ...] = (Kio(), KafkaPython())
+
+
+@pytest.fixture
+def messages(subject: Versioned, pytestconfig: pytest.Config) -> list[Message]:
+    """The same few messages in every run, or many new ones with `--full`."""
+    seed, count = (Random().getrandbits(32), 50) if pytestconfig.getoption("--full") else (str(subject), 4)
+    print(f"seed: {seed!r}")
+    random = Random(seed)
+    return [random_message(subject, random) for _ in range(count)]
 
 
 @pytest.fixture(scope="module")
@@ -30,13 +37,10 @@ def kafka() -> Iterator[Kafka]:
 
 
 @pytest.mark.parametrize("subject", all_versions(), ids=str)
-def test_message_round_trips_and_matches_the_python_codecs(subject: Versioned) -> None:
+def test_message_round_trips_and_matches_the_python_codecs(subject: Versioned, messages: list[Message]) -> None:
     oracles = [oracle for oracle in ORACLES if oracle.has(subject)]
 
-    @sized
-    @given(st.data())
-    def survives(data: st.DataObject) -> None:
-        message = data.draw(messages(subject))
+    for message in messages:
         encoded = message.encode(subject.version)
         decoded = subject.message.decode(encoded, subject.version)
         assert decoded == message
@@ -47,23 +51,16 @@ def test_message_round_trips_and_matches_the_python_codecs(subject: Versioned) -
             for oracle in oracles:
                 assert oracle.read_and_write(subject, bare) == bare, f"for {oracle.name}"
 
-    survives()
-
 
 @pytest.mark.java
 @pytest.mark.parametrize("subject", all_versions(), ids=str)
-def test_message_matches_apache_kafka(kafka: Kafka, subject: Versioned) -> None:
-    @sized
-    @given(st.data())
-    def matches(data: st.DataObject) -> None:
-        message = data.draw(messages(subject))
+def test_message_matches_apache_kafka(kafka: Kafka, subject: Versioned, messages: list[Message]) -> None:
+    for message in messages:
         encoded = message.encode(subject.version)
         result = kafka.ask(subject, encoded)
         assert result is not None
         assert result.data == encoded
         assert disagreements(message, subject.version, result.fields) == []
-
-    matches()
 
 
 def without_unknown_tags(message: Message) -> Message:
