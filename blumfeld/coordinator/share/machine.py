@@ -111,8 +111,8 @@ class ShareMachine:
         """Handle WriteShareGroupState for one partition."""
         current = self.states.get(key)
         error, message = self._validate_leader(key, current, request.leader_epoch)
-        if not error and current is not None and NO_EPOCH != request.state_epoch < current.state_epoch:
-            error = ErrorCode.FENCED_STATE_EPOCH
+        if not error:
+            error, message = _validate_state_epoch(current, request.state_epoch)
         batches = records.batches_of(request)
         if not error and any(not 0 <= batch.first <= batch.last for batch in batches):
             error, message = ErrorCode.INVALID_REQUEST, "A state batch has an invalid offset range."
@@ -144,7 +144,7 @@ class ShareMachine:
                 for b in current.batches
             ],
         )
-        if leader_epoch in (NO_EPOCH, self._leader_epochs.get(key)):
+        if leader_epoch == self._leader_epochs.get(key):
             return Decision(
                 responses=[Completion(ticket, response)], await_commit=True
             )  # The epoch must be committed first.
@@ -173,8 +173,8 @@ class ShareMachine:
         """Handle InitializeShareGroupState for one partition, which creates or resets its state."""
         current = self.states.get(key)
         error, message = self._validate_partition(key)
-        if not error and current is not None and NO_EPOCH != request.state_epoch < current.state_epoch:
-            error = ErrorCode.FENCED_STATE_EPOCH
+        if not error:
+            error, message = _validate_state_epoch(current, request.state_epoch)
         if error:
             return _respond(ticket, error_result(InitializeResult, key.partition, error, message))
         response = InitializeResult(partition=key.partition, error_code=ErrorCode.NONE)
@@ -363,9 +363,11 @@ class ShareMachine:
         """
         if key.partition < 0:
             return self._validate_partition(key)
+        if leader_epoch < 0:
+            return ErrorCode.INVALID_REQUEST, "The leader epoch must not be negative."
         if current is None:
             return ErrorCode.INVALID_REQUEST, "The share partition is not initialized."
-        if NO_EPOCH != leader_epoch < self._leader_epochs.get(key, NO_EPOCH):
+        if leader_epoch < self._leader_epochs.get(key, NO_EPOCH):
             return ErrorCode.FENCED_LEADER_EPOCH, None
         return self._validate_partition(key)
 
@@ -382,6 +384,15 @@ def error_result(result_type: type[R], partition: int, error: ErrorCode, message
     return create(
         partition=partition, error_code=error, error_message=message or error.text, **_ERROR_DEFAULTS[result_type]
     )
+
+
+def _validate_state_epoch(current: ShareState | None, state_epoch: int) -> tuple[ErrorCode, str | None]:
+    if current is not None and state_epoch == current.state_epoch:
+        return ErrorCode.NONE, None  # Checked first, because releases up to 0.4.0 could store a negative epoch.
+    if state_epoch < 0:
+        return ErrorCode.INVALID_REQUEST, "The state epoch must not be negative."
+    is_stale = current is not None and state_epoch < current.state_epoch
+    return ErrorCode.FENCED_STATE_EPOCH if is_stale else ErrorCode.NONE, None
 
 
 def _respond(ticket: Ticket, response: object) -> Decision:
