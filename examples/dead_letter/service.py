@@ -51,9 +51,14 @@ def handle(record, producer, charge, backoff_s):
         order_id, cents = parse_order(record.value())
         charge_with_retries(charge, order_id, cents, backoff_s)
     except (ValueError, ProviderUnavailableError) as error:
-        source = f"{record.topic()}-{record.partition()}@{record.offset()}"
-        logger.warning("Moving %s to the dead letter topic: %s", source, error)
-        headers = [*(record.headers() or []), ("error", str(error)), ("source", source)]
+        logger.warning("Order at %s-%d@%d failed: %s", record.topic(), record.partition(), record.offset(), error)
+        headers = [
+            *(record.headers() or []),
+            ("dlq.topic", record.topic()),
+            ("dlq.partition", str(record.partition())),
+            ("dlq.offset", str(record.offset())),
+            ("dlq.error", str(error)),
+        ]
         send(producer, "orders.dlq", record.key(), record.value(), headers)
     else:
         send(producer, "receipts", record.key(), json.dumps({"order": order_id, "cents": cents}))

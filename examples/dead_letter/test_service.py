@@ -43,7 +43,12 @@ def test_an_order_becomes_a_dead_letter_after_the_last_attempt(kafka, service, c
     kafka.produce("orders", ORDER)
     kafka.wait_until_consumed(GROUP, "orders")
     (dead_letter,) = kafka.assert_produced("orders.dlq", ORDER, times=1)
-    assert dict(dead_letter.headers) == {"error": b"timeout", "source": b"orders-0@0"}
+    assert dict(dead_letter.headers) == {
+        "dlq.topic": b"orders",
+        "dlq.partition": b"0",
+        "dlq.offset": b"0",
+        "dlq.error": b"timeout",
+    }
     assert charge.call_count == MAX_ATTEMPTS
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from blumfeld.client.dead_letter_source import source_of
+from blumfeld.client.dead_letter_source import readable_header, source_of, without_error_headers
 from tests.helpers.dead_letter_headers import WRITERS, connect, share_group, spring
 
 
@@ -29,3 +29,30 @@ def test_incomplete_or_invalid_headers_name_no_source(write):
         assert source_of(headers[:index] + headers[index + 1 :]) is None
         for value in None, b"", b"\xff", b"1" * 5000:
             assert source_of([*headers, (name, value)]) is None
+
+
+@pytest.mark.parametrize("write", WRITERS)
+def test_only_the_writers_headers_are_removed(write):
+    own, added = [("trace", b"1"), ("trace", None), ("x-original-url", b"/")], write("orders", 1, 2)
+    assert without_error_headers([*own, *added, *added]) == own
+    assert without_error_headers([*own, *added[1:]]) == own
+
+
+@pytest.mark.parametrize("name", ["x-original-topic", "dlq.topic"])
+def test_a_lone_topic_header_does_not_hide_the_source(name):
+    assert source_of([*spring("a", 1, 2), (name, b"b")]) == ("a", 1, 2, "Spring Kafka")
+
+
+@pytest.mark.parametrize(
+    ("name", "data", "text"),
+    [
+        ("retry_topic-original-timestamp", (1_800_000_000_000).to_bytes(6), b"1800000000000"),
+        ("retry_topic-backoff-timestamp", (1000).to_bytes(2), b"1000"),
+        ("retry_topic-attempts", b"\3", b"3"),
+        ("x-original-timestamp", (1000).to_bytes(8), b"1000"),
+        ("x-original-offset", b"12345678", b"12345678"),
+        ("trace", bytes(8), bytes(8)),
+    ],
+)
+def test_springs_binary_numbers_are_decoded(name, data, text):
+    assert readable_header(name, data) == text

@@ -33,4 +33,22 @@ def spring_retry(topic, partition, offset):
     return [*spring(topic, partition, offset, "kafka_"), ("retry_topic-attempts", struct.pack(">i", 4))]
 
 
-WRITERS = (share_group, connect, spring, spring_retry)
+def streams(topic, partition, offset):
+    """Follow Kafka Streams' `ExceptionHandlerUtils`, which writes null for an exception without a message."""
+    values = {"topic": topic, "partition": partition, "offset": offset}
+    position = [(f"__streams.errors.{name}", str(value).encode()) for name, value in values.items()]
+    return [*position, ("__streams.errors.message", None)]
+
+
+def spring_cloud_stream(topic, partition, offset):
+    """Follow Spring Cloud Stream's `KafkaMessageChannelBinder`."""
+    return [*spring(topic, partition, offset, "x-")[:4], ("x-original-timestamp-type", b"CreateTime")]
+
+
+def application(topic, partition, offset):
+    """Follow the guide to dead letters."""
+    values = {"topic": topic, "partition": partition, "offset": offset, "error": "timeout"}
+    return [(f"dlq.{name}", str(value).encode()) for name, value in values.items()]
+
+
+WRITERS = (share_group, connect, streams, spring, spring_retry, spring_cloud_stream, application)

@@ -146,7 +146,8 @@ async def command(cluster: ClusterClient, topic: tuple[str, ...], **given: Any) 
       blumfeld consume orders --ranges 0:120-179
       blumfeld consume orders --group billing --from-start --no-follow
 
-    To find a dead letter, print its topic with `--from-start --json`. `blumfeld produce --help` shows how to replay it.
+    To export a topic or find a dead letter, use `--from-start --read-committed --json`. By default, the output includes
+    aborted records, which `produce` would send as ordinary ones. `blumfeld produce --help` shows a replay.
     """
     options = ConsumeOptions(tuple(dict.fromkeys(topic)), **given)
     if options.where and (hint := metadata_hint(options.where)):

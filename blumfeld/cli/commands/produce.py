@@ -55,7 +55,7 @@ def parse_encoding(name: str) -> str:
 @click.command("produce")
 @click.argument("topic", shell_complete=complete_topics)
 @click.argument("values", nargs=-1)
-@click.option("-k", "--key", help="Use this key for every record.")
+@click.option("-k", "--key", help="Use this key for every record that gets none from --key-separator.")
 @click.option(
     "--key-separator",
     type=parse_escapes,
@@ -86,8 +86,7 @@ def parse_encoding(name: str) -> str:
     help=(
         "Partition by key with the default hash of Java (murmur2), librdkafka (crc32) or sarama (fnv1a), and ignore "
         "the partitions in --json lines. With `source`, send each dead letter to the partition that it came from, "
-        "according to the headers of share groups, Spring Kafka or Kafka Connect.  [default: murmur2, unless a --json "
-        "line has a partition]"
+        "according to its headers.  [default: murmur2, unless a --json line has a partition]"
     ),
 )
 @click.option(
@@ -100,6 +99,11 @@ def parse_encoding(name: str) -> str:
     ),
 )
 @click.option("--now", is_flag=True, help="Use the current time instead of the timestamps in --json lines.")
+@click.option(
+    "--strip-error-headers",
+    is_flag=True,
+    help="Remove the source, error and retry headers from the dead letters in --json lines, as the console does.",
+)
 @click.option(
     "--tombstone",
     is_flag=True,
@@ -193,11 +197,11 @@ async def command(cluster: ClusterClient, **given: Any) -> None:
 
     To replay the dead letter at offset 5 of partition 0 to the partition that it came from, run the command below. If
     the letter has no source headers, give the partitioner of the topic's producers instead: murmur2 for Java, or crc32
-    for librdkafka and confluent-kafka. The record keeps the headers that the letter's writer added.
+    for librdkafka and confluent-kafka.
 
     \b
-      blumfeld consume orders.DLT --ranges 0:5-5 --json |
-        blumfeld produce orders --json --now --partitioner source
+      blumfeld consume orders.DLT --ranges 0:5-5 --read-committed --json |
+        blumfeld produce orders --json --now --partitioner source --strip-error-headers
     """
     options = ProduceOptions(**given)
     options.check()

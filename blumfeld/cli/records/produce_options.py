@@ -24,6 +24,7 @@ class ProduceOptions(NamedTuple):
     partitioner: str | None
     from_json: bool
     now: bool
+    strip_error_headers: bool
     tombstone: bool
     raw: bool
     delimiter: bytes | None
@@ -55,6 +56,8 @@ class ProduceOptions(NamedTuple):
             raise click.UsageError("--partitioner chooses the partition, so it cannot be combined with --partition.")
         if self.partitioner == SOURCE and not self.from_json:
             raise click.UsageError("--partitioner source needs --json, with the output of `blumfeld consume --json`.")
+        if self.strip_error_headers and not self.from_json:
+            raise click.UsageError("--strip-error-headers needs --json, with the output of `blumfeld consume --json`.")
         if self.from_json and (self.key is not None or self.key_separator or self.headers or self.raw):
             raise click.UsageError(
                 "--json cannot be combined with --key, --key-separator, --header or --raw, because each line "

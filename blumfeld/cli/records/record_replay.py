@@ -1,7 +1,7 @@
-"""Choose the partition and timestamp of each record of `blumfeld produce --json`, and warn of harmful ones.
+"""Choose the partition, timestamp and headers of each record of `blumfeld produce --json`, and warn of harmful ones.
 
-By default a record keeps both, so that a copied topic has the same layout. In a replay, that can separate a record from
-the others with its key, or expose it to retention at once.
+By default a record keeps all three, so that a copied topic has the same layout. In a replay, that can separate a record
+from the others with its key, expose it to retention at once, or leave it without retries.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from blumfeld.cli.common.advice import advice
 from blumfeld.cli.records.produce_options import SOURCE, ProduceOptions
 from blumfeld.client.admin.configs import ConfigResourceType, Configs
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.dead_letter_source import SHARE_GROUP, Source, source_of
+from blumfeld.client.dead_letter_source import RETRY_ATTEMPTS, SHARE_GROUP, Source, source_of, without_error_headers
 from blumfeld.client.errors import ClientError
 from blumfeld.client.producer.partitioner import PARTITIONERS
 from blumfeld.client.producing import Message
@@ -38,6 +38,11 @@ async def read_retention_ms(cluster: ClusterClient, topic: str) -> int | None:
     return int(configs.get("retention.ms") or UNLIMITED)
 
 
+def _replay_original(source: Source) -> str:
+    options = f"--ranges {source.partition}:{source.offset}-{source.offset} --read-committed --json"
+    return f"replay the original, which {advice('consume', source.topic, options)} prints"
+
+
 class Replay:
     """The rules for records that go to a topic with `partitions` partitions. Each kind of warning is printed once."""
 
@@ -56,11 +61,7 @@ class Replay:
         is_foreign = exported_from not in (None, options.topic)
         returns_to = source if is_foreign and source and source.topic == options.topic else None
         if returns_to and returns_to.writer == SHARE_GROUP and message.key is None and message.value is None:
-            at = f"--ranges {returns_to.partition}:{returns_to.offset}-{returns_to.offset} --json"
-            raise InvalidRecordJson(
-                "the dead letter has no copy of the record; replay the original, which "
-                f"{advice('consume', options.topic, at)} prints"
-            )
+            raise InvalidRecordJson(f"the dead letter has no copy of the record; {_replay_original(returns_to)}")
         message.partition = self._choose_partition(message.partition, source)
         if is_foreign and options.partition is None and "partition" not in self._warned:
             self._check_partition(message, exported_from, returns_to)
@@ -68,7 +69,20 @@ class Replay:
             message.timestamp = None
         elif message.timestamp is not None:
             self._check_age(message.timestamp)
+        if returns_to:
+            self._check_headers(message, returns_to)
+        if options.strip_error_headers:
+            message.headers = without_error_headers(message.headers)
         return message
+
+    def _check_headers(self, letter: Message, source: Source) -> None:
+        if self._options.strip_error_headers:
+            if source.writer == SHARE_GROUP:
+                problem = "A share group's dead letter lacks the original's headers"
+                self._warn("headers", f"{problem}. If they are needed, {_replay_original(source)}.", is_hint=True)
+        elif any(name == RETRY_ATTEMPTS for name, _ in letter.headers):
+            problem = f"a record keeps its header {RETRY_ATTEMPTS}, so Spring Kafka counts its retries as used"
+            self._warn("retries", f"Warning: {problem}. Use --strip-error-headers to remove it.")
 
     def _choose_partition(self, exported: int | None, source: Source | None) -> int | None:
         """Return the record's partition, or None to leave the choice to the producer."""

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from starlette.responses import Response
 
 from blumfeld.client.consumer.scan import Scanned
-from blumfeld.client.dead_letter_source import ADDED_HEADERS, SHARE_GROUP, Source
+from blumfeld.client.dead_letter_source import SHARE_GROUP, Source, without_error_headers
 from blumfeld.client.producing import Message
 from blumfeld.console.failures import CLUSTER_ERRORS
 from blumfeld.console.page import Page
@@ -43,7 +43,7 @@ async def _requested_replay(visit: Visit) -> Replay:
     source = letter_source(letter)
     if source is None:
         raise ValueError("This record is not a dead letter: its headers name no source. Use Produce a copy instead.")
-    note = f"This is the dead letter's copy, without the headers that {source.writer} added."
+    note = f"This is the dead letter's copy, without the headers that its writer ({source.writer}) added."
     if not letter.value or source.writer == SHARE_GROUP:  # a share group never copies headers
         try:
             return Replay(source, await _original(visit, letter, source), "This is the original record.")
@@ -55,8 +55,7 @@ async def _requested_replay(visit: Visit) -> Replay:
                     "If you know which record to send, use Produce a record or Produce a copy."
                 ) from None
             note = f"This is the dead letter's copy, which lacks the original's headers. The original in {reason}"
-    headers = [header for header in letter.headers if not header[0].startswith(ADDED_HEADERS[source.writer])]
-    return Replay(source, replace(letter, headers=headers), note)
+    return Replay(source, replace(letter, headers=without_error_headers(letter.headers)), note)
 
 
 async def _original(visit: Visit, letter: Scanned, source: Source) -> Scanned:

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import json
 import re
+import runpy
 import shlex
 import sys
+from pathlib import Path
 from subprocess import DEVNULL
+from unittest.mock import Mock
 
 import pytest
 
@@ -16,8 +19,9 @@ from blumfeld.cli.records.record_replay import UNLIMITED, Replay, read_retention
 from blumfeld.client.producing import Message
 from blumfeld.client.record_json import InvalidRecordJson
 from tests.cli.shell import blumfeld, commit, in_terminal
-from tests.helpers.dead_letter_headers import WRITERS, share_group, spring
+from tests.helpers.dead_letter_headers import WRITERS, share_group, spring, spring_retry
 
+ROOT = Path(__file__).parents[3]
 NOW_MS = 1_800_000_000_000
 KEY = b"table-4"
 """A key that maps to a different one of three partitions with each hash."""
@@ -68,7 +72,9 @@ def test_a_dead_letter_that_misses_its_source_partition_gets_a_warning(capsys, k
 def test_source_is_the_partition_in_the_headers(capsys, writer):
     letter = Message(b"v", KEY, writer("orders", 2, 9), partition=0)
     assert replay(partitioner="source").adjust(letter, "dlt").partition == 2
-    assert not capsys.readouterr().err
+    assert letter.headers == writer("orders", 2, 9)
+    warning = capsys.readouterr().err
+    assert "Use --strip-error-headers" in warning if writer is spring_retry else not warning
 
 
 @pytest.mark.parametrize(
@@ -132,13 +138,39 @@ def test_the_command_warns_and_its_options_remove_the_causes(shell, kafka):
     assert record.timestamp > 1000
 
 
-def test_the_example_in_the_help_replays_one_dead_letter(shell, kafka):
+def run_recipe(shell, text, letters, topic):
+    """Run the replay pipeline in `text` on other topics. A range is widened to the first ten offsets."""
+    found = re.search(r"blumfeld consume \S+ (.*) \|[\s\\]*blumfeld produce \S+ (.*)", text)
+    exported = shell("consume", letters, *re.sub(r"0:\d-\d", "0:0-9", found[1]).split())
+    shell("produce", topic, *found[2].split(), stdin=exported)
+
+
+@pytest.mark.parametrize("page", [None, "docs/guides/dead-letters.md", "examples/dead_letter/README.md"])
+def test_each_recipe_replays_only_committed_letters_and_restores_their_retries(shell, kafka, page):
     topic, letters = kafka.topic(partitions=3), kafka.topic(config={"retention.ms": "-1"})
-    kafka.produce(letters, *"0123456", key=KEY, headers=spring(topic, 2, 9), timestamp=1000)
-    example = produce.command.help.rpartition("\b")[2].replace("orders.DLT", letters).replace("orders", topic)
-    first, second = (shlex.split(part)[1:] for part in example.split("|"))
-    shell(*second, stdin=shell(*first))
-    assert [(each.partition, each.value, each.timestamp > 1000) for each in kafka.consume(topic)] == [(2, b"5", True)]
+    fields = {"key": KEY, "headers": [("trace", b"7"), *spring_retry(topic, 2, 9)], "timestamp": 1000}
+    with kafka.transaction() as transaction:
+        transaction.produce(letters, "aborted", **fields)
+        transaction.abort()
+    kafka.produce(letters, "failed", **fields)
+    run_recipe(shell, (ROOT / page).read_text() if page else produce.command.help, letters, topic)
+    (record,) = kafka.consume(topic)
+    assert (record.partition, record.value, list(record.headers)) == (2, b"failed", [("trace", b"7")])
+    assert record.timestamp > 1000
+
+
+def test_a_dead_letter_of_the_example_returns_to_its_source(shell, kafka):
+    topic, letters, example = kafka.topic(partitions=3), kafka.topic(), ROOT / "examples" / "dead_letter"
+    fields = {"topic": topic, "partition": 2, "offset": 9, "key": KEY, "value": b"not JSON", "headers": None}
+    order = Mock(**{f"{name}.return_value": value for name, value in fields.items()})
+
+    def send(_, value, key, headers, on_delivery):
+        kafka.produce(letters, value, key=key, headers=headers)
+        on_delivery(None, None)
+
+    runpy.run_path(example / "service.py")["handle"](order, Mock(produce=send), None, 0)
+    run_recipe(shell, (example / "README.md").read_text(), letters, topic)
+    assert [(each.partition, each.value, list(each.headers)) for each in kafka.consume(topic)] == [(2, b"not JSON", [])]
 
 
 def test_a_dead_letter_without_a_copy_is_refused_with_the_command_that_prints_the_original(shell, kafka):
