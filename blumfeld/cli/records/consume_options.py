@@ -40,6 +40,8 @@ class ConsumeOptions:
     registry: RegistryOptions | None
 
     def __post_init__(self) -> None:
+        if self.where is not None and not self.where:
+            raise click.UsageError("--where is blank. Give a filter, or omit the option to print every record.")
         self._check_output()
         self._check_positions()
         self._check_ranges()
@@ -53,7 +55,8 @@ class ConsumeOptions:
     @property
     def stops_at_end(self) -> bool:
         """Whether the command exits at the end offsets that it finds when it starts."""
-        return self.reads_existing and not self.follow and self.group is None
+        follows = not self.reads_existing if self.follow is None else self.follow
+        return not follows and self.group is None
 
     def _check_output(self) -> None:
         if self.raw and (self.as_json or self.template is not None or self.with_headers):
@@ -62,8 +65,16 @@ class ConsumeOptions:
             )
         if self.null is not None and (self.raw or self.as_json):
             raise click.UsageError("--null applies to the default output and --format, not to --json or --raw.")
+        if self.template is not None and self.as_json:
+            raise click.UsageError("--json and --format are two output formats. Give one of them.")
+        if self.template is not None and self.with_headers and "{header" not in self.template.text:
+            click.echo("Warning: --headers has no effect on --format. Add {headers} to the format.", err=True)
 
     def _check_positions(self) -> None:
+        if self.offset is not None and self.timestamp is not None:
+            raise click.UsageError("--offset and --timestamp are two start positions. Give one of them.")
+        if self.from_start and (self.offset or self.timestamp):
+            click.echo("Warning: --from-start has no effect, because --offset or --timestamp sets the start.", err=True)
         if self.group is not None and (self.partition or self.offset is not None or self.timestamp is not None):
             raise click.UsageError(
                 "--group resumes from the committed offsets, so it cannot be combined with --partition, --offset or "

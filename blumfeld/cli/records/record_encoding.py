@@ -136,6 +136,10 @@ class RecordEncoder:
         original = self._serde.decode(data, part, message.headers, as_json=True)
         is_same_schema = original is not None and schema_id in (original.schema.id, original.schema.guid)
         if original is not None and is_same_schema and self._is_unedited(part, value, original):
+            if self._uses_header and HEADER_NAMES[part] not in dict(message.headers):
+                self._warn_once(
+                    f"{part} header", f"--schema-header needs --{part}-schema to convert an exported {part}"
+                )
             return message  # the original bytes also keep unknown Protobuf fields
         if value is None and (data is not None or not Encoder(loaded).accepts(None)):
             return replace(message, **{part: None})  # type: ignore[arg-type]

@@ -25,6 +25,9 @@ async def print_from_positions(cluster: ClusterClient, options: ConsumeOptions, 
     """Print the records from the start position that the options select, without a group."""
     consumer = Consumer(cluster, read_committed=options.read_committed)
     partitions = sorted(set(options.partition)) or None
+    if options.read_committed and options.stops_at_end:
+        for name in options.topics:
+            await _warn_of_open_transactions(cluster, name, partitions)
     ends = {name: await consumer.offsets(name, partitions, LATEST) for name in options.topics}
     offset = 0 if options.from_start and options.offset is None else options.offset
     positions = {name: await _start_positions(consumer, name, ends[name], offset, options.timestamp) for name in ends}
@@ -47,6 +50,15 @@ async def print_from_positions(cluster: ClusterClient, options: ConsumeOptions, 
                 await printer.show(record)
             if printer.printed == options.count:
                 break
+
+
+async def _warn_of_open_transactions(cluster: ClusterClient, topic: str, partitions: list[int] | None) -> None:
+    """Warn if an export with `--read-committed` cannot reach the end of a partition."""
+    # The high watermarks are read first, so that a last stable offset is lower only if a transaction is open.
+    ends = await Consumer(cluster).offsets(topic, partitions, LATEST)
+    stable = await Consumer(cluster, read_committed=True).offsets(topic, ends, LATEST)
+    if blocked := [f"{topic}-{index} at offset {at}" for index, at in sorted(stable.items()) if at < ends[index]]:
+        click.echo(f"Warning: a transaction is open in {', '.join(blocked)}. Later records are not printed.", err=True)
 
 
 def _is_before(until: int, record: Consumed, stop_at: dict[int, int]) -> bool:
@@ -107,7 +119,10 @@ async def _start_positions(
         found = await consumer.offsets(topic, ends, timestamp)
         return {index: found[index] if found[index] >= 0 else end for index, end in ends.items()}
     if offset is not None:
-        return {index: max(offset, start) for index, start in (await consumer.offsets(topic, ends, EARLIEST)).items()}
+        starts = await consumer.offsets(topic, ends, EARLIEST)
+        if later := [f"{topic}-{index} starts at {at}" for index, at in sorted(starts.items()) if 0 < offset < at]:
+            click.echo(f"Warning: offset {offset} has been deleted: {', '.join(later)}.", err=True)
+        return {index: max(offset, start) for index, start in starts.items()}
     return dict(ends)
 
 
