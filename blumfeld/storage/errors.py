@@ -33,6 +33,14 @@ class IncompleteLog(CorruptLog):
     """A log's directory or its last segments are missing, but the remaining files show no damage."""
 
 
+class OverlappingSegments(CorruptLog):
+    """Segments claim the same offsets. `redundant` has the paths of those that other segments cover entirely."""
+
+    def __init__(self, message: str, intact_offset: int, redundant: list[str]) -> None:
+        super().__init__(message, intact_offset=intact_offset)
+        self.redundant = redundant
+
+
 class NoRoomForCopy(CorruptLog):
     """A log cannot be repaired, because the disk has no room for a permanent stray log. Its records are unchanged."""
 

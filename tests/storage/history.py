@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fnmatch
 from typing import Any, NamedTuple
 
 from blumfeld.env.clock import ManualClock
@@ -132,13 +133,15 @@ class History:
                 return result
             step()
 
-    def reopen(self, *, clean: bool = True) -> None:
-        """Close and reopen the log. Unless `clean`, simulate a crash that loses no data."""
+    def reopen(self, *, clean: bool = True, deleting: str = "") -> None:
+        """Reopen the log without the files `deleting`. Unless `clean`, simulate a crash that loses no data."""
         end, start = self.log.log_end_offset, self.log.log_start_offset
         if clean:
             self.log.close()
         else:
             self.log.abandon()
+        for name in fnmatch.filter(self.disk.list(self.directory), deleting):
+            self.disk.remove(f"{self.directory}/{name}")
         self.log = Log.open(
             self.directory, self.config, self.disk, self.clock, clean=clean, log_start_offset=start, high_watermark=end
         )

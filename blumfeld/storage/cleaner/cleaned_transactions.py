@@ -122,6 +122,6 @@ class CheckedTransactions(CleanedTransactions):
             raise CorruptLog(
                 f"a .txnindex file in {self._directory} is missing or damaged: the index contradicts the "
                 f"{'ABORT' if is_abort else 'COMMIT'} marker of producer {batch.producer_id} at offset "
-                f"{batch.base_offset}. To rebuild the index, stop the broker, delete .kafka_cleanshutdown, set this "
-                "partition's offset in recovery-point-offset-checkpoint to 0, and start the broker"
+                f"{batch.base_offset}. To rebuild the index, stop the broker, delete the files *index in that "
+                "directory, and start the broker"
             )

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 from blumfeld.storage.causes import DeletionCause, StrayCause
 from blumfeld.storage.directories import checkpoint, strays
 from blumfeld.storage.directories.quarantine import Quarantine
-from blumfeld.storage.errors import CorruptLog, IncompleteLog
+from blumfeld.storage.errors import CorruptLog, IncompleteLog, OverlappingSegments
 from blumfeld.storage.log.max_timestamps import upgrade_time_indexes
 from blumfeld.storage.log.recovery import REPORT_SECONDS
 from blumfeld.storage.log.unified_log import FUTURE, Log, parse_name
@@ -139,8 +139,14 @@ def open_intact_part(
 
     Raises `CorruptLog` if the intact part cannot be opened either, and OSError if the disk fails.
     """
+    path = f"{directory.path}/{key[0]}-{key[1]}"
+    if isinstance(damage, OverlappingSegments):
+        topic_id = strays.read_topic_id(directory.disk, path)
+        with Quarantine(directory, key, StrayCause.SUPERSEDED, topic_id) as quarantine:
+            quarantine.take_files(damage.redundant)
+        directory.disk.sync_directory(path)
     return Log.open(
-        f"{directory.path}/{key[0]}-{key[1]}",
+        path,
         config,
         directory.disk,
         directory.clock,

@@ -20,13 +20,15 @@ from contextlib import suppress
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
-from blumfeld.protocol.batch import BASE_OFFSET, LAST_OFFSET_DELTA
+from blumfeld.protocol.batch import ATTRIBUTES, BASE_OFFSET, LAST_OFFSET_DELTA
 from blumfeld.protocol.checksum import crc32c
 from blumfeld.storage.directories.strays import DISK_FULL
 from blumfeld.storage.errors import IncompleteLog
+from blumfeld.storage.log import overlaps
 from blumfeld.storage.log.leader_epoch_cache import MalformedCheckpoint
 from blumfeld.storage.segment.index import MAX_RELATIVE_OFFSET
 from blumfeld.storage.segment.scan import BadBatch, scan_checked
+from blumfeld.storage.segment.txn_index import MARKER_ATTRIBUTES
 
 if TYPE_CHECKING:
     from blumfeld.env.disk import Disk
@@ -129,14 +131,18 @@ def discard(log: Log) -> None:
 
 
 # Startup
-def load(log: Log, names: list[str], log_start_offset: int, flushed: int, *, accepts_loss: bool) -> int:
+def load(
+    log: Log, names: list[str], below_start: list[Segment], log_start_offset: int, flushed: int, *, accepts_loss: bool
+) -> int:
     """Read a log's record, compare its segments with it, set `log.gaps`, and return the log start offset.
 
     The start offset moves past any gap below the recorded one, because those records were already deleted. Only gaps
     that begin below `flushed` or the recorded `sealed_to` are considered. Crash recovery handles later ones.
+    `below_start` has the segments that were detached because the next one starts at or below `log_start_offset`.
 
     Raises:
         IncompleteLog: Segments are missing, and `accepts_loss` is false.
+        OverlappingSegments: Segments overlap, and `accepts_loss` is false.
     """
     stored = log.extent = _read(log) if FILE_NAME in names else None
     cleaned = log.log_dir.cleaner_offset(log)
@@ -146,10 +152,15 @@ def load(log: Log, names: list[str], log_start_offset: int, flushed: int, *, acc
     known = () if stored is None else stored.gaps
     inherited_to = cleaned if stored is None or cleaned > stored.compacted_to else 0
     flushed = max(flushed, inherited_to, (stored or _INITIAL).sealed_to)
-    log.gaps = _find_gaps(log, flushed, known)
+    start = max((stored or _INITIAL).start_offset, log_start_offset)
+    segments = [*below_start, *log.segments]
+    ends = _read_ends(log.log_dir.disk, segments, flushed, known)
+    if ends and log.log_dir.id and not accepts_loss:
+        overlaps.check(log.directory, segments, ends, start, flushed)
+    log.gaps = _find_gaps(log.segments, ends, flushed)
     if stored is None:
         return log_start_offset
-    start, first = max(stored.start_offset, log_start_offset), log.segments[0].base_offset
+    first = log.segments[0].base_offset
     first_epoch_start = log.epochs.entries[0][1] if log.epochs.entries else 0
     lost = [(start, first)] if max(start, first_epoch_start) < first else []
     lost += [gap for gap in log.gaps if gap[1] > max(start, inherited_to) and not covers(known, *gap)]
@@ -186,16 +197,25 @@ def _read(log: Log) -> Extent | None:
         return None
 
 
-def _find_gaps(log: Log, flushed: int, known: Gaps) -> Gaps:
-    disk = log.log_dir.disk
-    gaps: list[tuple[int, int]] = []
-    for segment, following in pairwise(log.segments):
+def _read_ends(disk: Disk, segments: list[Segment], flushed: int, known: Gaps) -> dict[Segment, int]:
+    """Return the end offset of each inactive segment that starts below `flushed` and is not damaged."""
+    ends = {}
+    for segment, following in pairwise(segments):
         if segment.base_offset >= flushed:
             break
         base, position = following.base_offset, _last_indexed_position(disk, segment)
         end = _end_offset(disk, segment, position)
-        if position and (end is None or (end != base and not covers(known, end, base))):
-            end = _end_offset(disk, segment, 0)  # The index has no checksum, so only the batches can prove a gap.
+        if position and (end is None or end > base or (end < base and not covers(known, end, base))):
+            end = _end_offset(disk, segment, 0)  # The index has no checksum, so only the batches are proof.
+        if end is not None:
+            ends[segment] = end
+    return ends
+
+
+def _find_gaps(segments: list[Segment], ends: dict[Segment, int], flushed: int) -> Gaps:
+    gaps: list[tuple[int, int]] = []
+    for segment, following in pairwise(segments):
+        end, base = ends.get(segment), following.base_offset
         if end is not None and end < flushed and end < base <= end + MAX_RELATIVE_OFFSET:
             gaps.append((gaps.pop()[0] if gaps and gaps[-1][1] == end else end, base))
     return tuple(gaps)
@@ -220,9 +240,11 @@ def _end_offset(disk: Disk, segment: Segment, position: int) -> int | None:
     end = segment.base_offset
     file = disk.open(segment.data.path, read_only=True)
     try:
-        for _, header, _ in scan_checked(file, position, segment.size):
+        for _, header, batch in scan_checked(file, position, segment.size):
             if header[BASE_OFFSET] < end:
                 return None
+            if header[ATTRIBUTES] == MARKER_ATTRIBUTES:
+                segment.txn_index.note_marker(batch)
             end = header[BASE_OFFSET] + header[LAST_OFFSET_DELTA] + 1
     except BadBatch:
         return None

@@ -46,10 +46,9 @@ from blumfeld.storage.directories.checkpoint import (
 from blumfeld.storage.directories.quarantine import Quarantine
 from blumfeld.storage.directories.strays import read_topic_id
 from blumfeld.storage.errors import CorruptLog, IncompleteLog
-from blumfeld.storage.log import extent, flush, invariants, max_timestamps
+from blumfeld.storage.log import extent, flush, index_rebuild, invariants, max_timestamps
 from blumfeld.storage.log import leader_epoch_cache as epoch_file
 from blumfeld.storage.log.leader_epoch_cache import LeaderEpochs, MalformedCheckpoint
-from blumfeld.storage.log.results import AbortedTransaction
 from blumfeld.storage.log.verification import find_intact_batch
 from blumfeld.storage.producer_state import snapshots
 from blumfeld.storage.producer_state.state_manager import BATCHES_KEPT, replay, replay_plain
@@ -128,7 +127,9 @@ def _open(
         log.found_epoch = log.epochs.latest
         log.found_start_offset = max(log_start_offset, (stored_epochs or [(-1, log.segments[0].base_offset)])[0][1])
     flushed = _MAX_OFFSET if clean else max(recovery_point, accepts_gaps_below or 0)
-    log_start_offset = extent.load(log, names, log_start_offset, flushed, accepts_loss=accepts_gaps_below is not None)
+    log_start_offset = extent.load(
+        log, names, below_start, log_start_offset, flushed, accepts_loss=accepts_gaps_below is not None
+    )
     below_start += _detach_below(log, log_start_offset)
     _remove_orphaned_indexes(log, names)  # Until here, an operator may still restore their segments.
     log.snapshots.offsets = _offsets_of(names, snapshots.SUFFIX)
@@ -139,15 +140,14 @@ def _open(
         if accepts_gaps_below is None or start <= scan_from:
             scan_from = max(scan_from, end)
     first = len(log.segments) if clean else _first_to_scan(log, scan_from)
-    for segment in log.segments[:first]:
-        if segment in without_index:
-            segment.rebuild_indexes(f"the {INDEX_SUFFIX} file is missing")
-            segment.data.close()
+    if without_index:
+        index_rebuild.rebuild_all_indexes(log, [each for each in log.segments[:first] if each in without_index])
     if log.segments and not clean:
         log.sealed_to = log.segments[first].base_offset
         _recover(log, first, recovery_point, log_start_offset, high_watermark)
     elif log.segments:
         _load_clean_end_offset(log, expected_end)
+    index_rebuild.rebuild_missing_transaction_indexes(log, log.segments[:first])
     _remove_below_start(log, below_start, log_start_offset)
     _set_offsets(log, clean, log_start_offset)
     log.gaps = tuple([gap for gap in log.gaps if log.segments[0].base_offset <= gap[0] < log.active.base_offset])
@@ -501,8 +501,8 @@ def _recover_segment(
                         epochs.assign(stored, start)
                 epochs.assign(epoch, first)
                 latest_epoch = epoch
-            if producer_id >= 0:
-                _replay(log, segment, RecordBatch(data))
+            if producer_id >= 0 and (aborted := index_rebuild.aborted_by(states, RecordBatch(data))) is not None:
+                segment.txn_index.append(aborted)
             plain.next_offset, plain.end = last + 1, position + len(data)
     except BadBatch as error:
         damage = error
@@ -524,15 +524,6 @@ def _next_base_offset(log: Log, segment: Segment, file: Readable, position: int)
     if position < segment.size:
         return int.from_bytes(file.read_at(position, 8), "big")
     return next((later.base_offset for later in log.segments if later.base_offset > segment.base_offset), -1)
-
-
-def _replay(log: Log, segment: Segment, batch: RecordBatch) -> None:
-    completed = replay(log.producers, batch)
-    if completed is not None and completed[0].aborted:
-        transaction, stable = completed
-        segment.txn_index.append(
-            AbortedTransaction(transaction.producer_id, transaction.first_offset, transaction.last_offset, stable)
-        )
 
 
 def _truncate_at_damage(

@@ -16,12 +16,12 @@ import logging
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from blumfeld.protocol.batch import BASE_OFFSET, LAST_OFFSET_DELTA
+from blumfeld.protocol.batch import ATTRIBUTES, BASE_OFFSET, LAST_OFFSET_DELTA
 from blumfeld.storage.log import max_timestamps
 from blumfeld.storage.segment.files import DataFile
 from blumfeld.storage.segment.index import MAX_RELATIVE_OFFSET, CorruptIndex, OffsetIndex, TimeIndex
 from blumfeld.storage.segment.scan import BadBatch, HeaderFields, scan
-from blumfeld.storage.segment.txn_index import TransactionIndex
+from blumfeld.storage.segment.txn_index import MARKER_ATTRIBUTES, TransactionIndex
 
 if TYPE_CHECKING:
     from blumfeld.env.disk import Buffer
@@ -326,7 +326,9 @@ class Segment:
             self.rebuild_indexes(error)
             start = self.offset_index.last_position()
         after = self.base_offset
-        for _, header, _ in scan(self.data.use(), start, self.size, chunk_bytes=65536):
+        for _, header, batch in scan(self.data.use(), start, self.size, chunk_bytes=65536):
+            if header[ATTRIBUTES] == MARKER_ATTRIBUTES:
+                self.txn_index.note_marker(batch)
             after = header[BASE_OFFSET] + header[LAST_OFFSET_DELTA] + 1
         if after <= self.base_offset:  # The CRC does not cover the base offset.
             raise BadBatch(start, f"the last batch ends at offset {after}, before the segment begins")

@@ -16,6 +16,7 @@ from contextlib import suppress
 from struct import Struct
 from typing import TYPE_CHECKING
 
+from blumfeld.protocol.batch import CONTROL_FLAG, TRANSACTIONAL_FLAG
 from blumfeld.storage.log.results import AbortedTransaction
 
 if TYPE_CHECKING:
@@ -24,17 +25,23 @@ if TYPE_CHECKING:
 ENTRY = Struct(">hqqqq")
 _last_offset_at = Struct(">18xq").unpack_from
 _last_stable_offset_at = Struct(">26xq").unpack_from
+MARKER_ATTRIBUTES = CONTROL_FLAG | TRANSACTIONAL_FLAG
+"""The attributes of a transaction marker that compaction has not marked for removal."""
+_MARKER_TYPE = slice(68, 70)
+_ABORT = bytes(2)
 
 
 class TransactionIndex:
     """The aborted transactions whose markers are in one segment."""
 
-    __slots__ = ("_content", "_disk", "_preloaded", "exists", "path")
+    __slots__ = ("_content", "_disk", "_preloaded", "exists", "has_seen_abort", "path")
 
     def __init__(self, disk: Disk, path: str, *, exists: bool) -> None:
         self._disk = disk
         self.path = path
         self.exists = exists
+        self.has_seen_abort = False
+        """Whether an abort marker was passed to `note_marker` while the file did not exist."""
         self._content: bytearray | None = None
         self._preloaded: bytes | None = None
         """The file contents that a worker thread has read ahead. They are ignored once the index is loaded."""
@@ -55,12 +62,25 @@ class TransactionIndex:
         content = self._loaded()
         file = self._disk.open(self.path, create=True)
         try:
+            if file.size < len(content):  # Another program has deleted the file.
+                file.write_at(0, bytes(content))
             file.truncate(len(content))
             file.append(entry)
         finally:
             file.close()
         self.exists = True
         content += entry
+
+    def note_marker(self, batch: memoryview) -> None:
+        """Record whether a transaction marker of the segment suggests that the index file was deleted."""
+        if not self.exists and batch[_MARKER_TYPE] == _ABORT:
+            self.has_seen_abort = True
+
+    def replace(self, aborted: Iterable[AbortedTransaction]) -> None:
+        """Replace all entries atomically and durably."""
+        self._disk.write_file_atomically(self.path, b"".join([ENTRY.pack(0, *each.as_tuple()) for each in aborted]))
+        self.exists = True
+        self._content = self._preloaded = None
 
     def _loaded(self) -> bytearray:
         content = self._content

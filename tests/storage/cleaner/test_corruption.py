@@ -102,12 +102,11 @@ def commit_then_abort(*, roll_before_marker: bool = False) -> History:
 
 
 def assert_rejected(history: History, **how: int) -> None:
-    history.reopen()
     before = contents(history)
-    with pytest.raises(CorruptLog, match=r"producer 5.*recovery-point-offset-checkpoint"):
+    with pytest.raises(CorruptLog, match=r"producer 5.*delete the files \*index"):
         history.compact(**how)
     assert contents(history) == before
-    history.reopen(clean=False)  # The fix that the error names: recovery from offset 0.
+    history.reopen(deleting="*index")
     history.compact(**how)
     assert history.state()[b"k"] == b"committed"
 
@@ -131,6 +130,7 @@ def test_corrupt_transaction_index_stops_compaction(position: int, value: int, f
     path = history.log.active.txn_index.path
     history.roll()
     overwrite(history, path, position, bytes([value]))
+    history.reopen()
     assert_rejected(history, first_dirty=first_dirty)
 
 
