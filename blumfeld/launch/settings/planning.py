@@ -13,8 +13,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.config.kafka_config import parse_settings
 from blumfeld.launch.settings.data_directory_check import check_cluster_directory, check_new_plan
+from blumfeld.launch.settings.saved_directories import check_saved_directories, lacks_saved_log_directory
 from blumfeld.launch.settings.saved_settings import Settings, without_names
-from blumfeld.node.plan import HIGHEST_NODE_ID, HIGHEST_PORT, Plan, PlanError, is_cluster_directory
+from blumfeld.node.plan import HIGHEST_NODE_ID, HIGHEST_PORT, PLAN_FILE, Plan, PlanError, is_cluster_directory
 from blumfeld.node.ports import free_port
 
 if TYPE_CHECKING:
@@ -66,6 +67,11 @@ class StartOptions(NamedTuple):
         return self._replace(brokers=brokers, port=port, node_ids=tuple(node_ids), ports=tuple(ports))
 
     @property
+    def adds_brokers(self) -> bool:
+        """Whether these options would grow a single broker into a cluster."""
+        return self.grow and (self.brokers or 1) > 1
+
+    @property
     def changes(self) -> Settings:
         """The changes that these options make to the saved settings."""
         path = self.config_file and os.path.abspath(self.config_file)
@@ -91,14 +97,18 @@ def plan_cluster(
     *,
     node_id: int | None = None,
     pick: Callable[[str, set[int]], int] = free_port,
+    checks_data: bool = True,
 ) -> Plan:
     """Check `cluster_directory`, and return the plan of its cluster with `request` and `inherited` applied.
 
     If `cluster_directory` has no cluster or is None, plan a new one. `node_id` is the `node.id` property, which
-    chooses the ID of a single new broker. `pick` returns a free port. Raises PlanError and OSError.
+    chooses the ID of a single new broker. `pick` returns a free port. `checks_data` refuses a single node whose saved
+    directories have lost their data. Raises PlanError and OSError.
     """
     if cluster_directory is not None:
         check_cluster_directory(cluster_directory)
+    if checks_data and (saved := Plan.find(cluster_directory)) is not None:
+        check_saved_directories(saved, request.changes, prefers_own=False, grows=request.adds_brokers)
     settings = inherited.updated_with(request.changes)
     node_ids = request.node_ids
     is_new = cluster_directory is None or not is_cluster_directory(cluster_directory)
@@ -149,4 +159,7 @@ def saved_plan(
         ):
             with suppress(PlanError, OSError):  # another process runs there, or the disk caused the failure
                 before.save_in(cluster_directory)
+        elif cluster_directory and not before and len(plan.nodes) == 1 and lacks_saved_log_directory(plan):
+            with suppress(OSError):  # the next start would report the loss of data that never existed
+                os.remove(os.path.join(cluster_directory, PLAN_FILE))
         raise

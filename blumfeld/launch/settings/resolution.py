@@ -34,6 +34,7 @@ from blumfeld.launch.settings.data_directory_check import (
 )
 from blumfeld.launch.settings.inputs import Inputs, read_inputs
 from blumfeld.launch.settings.planning import StartOptions, inherited_settings, plan_cluster
+from blumfeld.launch.settings.saved_directories import check_saved_directories, unused_directory_warnings
 from blumfeld.launch.settings.saved_settings import CONTROL_PORT, NO_SETTINGS, SavedSettings, Settings, without_names
 from blumfeld.node.plan import (
     LOOPBACK,
@@ -176,11 +177,13 @@ def resolve(
         request: The command-line options.
         environment: The environment variables of the process.
         node_id: The node whose configuration is returned. Defaults to the first node.
-        dry: Do not look for free ports, because nothing will be started.
+        dry: Do not look for free ports or for missing data, because nothing will be started.
 
     Raises ConfigError, PlanError, StartError and OSError.
     """
     if node_id is not None and (plan := Plan.find(request.data)) is not None:
+        if not dry:
+            check_saved_directories(plan, request.changes, prefers_own=False)
         return resolve_planned(plan, node_id, request, environment, is_new_start=True)
     if request.data is not None:
         check_data_directory(request.data)
@@ -189,6 +192,8 @@ def resolve(
     given = sources.config()
     cluster_directory = _cluster_directory(request, given)
     existing = Plan.find(cluster_directory)
+    if existing is not None and not dry:
+        check_saved_directories(existing, request.changes, prefers_own=True, grows=request.adds_brokers)
     count = request.brokers or (len(existing.nodes) if existing else 1)
     if count == 1 and request.node_ids and given.node_id not in (None, *request.node_ids):
         name = "node.id" if given.is_given("node.id") else "broker.id"
@@ -240,6 +245,8 @@ def _resolve_cluster(
         settings = Settings(plan.profile, plan.config_file, (*plan.settings, *plan.address_settings))
         own = (value for planned_node in plan.nodes for value in saved_settings.of_node(planned_node).values)
         warnings = [*_unset_warnings(request, (*before.values, *own)), *_override_warnings(given)]
+        if request.data is not None and is_log_directory(config.log_dirs[0]):
+            warnings += unused_directory_warnings(settings, config.log_dirs[0])
         saved = SavedSettings(settings, overrides, warnings, lists_nodes=count > 1)
     return Resolved(_with_port(plan, config) if count == 1 else plan, wanted, config, cluster_directory, saved)
 
@@ -448,7 +455,9 @@ def _plan(sources: _Sources, given: Config, cluster_directory: str | None, count
         cluster_id=request.cluster_id or new_id,
     )
     pick = (lambda host, taken: 0) if dry else free_port
-    plan = plan_cluster(with_defaults, cluster_directory, sources.inherited, node_id=given.node_id, pick=pick)
+    plan = plan_cluster(
+        with_defaults, cluster_directory, sources.inherited, node_id=given.node_id, pick=pick, checks_data=False
+    )
     if count == 1:
         if given.node_id not in (None, plan.nodes[0].id):
             raise PlanError(
