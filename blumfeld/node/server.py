@@ -42,7 +42,8 @@ from blumfeld.node.advertised_addresses import (
 )
 from blumfeld.node.broker_server import BrokerServer, ShutdownActions
 from blumfeld.node.errors import StartError, explain_bind_error
-from blumfeld.node.formatting import bootstrap_records, format_directory, separate_metadata_root
+from blumfeld.node.foreign_metadata import check_feature_levels
+from blumfeld.node.formatting import bootstrap_records, format_directory, metadata_directory, separate_metadata_root
 from blumfeld.node.listener_setup import add_request_metrics, check_encryption, listen, with_controller_ports
 from blumfeld.node.raft_manager import create_raft
 from blumfeld.node.startup_progress import WaitLogger
@@ -178,6 +179,7 @@ class Node:
         """Start all components and return once the node is serving. Raises one of the errors in `start_failures`."""
         config, env = self._config, self._env
         check_encryption((*self._listeners.broker, *self._listeners.controller), config)
+        check_feature_levels(env.disk, metadata_directory(config))
         format_directory(self._plan, self.node_id, config, env)
         if (metadata_root := separate_metadata_root(config)) is not None:
             self._lock_metadata_root(metadata_root)
@@ -485,12 +487,17 @@ class Node:
                 f"a leader of the metadata quorum (an election needs {raft.voters.majority} of the controllers "
                 f"{voters})"
             )
+        elif raft.log_end_offset:
+            subject = (
+                "a controller of the metadata quorum to respond (the metadata log belongs to a static quorum and does "
+                "not list the voters: set controller.quorum.voters as at the previous start)"
+            )
         else:
             subject = "a controller of the metadata quorum to respond"
             if self._listeners.controller:
                 subject += " (to create a new quorum, use `blumfeld format --initial-controllers`)"
         hint = raft.vote_restriction()
-        if hint is None and raft.log_end_offset and self._is_controller:
+        if hint is None and voters and raft.log_end_offset and self._is_controller:
             hint = "if most controllers have lost their disks, stop all nodes and run `blumfeld recover quorum`"
         return "; ".join([subject, *raft.unreachable_controllers(), *([hint] if hint else [])])
 

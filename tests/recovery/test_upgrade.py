@@ -8,6 +8,7 @@ still open in `killed`.
 
 from __future__ import annotations
 
+import asyncio
 import re
 import shlex
 import shutil
@@ -23,11 +24,16 @@ from blumfeld.cli.main import cli
 from blumfeld.cluster.raft.io.salvage import salvage
 from blumfeld.env.disk import RealDisk, RealFile
 from blumfeld.env.environment import Env
+from blumfeld.launch.node_process.main import start_node, stop_node
+from blumfeld.node.errors import StartError
 from blumfeld.node.plan import REPAIR_FILE
 from blumfeld.node.ports import free_port
+from blumfeld.node.server import Node
 from blumfeld.recovery.stored_metadata import StoredMetadata, replay
+from tests.helpers.waiting import until
 from tests.launch.brokers import START_TIMEOUT_S, contents, failed_start_output, running
 from tests.launch.container.dockerfile import image_environment
+from tests.launch.settings.resolution import found
 
 METADATA = "__cluster_metadata-0"
 SEGMENT = f"{0:020}.log"
@@ -88,8 +94,10 @@ def assert_served(scratch: Path, arguments: list[str]) -> None:
 
 @pytest.mark.slow
 def test_the_command_in_the_error_upgrades_a_stopped_node(tmp_path: Path):
-    arguments = options(unpack("stopped", tmp_path))
+    data = unpack("stopped", tmp_path)
+    arguments, before = options(data), contents(data, exclude=())
     advice = re.findall(r"`blumfeld (.*?)`", failed_start_output(*arguments))[0]
+    assert contents(data, exclude=()) == before
     blumfeld(*shlex.split(advice), *arguments)
     assert_served(tmp_path, arguments)
 
@@ -115,6 +123,36 @@ def test_the_container_command_in_the_error_upgrades_a_killed_node(tmp_path: Pat
     done = container(*shlex.split(advice))
     assert done.returncode == 0, done.stderr
     assert_served(tmp_path, options(data))
+
+
+def node_on(data: Path, **changes: str) -> Node:
+    resolved = found(settings=tuple(options(data, **changes)[1::2]))
+    return Node(resolved.plan, 1, resolved.config, pytest.fail)
+
+
+@pytest.mark.parametrize("name", ["stopped", "killed", "one-of-three"])
+async def test_a_refused_start_writes_nothing(tmp_path: Path, name: str):
+    data = unpack(name, tmp_path)
+    node, before = node_on(data), contents(data, exclude=())
+    with pytest.raises(StartError, match=r"metadata\.version at level 14.*recover upgrade"):
+        await node.start()
+    await node.stop()
+    assert contents(data, exclude=()) == before
+
+
+@pytest.mark.slow
+async def test_a_node_without_its_static_voters_names_the_property(tmp_path: Path, caplog):
+    data = unpack("stopped", tmp_path)
+    upgrade(options(data))
+    node, stopping = node_on(data, **{"controller.quorum.voters": ""}), asyncio.Event()
+    starting = asyncio.create_task(start_node(node, stopping))
+    await until(lambda: "Waiting for" in caplog.text)
+    stopping.set()
+    assert not await starting
+    await stop_node(node)
+    assert "set controller.quorum.voters" in caplog.text
+    assert not re.search("blumfeld (format|recover)", caplog.text)
+    await asyncio.to_thread(assert_served, tmp_path, options(data))
 
 
 def test_only_the_metadata_changes_and_it_is_backed_up(tmp_path: Path):
