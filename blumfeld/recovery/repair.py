@@ -16,6 +16,8 @@ class Repair:
     """The lines of the repair report that describe the planned steps."""
     next_steps: list[str] = field(default_factory=list)
     """The lines of the repair report that tell the operator what to do next."""
+    skipped: list[str] = field(default_factory=list)
+    """The topics that the operator asked for, but that the steps do not restore completely."""
     steps: list[Callable[[], object]] = field(default_factory=list)
     backups: list[str] = field(default_factory=list)
     """The metadata backups that `apply` has made."""

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from blumfeld.cluster.metadata.cluster import BrokerRegistration, ClusterImage
 from blumfeld.cluster.raft.io import backups
+from blumfeld.recovery.election_advice import unclean_elections
 from blumfeld.recovery.leaders import choose_leaders
 from blumfeld.recovery.stored_metadata import back_up, write_metadata
 
@@ -82,10 +83,12 @@ def add_rewrite(
         repair.findings.append(
             f"{len(offline)} partition(s) have no in-sync replica on the repaired nodes and may stay offline: {names}"
         )
+        existing = [(topic, index) for topic, partitions in draft.partitions.items() for index in partitions]
         repair.next_steps.append(
-            "If partitions stay offline after all surviving nodes have started, `blumfeld elect-leaders --unclean "
-            "--all` elects the best remaining replica. Its log may lack the latest records."
+            "If these partitions stay offline after all surviving nodes have started, elect their best remaining "
+            "replicas, whose logs may lack the latest records. Add -b with the address of this cluster:"
         )
+        repair.next_steps += [f"  `blumfeld {command}`" for command in unclean_elections(offline, existing)]
 
 
 def _all_fenced(cluster: ClusterImage, nodes: Collection[StoppedNode], offset: int) -> ClusterImage:

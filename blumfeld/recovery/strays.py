@@ -80,6 +80,10 @@ def plan_restore(all_nodes: Sequence[StoppedNode], topics: Collection[str] = (),
             )
     if not draft.moves:
         return repair
+    restored = {move.stray.path for move in draft.moves}
+    wanted = (log for holders in groups.values() for pairs in holders.values() for _, log in pairs)
+    left = {log.topic for log in wanted if log.is_permanent and not log.is_empty and log.path not in restored}
+    repair.skipped = sorted(left.intersection(topics))
     moves = [(move.node.id, move.stray.path, *move.restored.key) for move in draft.moves]
     topic_ids = {name: draft.topic_ids[name].hex() for _, _, name, _ in moves}
     decisions = {"moves": moves, "topic_ids": topic_ids, "foreign": sorted(draft.foreign), "can_rewrite": can_rewrite}

@@ -187,8 +187,7 @@ def test_a_cluster_directory_is_copied_and_rebuilt(tmp_path: Path) -> None:
         shutil.rmtree(original / node)
     report = recover("quorum", "--data", original, "--execute")
     with serving(original) as kafka:
-        if "--unclean" in report:  # node 3 stopped first and left the ISR
-            elect_uncleanly(kafka)
+        elect_uncleanly(kafka, report)  # needed if node 3 stopped first and left the ISR
         assert values(kafka) == VALUES
         kafka.wait_until(lambda: has_voters(plans[0]["nodes"][2]["controller_port"], *NODES), timeout=READY_S)
 
@@ -257,9 +256,11 @@ def test_copy_using_the_metadata_directory_of_its_running_original_is_rejected(t
         assert "is in use by another process" in failed_start_output(*options)
 
 
-def elect_uncleanly(kafka: Kafka) -> None:
-    result = CliRunner().invoke(cli, ["elect-leaders", "--unclean", "--all", "-b", kafka.bootstrap_servers])
-    assert result.exit_code == 0, result.output
+def elect_uncleanly(kafka: Kafka, report: str) -> None:
+    assert "--all" not in report
+    for advice in re.findall(r"`blumfeld (elect-leaders .*?)`", report):
+        result = CliRunner().invoke(cli, [*advice.split(), "-b", kafka.bootstrap_servers])
+        assert result.exit_code == 0, result.output
 
 
 def has_voters(port: int, *expected: int) -> bool:
@@ -397,3 +398,34 @@ def test_a_stray_replaces_an_empty_partition_while_the_quorum_runs(trio: Trio, d
         trio.wait_ready()
         kafka.produce("restored", b"more")
         assert values(kafka, "restored") == [VALUES[0], b"more"]
+
+
+@pytest.mark.slow
+def test_a_partial_restore_of_a_named_topic_fails(killed_broker: Path, tmp_path: Path) -> None:
+    data = shutil.copytree(killed_broker, tmp_path / "data")
+    for partition in (0, 1):
+        shutil.copytree(data / "1" / f"orders-{partition}", data / "1" / f"orders-{partition}.{'a' * 32}-stray")
+    shutil.rmtree(data / "1" / "orders-0")
+    arguments = ("strays", "--data", data, "--topic", "orders", "--execute")
+    assert "Not all stray logs of orders were restored" in recover(*arguments, exit_code=1)
+    assert "Nothing to change" in recover(*arguments)
+    recover(*arguments, "--as", "rest")
+    with serving(data) as kafka:
+        assert (values(kafka), values(kafka, "rest")) == (VALUES, VALUES[1:2])
+
+
+@pytest.mark.parametrize(
+    ("arguments", "error"),
+    [
+        ("copy --dry-run", "cannot be combined"),
+        ("copy --cluster-id=", "is empty"),
+        ("rejoin --cluster-id=", "is empty"),
+        ("rejoin --node 1 --node 2", "more than once"),
+        ("quorum --metadata a --metadata b", "more than once"),
+        ("strays --topic=", "is empty"),
+        ("strays --topic a --as b --as c", "more than once"),
+        ("upgrade --data other", "more than once"),
+    ],
+)
+def test_contradictory_and_empty_options_are_refused(tmp_path: Path, arguments: str, error: str) -> None:
+    assert error in recover(*arguments.split(), "--data", tmp_path, "--execute", exit_code=2)

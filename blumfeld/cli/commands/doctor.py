@@ -7,6 +7,7 @@ import json
 import re
 
 import click
+from click.core import ParameterSource
 
 from blumfeld.cli.common.session import bootstrap_option, command_config_option, json_option, read_client_security
 from blumfeld.kernel import FORM, REQUEST_PATH_FORM
@@ -45,6 +46,9 @@ def command(servers: str | None, bootstrap: str, command_config: str | None, tim
     from blumfeld.env.environment import Env
     from blumfeld.security.client_security import PLAINTEXT_SECURITY
 
+    is_given = click.get_current_context().get_parameter_source("bootstrap") is ParameterSource.COMMANDLINE
+    if servers and is_given and servers != bootstrap:
+        raise click.UsageError(f"Both {servers} and --bootstrap {bootstrap} name a cluster to check. Give only one.")
     findings: list[Finding] = []
 
     def report(finding: Finding) -> None:

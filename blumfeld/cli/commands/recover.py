@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import click
 
 from blumfeld.cli.commands.format import check_cluster_id
+from blumfeld.cli.common.option_forwarding import ForwardingGroup
 from blumfeld.cli.servers import broker_options
 from blumfeld.cli.servers.startup_errors import report_startup_errors
 
@@ -76,6 +77,7 @@ def _locked(execute: bool, data: str | None, config_file: str | None, settings: 
             )
         if cluster_directory is not None:
             plan = Plan.load(os.path.join(cluster_directory, PLAN_FILE))
+        if len(plan.nodes) > 1:  # a single node keeps the directories that `resolve` chose, as in `up`
             configs = {node.id: resolve_planned(plan, node.id, request, os.environ).config for node in plan.nodes}
         try:
             with stopped_nodes(Env.real(), configs, is_dry_run=not execute) as nodes:
@@ -103,6 +105,9 @@ def _finish(repair: Repair, execute: bool) -> None:
     _apply(repair)
     for line in (*(f"Metadata backup: {path}" for path in repair.backups), "Done.", *repair.next_steps):
         click.echo(line)
+    if repair.skipped:
+        topics = ", ".join(repair.skipped)
+        raise click.ClickException(f'Not all stray logs of {topics} were restored. See "Skipped" above for the fix.')
 
 
 def _apply(repair: Repair) -> None:
@@ -123,7 +128,7 @@ def _apply(repair: Repair) -> None:
         raise click.ClickException(f"{cause}\nThe repair is incomplete. Remove the cause. {how}") from error
 
 
-@click.group("recover")
+@click.group("recover", cls=ForwardingGroup)
 def command() -> None:
     """Repair stopped nodes: rebuild a quorum, restore stray logs, detach a copied cluster, or upgrade old metadata.
 
@@ -216,7 +221,8 @@ def rejoin(node: int | None, cluster_id: str | None, execute: bool, **where: Any
 def strays(topics: tuple[str, ...], new_name: str | None, execute: bool, **where: Any) -> None:
     """Restore partition logs that were renamed to *-stray, and recreate their topics if needed.
 
-    An existing log that has records is never replaced.
+    An existing log that has records is never replaced. The exit code is 1 if only part of the topics given by --topic
+    is restored.
 
     \b
     Example:

@@ -11,12 +11,13 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld.client.admin.essential_topics import ESSENTIAL_TOPICS
 from blumfeld.client.admin.topology import Broker, PartitionState, TopicPartition, by_topic
+from blumfeld.recovery.election_advice import unclean_elections
 
 if TYPE_CHECKING:
     from blumfeld.client.admin.reassignments import Move
 
 MAX_NAMED: Final = 5
-"""The maximum number of partitions or topics that one problem lists by name."""
+"""The maximum number of partitions that one problem lists by name."""
 INTERNAL_REPLICATION_FACTOR: Final = 3
 
 
@@ -80,13 +81,8 @@ class ReplicationChecks:
         for (down, has_running_replica), partitions in groups.items():
             if not has_running_replica:
                 last_resort = self._decommission(down[0])
-            elif len(topics := by_topic(partitions)) > MAX_NAMED:
-                last_resort = self._command("elect-leaders --unclean --all")
-            elif len(partitions) == 1:
-                topic, index = partitions[0]
-                last_resort = self._command(f"elect-leaders --unclean --topic {topic} --partition {index}")
             else:
-                last_resort = self._command(f"elect-leaders --unclean {_topic_options(topics)}")
+                last_resort = " and ".join(map(self._command, unclean_elections(partitions, self._partitions)))
             first = f"start broker {' or '.join(map(str, down))}" if down else "restore the disk that held the records"
             yield Problem(
                 "offline-partitions",
@@ -139,8 +135,9 @@ class ReplicationChecks:
         possible = [len(({*state.replicas} & self._brokers.keys() | remaining) - {broker}) for state in held]
         if too_few := [count for count, state in zip(possible, held, strict=True) if count < len(state.replicas)]:
             arguments += f" --replication-factor {max(min(too_few), 1)}"
-        if any(state.is_offline for state in held):
-            return f"{self._command(f'{arguments} --unclean --execute')} (loses records of offline partitions)"
+        if offline := [key for key, state in self._partitions.items() if state.is_offline and broker in state.replicas]:
+            command = self._command(f"{arguments} --unclean --execute")
+            return f"{command} (loses records of offline partitions: {_format_partitions(offline)})"
         return self._command(f"{arguments} --execute")
 
     def _command(self, arguments: str) -> str:
