@@ -18,6 +18,7 @@ pytestmark = pytest.mark.slow
         *(("0.1.0", kind, "read") for kind in FIRST_PORTS),
         ("0.1.0", "one", "read-by-name"),
         ("a2913049", "logs", "read"),
+        ("99e4cb30", "logs", "read"),
     ],
 )
 def test_data_of_a_release_opens_without_loss(release: str, kind: str, how: str, tmp_path: Path) -> None:

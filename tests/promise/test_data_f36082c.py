@@ -11,7 +11,10 @@ from tests.promise.data_f36082c import FIRST_PORTS, UNSET_CODECS, UNSET_RECORDS
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("release", "kind"), [*(("f36082c", kind) for kind in FIRST_PORTS), ("a2913049", "secured")])
+@pytest.mark.parametrize(
+    ("release", "kind"),
+    [*(("f36082c", kind) for kind in FIRST_PORTS), ("a2913049", "secured"), ("99e4cb30", "secured")],
+)
 def test_data_opens_without_loss_and_clients_resume(release: str, kind: str, tmp_path: Path) -> None:
     stored = unpack(release, tmp_path)[kind]
     results = run_reader("data_f36082c", "read", tmp_path / kind)
