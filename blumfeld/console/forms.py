@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Mapping
+import re
+from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Final
 from urllib.parse import parse_qsl
 
@@ -16,6 +17,20 @@ MAX_UNAUTHENTICATED_BYTES: Final = 16 << 10
 """The maximum size in bytes of a form from a user who has not logged in."""
 MAX_FIELDS: Final = 10_000
 READ_TIMEOUT_S: Final = 30.0
+
+
+def plain_number(label: str, text: str) -> str:
+    """Remove the thousands separators from a number. Raises ValueError if a separator can mean something else."""
+    text = text.strip()
+    joined = re.sub("[, ]", "", text)
+    if re.fullmatch(r"-?[1-9][0-9]{0,2}([, ])[0-9]{3}(\1[0-9]{3})*(\.[0-9]+)?", text):
+        return joined
+    if re.fullmatch("-?[0-9]+,[0-9]+", text):
+        raise ValueError(
+            f"{label}: {text!r} is ambiguous: it can mean {text.replace(',', '.')}, {joined} or two numbers. "
+            "Enter one number without a comma."
+        )
+    return text
 
 
 class Form(Mapping[str, str]):
@@ -45,10 +60,16 @@ class Form(Mapping[str, str]):
         raw = self[name].strip()
         if not raw and default is not None:
             return default
-        text = raw.replace(",", "").replace(" ", "")
+        text = plain_number(name.replace("_", " "), raw)
         if not text.removeprefix("-").isdecimal() or len(text) > 19 or int(text) < least:
             raise ValueError(f"{name.replace('_', ' ')}: expected an integer of at least {least}, got {raw!r}")
         return int(text)
+
+    def selection(self, name: str) -> str:
+        """Return a field whose absence selects everything or a default. Raises ValueError if it is sent empty."""
+        if name in self and not self[name].strip():
+            raise ValueError(f"Nothing was changed, because the field {name!r} is empty. Enter a value.")
+        return self[name].strip()
 
     def pairs(self, name: str) -> dict[str, str]:
         """Parse a field of `name=value` lines into a dictionary."""
@@ -64,7 +85,8 @@ class Form(Mapping[str, str]):
 async def read(request: Request, max_bytes: int = MAX_BYTES) -> Form:
     """Read and parse the form in the body of a POST request.
 
-    Raises ValueError if the body is too large, is not URL-encoded or does not arrive in time.
+    Raises ValueError if the body is too large, is not URL-encoded or does not arrive in time, or if a field or query
+    parameter has two values.
     """
     if not request.headers.get("content-type", "").startswith("application/x-www-form-urlencoded"):
         raise ValueError("the form's content type must be application/x-www-form-urlencoded")
@@ -78,4 +100,13 @@ async def read(request: Request, max_bytes: int = MAX_BYTES) -> Form:
     except TimeoutError:
         raise ValueError(f"timed out after {READ_TIMEOUT_S:.0f} s waiting for the form data") from None
     fields = parse_qsl(body.decode("latin-1"), keep_blank_values=True, max_num_fields=MAX_FIELDS)
+    _check_single_values(request.query_params.multi_items())
+    _check_single_values(fields)
     return Form(dict(fields))
+
+
+def _check_single_values(fields: Iterable[tuple[str, str]]) -> None:
+    values: dict[str, str] = {}
+    for name, value in fields:
+        if values.setdefault(name, value) != value:
+            raise ValueError(f"Nothing was changed, because {name!r} has several values. Send one form for each.")

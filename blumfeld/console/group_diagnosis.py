@@ -70,7 +70,7 @@ async def _waiting_records(visit: Visit, group: Group, offsets: Sequence[Partiti
             if seconds := progress.stalled_s(group.id, (at.topic, at.partition), at.next):
                 text = f"{at.topic}-{at.partition} has made no progress for at least {duration(seconds)}"
                 text += f": its committed offset is still {at.next:,}."
-                text += f" The next record is {duration(age_s)} old." if age_s >= 1 else ""
+                text += f" The first uncommitted record is {duration(age_s)} old." if age_s >= 1 else ""
                 stalled.append((seconds, Diagnosis(text, "", "bad", record_url(group.id, at, at.next))))
             elif age_s >= STALL_S and not progress.has_moved(group.id, (at.topic, at.partition), at.next):
                 old.append((age_s, at, at.next))
@@ -80,9 +80,11 @@ async def _waiting_records(visit: Visit, group: Group, offsets: Sequence[Partiti
         look_up = partial(next_record, visit.cluster, at.topic, at.partition, start, only=Outcome.COMMITTED)
         with suppress(ValueError, *CLUSTER_ERRORS):
             if await visit.cached(("next record", at.topic, at.partition, start), look_up) is not None:
-                text = f"The next record in {at.topic}-{at.partition} is {duration(age_s)} old."
+                text = f"The first uncommitted record in {at.topic}-{at.partition} is {duration(age_s)} old."
                 if group.members:
-                    text += f" If the committed offset stays at {start:,}, a consumer may be stuck on it."
+                    text += (
+                        f" If the committed offset stays at {start:,}, a consumer may be stuck on it or a later one."
+                    )
                 return [Diagnosis(text, record=record_url(group.id, at, start))]
     return []
 

@@ -96,7 +96,13 @@ async def test_transaction_marker_is_no_stall_and_is_not_skipped_in_place_of_a_r
     refused = await surfer.send(form, "Preview", value="x")
     for each in (form, refused):
         assert "poison" in (await surfer.get(each.soup.select_one("p.text a")["href"])).main
-    await surfer.send(await surfer.send(form, "Preview"), "Apply")
+    further = (await surfer.send(form, "Preview", value="9")).main
+    for text in ("its end offset 4 is used", "skips 3 offsets, 1 to 3", "value poison", "value good", "later record"):
+        assert text in further
+    preview = await surfer.send(form, "Preview")
+    assert "first uncommitted record is at offset 2" in preview.main
+    assert "value good" not in preview.main
+    await surfer.send(preview, "Apply")
     assert kafka.committed(kafka_group) == {(topic, 0): 3}
 
 

@@ -6,12 +6,15 @@ They follow `kafka-consumer-groups.sh`: an offset reset is a dry run unless `--e
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
+import sys
+from collections.abc import Callable, Sequence
 from functools import reduce
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
+from blumfeld.cli.admin.group_details import record_summary
+from blumfeld.cli.common.advice import advice
 from blumfeld.cli.common.session import EMPTY_CELL, show
 from blumfeld.client.admin.group_members import group as found_group
 from blumfeld.client.admin.group_members import remove_member
@@ -21,11 +24,15 @@ from blumfeld.client.admin.group_offsets import (
     AtOffset,
     AtTime,
     GroupOffsets,
+    OffsetReset,
+    PartitionSelection,
     ResetTarget,
     ShiftedBy,
+    is_selected,
     parse_topic_partitions,
 )
 from blumfeld.client.admin.offset_files import format_offsets, read_offsets
+from blumfeld.client.admin.skipped_records import LATER_RECORD, describe_skip, preview_skips
 from blumfeld.client.admin.streams_groups import topics_of
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST
 from blumfeld.client.groups import STREAMS
@@ -54,6 +61,7 @@ def _option_type(parse: Callable[[str], T]) -> Callable[[str], T]:
 moment = _option_type(times.parse_timestamp_ms)
 duration = _option_type(durations.duration)
 
+_INTERNAL_SUFFIXES = ("-changelog", "-repartition")
 _OPTIONS = (
     click.option(
         "--reset",
@@ -131,7 +139,7 @@ _OPTIONS = (
         "--delete-all-internal-topics",
         "internal",
         is_flag=True,
-        help="Also delete the internal topics of a Kafka Streams application.",
+        help="Also delete the internal topics of a Kafka Streams application that uses group.protocol=streams.",
     ),
 )
 
@@ -189,7 +197,7 @@ def _only_exports(changes: dict[str, Any]) -> bool:
 
 
 def _option_flag(name: str) -> str:
-    return "--topic" if name == "topics" else f"--{name.replace('_', '-')}"
+    return {"topics": "--topic", "internal": "--delete-internal-topics"}.get(name, f"--{name.replace('_', '-')}")
 
 
 async def change_group(
@@ -208,44 +216,31 @@ async def change_group(
         )
         return
     offsets, topics = GroupOffsets(cluster, group, kind), dict(changes["topics"]) or None
-    internal = (await topics_of(cluster, group)).internal if changes["internal"] and kind == STREAMS else frozenset()
+    internal = await _internal_topics(cluster, group, kind) if changes["internal"] else []
     if changes["delete"]:
-        await (offsets.delete() if topics is None else offsets.delete_offsets(topics))
+        result = await _delete(offsets, group, topics)
         await _delete_topics(cluster, internal)
         if as_json:
             show([(group, list(topics or ()))], ("deleted", "topics"), as_json=True)
-        else:
-            click.echo(
-                f"Deleted group {group}"
-                if topics is None
-                else f"Deleted the offsets of group {group} for {', '.join(topics)}"
-            )
+        elif result:
+            click.echo(result)
         return
     if _only_exports(changes):  # not a reset to the current offsets, which would move those outside the log
-        current = {at: offset for at, offset in (await offsets.current_offsets()).items() if offset >= 0}
-        if topics is not None:
-            current = {(t, p): offset for (t, p), offset in current.items() if t in topics and p in (topics[t] or [p])}
-        if not current:
-            raise click.ClickException(f"Group {group} has no committed offsets{' there' if topics else ''} to export.")
-        click.echo(format_offsets(current), nl=False)
+        await _export(offsets, group, topics)
         return
     saved = read_offsets(changes["from_file"], group) if changes["from_file"] else {}
     await offsets.check_empty()
     (target,) = (name for name in given_options(changes) if name in _DESTINATIONS)
     moves = await offsets.plan(_DESTINATIONS[target](saved or changes[target], cluster.env.clock.time_ms()), topics)
     for move in moves:
-        if (wanted := saved.get((move.topic, move.partition), move.offset)) != move.offset:
-            limit = "log start offset" if wanted < move.offset else "end offset"
-            click.echo(
-                f"Warning: {move.topic}-{move.partition} has no offset {wanted}, so its {limit} {move.offset} is used.",
-                err=True,
-            )
+        if move.warning:
+            click.echo(f"Warning: {move.warning}", err=True)
     if changes["execute"]:
         await offsets.reset(moves)
         await _delete_topics(cluster, internal)
     if changes["export"]:
         click.echo(format_offsets({(move.topic, move.partition): move.offset for move in moves}), nl=False)
-    else:
+    elif moves or as_json or not sys.stdout.isatty():
         show(
             [
                 (
@@ -260,13 +255,52 @@ async def change_group(
             ("topic", "partition", "committed", "new offset", "lag"),
             headings={"committed": "committed offset"},
             as_json=as_json,
-            empty_message=f"Group {group} has no committed offsets. Select a topic with --topic.",
         )
-    if moves and not changes["execute"]:
+    if not changes["execute"]:
+        await _preview_losses(cluster, moves, internal)
+    if not moves:
+        click.echo(f"Group {group} has no committed offsets. Select a topic with --topic.", err=True)
+    elif changes["execute"]:
+        skips = [describe_skip(move) for move in moves if move.skipped]
+        click.echo("\n".join([*skips, f"Committed the new offsets of group {group}."]), err=True)
+    else:
         action = "reset the offsets" if kind else f"create the new group {group} with these offsets"
         click.echo(f"Nothing was changed. Add --execute to {action}.", err=True)
-    elif moves:
-        click.echo(f"Committed the new offsets of group {group}.", err=True)
+
+
+async def _preview_losses(cluster: ClusterClient, moves: Sequence[OffsetReset], internal: Sequence[str]) -> None:
+    """Print the records that a reset would skip, and the topics that it would delete."""
+    for skip in await preview_skips(cluster, moves, record_summary):
+        click.echo(skip.text, err=True)
+        for index, summary in enumerate(skip.records):
+            click.echo(f"  {'Then' if index else 'The first uncommitted record is at'} {summary}", err=True)
+    if any(move.skipped and move.committed >= 0 for move in moves):
+        click.echo(LATER_RECORD, err=True)
+    if internal:
+        click.echo(f"The reset deletes the internal topics {', '.join(internal)}.", err=True)
+
+
+async def _delete(offsets: GroupOffsets, group: str, topics: PartitionSelection | None) -> str:
+    """Delete a group or its selected offsets. Return the message to print, which is empty if nothing was deleted."""
+    if topics is None:
+        await offsets.delete()
+        return f"Deleted group {group}"
+    found = await offsets.topics_with_offsets(topics)
+    await offsets.delete_offsets(topics)
+    for topic in sorted(topics.keys() - found):
+        click.echo(f"Nothing to delete: group {group} has no offsets in the selected partitions of {topic}.", err=True)
+    return f"Deleted the offsets of group {group} for {', '.join(found)}" if found else ""
+
+
+async def _export(offsets: GroupOffsets, group: str, topics: PartitionSelection | None) -> None:
+    current = {at: offset for at, offset in (await offsets.current_offsets()).items() if offset >= 0}
+    if topics is not None:
+        current = {at: offset for at, offset in current.items() if is_selected(topics, *at)}
+    if not current:
+        raise click.ClickException(f"Group {group} has no committed offsets{' there' if topics else ''} to export.")
+    for topic in sorted(set(topics or ()) - {topic for topic, _ in current}):
+        click.echo(f"Warning: group {group} has no offsets in the selected partitions of {topic}.", err=True)
+    click.echo(format_offsets(current), nl=False)
 
 
 async def _remove_member(cluster: ClusterClient, group: str, name: str) -> None:
@@ -278,6 +312,25 @@ async def _remove_member(cluster: ClusterClient, group: str, name: str) -> None:
     await remove_member(cluster, group, member)
 
 
-async def _delete_topics(cluster: ClusterClient, topics: frozenset[str]) -> None:
-    for topic in sorted(topics & {known.name for known in (await cluster.metadata()).topics} if topics else ()):
+async def _internal_topics(cluster: ClusterClient, group: str, kind: str) -> list[str]:
+    """Return the existing internal topics of a streams group. Refuse another group that seems to have some."""
+    existing = sorted(topic.name or "" for topic in (await cluster.metadata()).topics)
+    if kind == STREAMS:
+        found = sorted((await topics_of(cluster, group)).internal.intersection(existing))
+    # A name is no proof: app-v2-counts-changelog can belong to the application app or to app-v2.
+    elif found := [name for name in existing if name.startswith(f"{group}-") and name.endswith(_INTERNAL_SUFFIXES)]:
+        raise click.ClickException(
+            f"Nothing was changed. Group {group} is not a streams group (group.protocol=streams), so the broker does "
+            f"not know its internal topics. These have matching names: {', '.join(found)}.\nOmit "
+            f"--delete-internal-topics, and delete those of this application with {advice('topics delete', 'TOPIC')}."
+        )
+    if not found:
+        click.echo(f"Group {group} has no internal topics to delete.", err=True)
+    return found
+
+
+async def _delete_topics(cluster: ClusterClient, topics: Sequence[str]) -> None:
+    for topic in topics:
         await cluster.delete_topic(topic)
+    if topics:
+        click.echo(f"Deleted the internal topics {', '.join(topics)}.", err=True)

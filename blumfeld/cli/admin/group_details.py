@@ -19,12 +19,15 @@ import click
 from blumfeld.cli.common.advice import advice
 from blumfeld.cli.common.session import EMPTY_CELL, show
 from blumfeld.client.admin import group_members
-from blumfeld.client.admin.backlog import TIMEOUT_MS, Backlog, Backlogs, next_record
+from blumfeld.client.admin.backlog import MAX_OFFSET, TIMEOUT_MS, Backlog, Backlogs, first_records
 from blumfeld.client.admin.dead_letters import visible_queue_topic
 from blumfeld.client.admin.group_members import Member, Partition
 from blumfeld.client.admin.lag import PartitionLag, partition_lags
 from blumfeld.client.admin.share_groups import positions
+from blumfeld.client.admin.skipped_records import LATER_RECORD
 from blumfeld.client.admin.streams_groups import NO_TASK, tasks
+from blumfeld.client.consumer.scan import Scanned
+from blumfeld.client.consumer.transaction_outcomes import Outcome
 from blumfeld.client.errors import ClientError, NodeConnectionError, RequestFailed
 from blumfeld.client.groups import SHARE, STREAMS, Groups
 from blumfeld.console import texts
@@ -36,10 +39,11 @@ if TYPE_CHECKING:
     from blumfeld.protocol.messages.list_groups import ListGroupsResponse
 
 UNKNOWN = "unknown"
+MAX_SHOWN_BYTES = 200
 OLD_RECORD_MS = 60_000
-"""The age from which `groups GROUP` explains how to print and skip the oldest unread record."""
+"""The age from which `groups GROUP` explains how to print and skip the first uncommitted record."""
 _HEADINGS = {
-    "oldest_unread_ms": "oldest unread",
+    "oldest_unread_ms": "first uncommitted",
     "protocol": "protocol type",
     "kind": "group type",
     "committed": "committed offset",
@@ -119,7 +123,7 @@ def _show_with_ages(
     now_ms: int,
     as_json: bool,
 ) -> None:
-    """Print a row for each partition and, unless `unread` is None, the age of its oldest unread record."""
+    """Print a row for each partition and, unless `unread` is None, the age of its first uncommitted record."""
     if unread is not None:
         for row in rows:
             cells = dict(zip(columns, row, strict=True))
@@ -135,20 +139,35 @@ def _show_with_ages(
 
 
 async def _explain_oldest(cluster: ClusterClient, group: str, lag: PartitionLag, is_active: bool) -> None:
-    """Print the commands that show and skip the next record of a partition, if it has waited for long."""
+    """Print a partition's first uncommitted record and the command that skips it, if it has waited for long."""
     topic, index = lag.topic, lag.partition
     if lag.next is None or cluster.env.clock.time_ms() - (lag.next_ms or 0) < OLD_RECORD_MS:
         return
     # The record is read because compaction or a transaction marker can put it after the committed offset.
     with suppress(ClientError, NodeConnectionError, ValueError):
-        if (offset := await next_record(cluster.with_timeouts(0, TIMEOUT_MS), topic, index, lag.next)) is None:
-            return
-        skip = advice("groups", group, f"--reset --topic {topic}:{index} --to-offset {offset + 1}")
-        click.echo(
-            f"\nThe oldest unread record is at offset {offset} of {topic}-{index}. If it blocks the consumer:\n"
-            f"  Print it: {advice('consume', topic, f'--partition {index} --offset {offset} --count 1')}\n"
-            f"  {'Stop the consumers, then preview' if is_active else 'Preview'} skipping it: {skip}"
-        )
+        cluster, offsets = cluster.with_timeouts(0, TIMEOUT_MS), range(lag.next, MAX_OFFSET)
+        for record in await first_records(cluster, topic, index, offsets, lambda record: record):
+            whole = advice("consume", topic, f"--partition {index} --offset {record.offset} --count 1")
+            skip = advice("groups", group, f"--reset --topic {topic}:{index} --to-offset {record.offset + 1}")
+            click.echo(
+                f"\nThe first uncommitted record of {topic}-{index} is at {record_summary(record)}\n"
+                f"{LATER_RECORD}\nIf it fails on this record, which a skip leaves unprocessed:\n"
+                f"  Print it: {whole}\n"
+                f"  {'Stop the consumers, then preview' if is_active else 'Preview'} skipping it: {skip}"
+            )
+
+
+def record_summary(record: Scanned) -> str:
+    """Return a record's offset and the start of its key and value, on one line."""
+
+    def shown(data: bytes | None) -> str:
+        if data is None:
+            return "(null)"
+        start = printable(data[:MAX_SHOWN_BYTES].decode(errors="backslashreplace"))
+        return f"{start}… ({len(data):,} bytes)" if len(data) > MAX_SHOWN_BYTES else start or "(empty)"
+
+    outcome = "" if record.outcome is Outcome.COMMITTED else f" ({record.outcome.value} transaction)"
+    return f"offset {record.offset}{outcome}: key {shown(record.key)}, value {shown(record.value)}"
 
 
 async def _show_offsets(

@@ -44,7 +44,7 @@ _GUESSED_SUBCOMMANDS = {
     "--verbose",
     is_flag=True,
     help="Include partitions without a committed offset, and their backlog, in redirected output and JSON too. "
-    "JSON also gets the age of the oldest unread record.",
+    "JSON also gets the age of the first uncommitted record.",
 )
 @change_options
 @json_option
@@ -65,8 +65,9 @@ async def command(
 
     With --reset, reset the offsets of an inactive group. The reset is a dry run unless --execute is given.
 
-    A stuck consumer is blocked by the record at its committed offset. A terminal shows the age of that record as
-    "oldest unread". To skip the record, stop the consumers and reset the partition to the next offset.
+    A terminal shows the age of each partition's first uncommitted record. With batch or automatic commits, a stuck
+    consumer may be failing on a later record, so take the offset from its log. A reset past that offset also leaves the
+    uncommitted records before it unprocessed. The dry run shows their keys and values.
 
     \b
     Examples:
@@ -78,9 +79,9 @@ async def command(
       blumfeld groups workers --dead-letters
 
     \b
-    Print and skip the record at offset 129 of partition 2:
+    Print the record at offset 129 of partition 2, and preview a skip past it:
       blumfeld consume orders --partition 2 --offset 129 --count 1
-      blumfeld groups billing --reset --topic orders:2 --to-offset 130 --execute
+      blumfeld groups billing --reset --topic orders:2 --to-offset 130
 
     \b
     Save offsets, and restore them to the same or another group:
@@ -115,6 +116,8 @@ async def command(
     if group is None or (group == "list" and not (group in listed or names or members)):
         await show_groups(cluster, as_json=as_json, verbose=verbose)
         return
+    if not group and group not in listed:
+        raise click.UsageError("GROUP is empty. Give the name of a group.")
     may_create = changes["from_file"] or (changes["topics"] and not changes["delete"])
     if names and (group in listed or may_create):
         kind = (listed[group].group_type or CLASSIC) if group in listed else ""
@@ -139,7 +142,7 @@ async def _show_dead_letters(cluster: ClusterClient, group: str, *, as_json: boo
     if not queue and any(g.group_id == group and g.group_type != SHARE for g in await Groups(cluster).listed()):
         raise click.ClickException(
             f"Group {group} is not a share group, so the broker writes no dead letters for it.\nTo print those that "
-            "the application wrote, use `blumfeld consume TOPIC --from-start --json`."
+            "the application wrote, use `blumfeld consume TOPIC --from-start --read-committed --json`."
         )
     if not queue:
         raise click.ClickException(

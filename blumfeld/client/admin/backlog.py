@@ -1,11 +1,11 @@
-"""Find what a group's lag does not tell: the partitions without a committed offset, and the next unread record."""
+"""Find what a group's lag omits: the partitions without a committed offset, and the first uncommitted records."""
 
 from __future__ import annotations
 
-from collections.abc import Collection
-from typing import TYPE_CHECKING, Final, NamedTuple
+from collections.abc import Callable, Collection
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
-from blumfeld.client.consumer.scan import Scan, Topic, describe_topic
+from blumfeld.client.consumer.scan import Scan, Scanned, Topic, describe_topic
 from blumfeld.client.errors import ClientError, NodeConnectionError
 
 if TYPE_CHECKING:
@@ -13,9 +13,12 @@ if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
     from blumfeld.client.consumer.transaction_outcomes import Outcome
 
+T = TypeVar("T")
+
 TIMEOUT_MS: Final = 5_000
 """How long a leader may take to report its offsets before they count as unknown."""
 SCAN_TIME_S: Final = 1.0
+MAX_OFFSET: Final = (1 << 63) - 1
 
 
 class Backlog(NamedTuple):
@@ -37,19 +40,35 @@ async def topic_offsets(cluster: ClusterClient, name: str) -> Topic | None:
 async def next_record(
     cluster: ClusterClient, name: str, partition: int, offset: int, end: int | None = None, only: Outcome | None = None
 ) -> int | None:
-    """Return the offset of the first record from `offset` up to `end`, or None if the scan finds none.
+    """Return the offset of the first record from `offset` up to `end`, or None if `first_records` finds none."""
+    offsets = range(offset, MAX_OFFSET if end is None else end)
+    found = await first_records(cluster, name, partition, offsets, lambda record: record.offset, only=only)
+    return found[0] if found else None
+
+
+async def first_records(
+    cluster: ClusterClient,
+    name: str,
+    partition: int,
+    offsets: range,
+    keep: Callable[[Scanned], T],
+    *,
+    limit: int = 1,
+    only: Outcome | None = None,
+) -> list[T]:
+    """Return `keep(record)` for up to `limit` records at the start of `offsets`, within about `SCAN_TIME_S`.
 
     Raises ValueError if the partition is unavailable, or if a damaged batch may hide an earlier record.
     """
     topic = await describe_topic(cluster, name)
     if (extent := topic.extents.get(partition)) is None:
         raise ValueError(f"Cannot read {name}-{partition}: it does not exist, or its leader is not responding.")
-    extent = extent._replace(end=extent.end if end is None else max(min(end, extent.end), extent.start))
-    async with Scan(cluster, topic._replace(extents={partition: extent}), lambda at: at.offset, only=only) as scan:
-        page = await scan.next_page({partition: offset}, 1, SCAN_TIME_S)
+    extent = extent._replace(end=max(min(offsets.stop, extent.end), extent.start))
+    async with Scan(cluster, topic._replace(extents={partition: extent}), keep, only=only) as scan:
+        page = await scan.next_page({partition: offsets.start}, limit, SCAN_TIME_S)
     if page.damage:
         raise ValueError(page.damage[0])
-    return page.found[0] if page.found else None
+    return page.found
 
 
 class Backlogs:

@@ -87,6 +87,12 @@ PartitionSelection: TypeAlias = Mapping[str, Sequence[int] | None]
 """Partition indexes by topic. None selects all partitions of the topic."""
 
 
+def is_selected(selection: PartitionSelection, topic: str, partition: int) -> bool:
+    """Return whether a selection contains a partition."""
+    partitions = selection.get(topic, ())
+    return partitions is None or partition in partitions
+
+
 def parse_topic_partitions(text: str) -> tuple[str, list[int] | None]:
     """Parse `orders` or `orders:0,2` into a topic and its partitions. Raise ValueError if the text is invalid."""
     topic, colon, partitions = text.partition(":")
@@ -105,6 +111,23 @@ class OffsetReset:
     offset: int
     """The new offset, between the log start offset and the end offset."""
     end: int
+    start: int = 0
+    """The log start offset."""
+    requested: int | None = None
+    """The offset that the strategy selected, which can be outside the log."""
+
+    @property
+    def skipped(self) -> range:
+        """The uncommitted offsets that the reset moves the group past."""
+        return range(max(self.committed, self.start), self.offset)
+
+    @property
+    def warning(self) -> str:
+        """A sentence that explains why the new offset is not the requested one, or an empty string if it is."""
+        if self.requested is None or self.requested == self.offset:
+            return ""
+        limit = "log start offset" if self.requested < self.offset else "end offset"
+        return f"{self.topic}-{self.partition} has no offset {self.requested}, so its {limit} {self.offset} is used."
 
     @property
     def lag(self) -> int:
@@ -180,7 +203,8 @@ class GroupOffsets:
                         offset = committed if committed >= 0 else end
                     case AsSaved(saved):
                         offset = saved[topic, partition]
-                resets.append(OffsetReset(topic, partition, committed, min(max(offset, starts[partition]), end), end))
+                within_log = min(max(offset, starts[partition]), end)
+                resets.append(OffsetReset(topic, partition, committed, within_log, end, starts[partition], offset))
         return resets
 
     async def current_offsets(self) -> dict[tuple[str, int], int]:
@@ -241,6 +265,12 @@ class GroupOffsets:
             for partition in topic.partitions:
                 topic_partition = f"{topic.topic_name}-{partition.partition_index}"
                 check(partition.error_code, f"offset of {topic_partition}", partition.error_message)
+
+    async def topics_with_offsets(self, selection: PartitionSelection) -> list[str]:
+        """Return the selected topics in whose selected partitions the group has an offset."""
+        is_share = self._kind == SHARE
+        offsets = await (self.current_offsets() if is_share else Groups(self._cluster).committed(self._group_id))
+        return sorted({topic for topic, partition in offsets if is_selected(selection, topic, partition)})
 
     async def delete_offsets(self, selection: PartitionSelection) -> None:
         """Delete the group's offsets for the given partitions.

@@ -137,7 +137,7 @@ def _partition_table(visit: Visit, details: GroupDetails) -> Table[PartitionRow]
             lambda row: row.offsets.next,
             texts.offset,
             link=lambda row: record(row) if row.offsets.lag else "",
-            hint="offset from which the group resumes consuming; it links to the next unread record",
+            hint="offset from which the group resumes consuming; it links to the first uncommitted record",
         ),
         Column(
             "end offset",
@@ -146,7 +146,7 @@ def _partition_table(visit: Visit, details: GroupDetails) -> Table[PartitionRow]
             hint="offset that the next produced record will get",
         ),
         lag_column(lambda row: row.offsets.lag, "number of records not yet consumed"),
-        Column("time lag", age, texts.duration, hint="age of the oldest record not yet consumed"),
+        Column("time lag", age, texts.duration, hint="age of the first uncommitted record"),
     ]
     if is_shared:
         columns.append(

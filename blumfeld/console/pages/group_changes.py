@@ -19,6 +19,7 @@ from blumfeld.client.admin.group_offsets import (
     ShiftedBy,
     parse_topic_partitions,
 )
+from blumfeld.client.admin.skipped_records import LATER_RECORD, preview_skips
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST
 from blumfeld.config.durations import duration
 from blumfeld.console import texts
@@ -27,6 +28,7 @@ from blumfeld.console.forms import Form
 from blumfeld.console.page import Page
 from blumfeld.console.pages.group import load_group, requested_group
 from blumfeld.console.pages.groups import group_url
+from blumfeld.console.search import Row, TruncatedRecord
 from blumfeld.console.tables import Column, Table
 from blumfeld.console.visit import Visit
 from blumfeld.env.times import parse_timestamp_ms
@@ -96,6 +98,7 @@ async def reset(visit: Visit) -> Response:
         members=len(details.group.members),
         strategies=STRATEGIES.items(),
         skipped=skipped,
+        later_record=LATER_RECORD,
     )
 
 
@@ -115,13 +118,26 @@ async def preview(visit: Visit) -> Response:
     value = form.number("value", least=-_MAX_SHIFT) if form["to"] in ("offset", "shift") else form["value"].strip()
     words = [option, value] if form["to"] in _OPTIONS else [option]
     topic_options = [word for item in form["places"].split() for word in ("--topic", item)]
+    warnings = [move.warning for move in moves if move.warning]
+    if value and form["to"] not in _OPTIONS:  # not refused, because a link may have filled in the value
+        warnings.append(f"A reset to the {form['to']} offset takes no value, so {value} is not used.")
+    skips = await preview_skips(visit.cluster, moves, TruncatedRecord.from_record)
     return visit.render(
         "group_preview.html",
+        skips=[(skip.text, [(kept.record.topic, await _row(visit, kept)) for kept in skip.records]) for skip in skips],
+        later_record=LATER_RECORD,
+        warnings=warnings,
         group=name,
         moves=Table(COLUMNS, moves, {}),
         previewed_json=json.dumps([(reset.topic, reset.partition, reset.offset) for reset in moves]),
         command=command(visit, "groups", name, "--reset", *words, *topic_options, "--execute"),
     )
+
+
+async def _row(visit: Visit, kept: TruncatedRecord) -> Row:
+    decoder = await visit.console.schemas.decoder(kept.record.topic)
+    row = kept.row(decoder, "")
+    return kept.row(decoder, "") if await decoder.load_missing() else row
 
 
 @page.post("/groups/move", on=reset)
@@ -159,9 +175,11 @@ async def confirm_delete(visit: Visit) -> Response:
 @page.post("/groups/delete", on=confirm_delete)
 async def delete(visit: Visit) -> Response:
     """Delete a group, or only its committed offsets for one topic."""
-    name, topic = requested_group(visit), visit.form["topic"]
+    name, topic = requested_group(visit), visit.form.selection("topic")
     offsets = await _offsets(visit, name)
     if topic:
+        if not await offsets.topics_with_offsets({topic: None}):
+            return visit.redirect(group_url(name), f"Nothing to delete: {name} has no offsets for {topic}.")
         await offsets.delete_offsets({topic: None})
         return visit.redirect(group_url(name), f"Deleted the offsets of {name} for {topic}.")
     await offsets.delete()

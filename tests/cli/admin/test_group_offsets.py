@@ -94,7 +94,7 @@ def test_advice_passes_any_name_through_a_shell(name):
 
 @needs_bash
 @pytest.mark.slow
-def test_the_printed_commands_show_and_skip_the_oldest_unread_record(shell, kafka):
+def test_the_printed_commands_show_and_skip_the_first_uncommitted_record(shell, kafka):
     topic = f"-{kafka.topic()}"
     group, then_ms = f"{topic} it's", int(time.time() * 1000) - 3 * 3_600_000 - 1000
     lines = "".join(f"{json.dumps({'value': value, 'timestamp': then_ms})}\n" for value in ("a", "poison", "c"))
@@ -105,6 +105,8 @@ def test_the_printed_commands_show_and_skip_the_oldest_unread_record(shell, kafk
     with Terminal([sys.executable, "-m", "blumfeld", "-b", shell.servers, "groups", "--", group]) as terminal:
         assert terminal.wait() == 0
     assert re.search(r" 1 +3 +2 +3 h\n", terminal.text), terminal.text
+    assert f"first uncommitted record of {topic}-0 is at offset 1: key (null), value poison" in terminal.text
+    assert "may be failing on a later record" in terminal.text
     show, skip = re.findall("`blumfeld (.*)`", terminal.text)
     assert f"-b {shell.servers}" in show
     script = f'"$0" -m blumfeld {show} && "$0" -m blumfeld {skip.replace("--reset", "--reset --execute")}'
@@ -146,3 +148,51 @@ def test_an_active_streams_group_reads_its_source_and_repartition_topics():
     for members, topics in (([object()], {"in", "re"}), ([], set())):
         group = StreamsGroupDescribeResponse.Group(topology=topology, members=members)
         assert _assigned_topics(group) == topics
+
+
+@pytest.fixture
+def stuck(shell, kafka):
+    """A topic and a group of the same name, which has committed offset 1 and fails on offset 3."""
+    topic = kafka.topic()
+    kafka.produce(topic, "done", "good", b"\xff\n" * 500, "poison", key="k")
+    commit(shell.servers, topic, topic, 1)
+    return topic
+
+
+@pytest.mark.parametrize("target", ["--to-offset 4", "--to-offset 9", "--shift-by 3 --json", "--to-latest --export"])
+def test_every_preview_shows_the_records_that_stay_unprocessed(shell, kafka, stuck, target):
+    notes = blumfeld("groups", stuck, "--reset", *target.split(), bootstrap=shell.servers).stderr
+    assert f"skips 3 offsets, 1 to 3, of {stuck}-0" in notes
+    assert [line.strip() for line in notes.splitlines() if "key k" in line] == [
+        "The first uncommitted record is at offset 1: key k, value good",
+        "Then offset 2: key k, value " + r"\xff\n" * 100 + "… (1,000 bytes)",
+        "Then offset 3: key k, value poison",
+    ]
+    assert ("has no offset 9, so its end offset 4 is used" in notes) == ("9" in target)
+    assert kafka.committed(stuck) == {(stuck, 0): 1}
+
+
+def test_a_preview_says_that_it_may_not_read_the_records(shell, kafka, stuck):
+    with kafka.cluster.fault("fetch", topic=stuck, error="TOPIC_AUTHORIZATION_FAILED"):
+        done = blumfeld("groups", stuck, "--reset", "--to-latest", bootstrap=shell.servers)
+    assert done.returncode == 0
+    assert "stay unprocessed. The records could not be read" in done.stderr
+
+
+def test_deleting_offsets_that_do_not_exist_says_so(shell, kafka, stuck):
+    done = blumfeld("groups", stuck, "--delete", "--topic", kafka.topic(), bootstrap=shell.servers)
+    assert (done.returncode, done.stdout) == (0, "")
+    assert "Nothing to delete" in done.stderr
+
+
+@pytest.mark.parametrize("change", ["--reset --to-earliest --execute", "--delete"])
+def test_the_internal_topics_of_a_classic_group_are_not_guessed(shell, kafka, stuck, change):
+    changelog = kafka.topic(f"{stuck}-counts-changelog")
+    command = ("groups", stuck, *change.split(), "--delete-internal-topics")
+    refusal = shell.fails(*command)
+    assert changelog in refusal
+    assert kafka.committed(stuck) == {(stuck, 0): 1}
+    shell(*refusal.split("`")[1].replace("TOPIC", changelog).split()[1:])
+    done = blumfeld(*command, bootstrap=shell.servers)
+    assert done.returncode == 0
+    assert "no internal topics to delete" in done.stderr
