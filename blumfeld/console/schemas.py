@@ -239,13 +239,15 @@ class Schemas:
             )
 
     @_wrap_os_errors()
-    def remove(self, topic: str, name: str) -> None:
-        """Remove the topic's schema with the given file name, if it exists."""
-        if name in [schema.file_name(topic) for schema in self.for_topic(topic)]:
-            if self._directory is None:
-                del self._texts[name]
-            else:
-                (self._directory / name).unlink(missing_ok=True)
+    def remove(self, topic: str, name: str) -> bool:
+        """Remove the topic's schema with the given file name, and return whether it existed."""
+        if name not in [schema.file_name(topic) for schema in self.for_topic(topic)]:
+            return False
+        if self._directory is None:
+            del self._texts[name]
+        else:
+            (self._directory / name).unlink(missing_ok=True)
+        return True
 
     async def registered_parts(self, topic: str) -> list[str] | None:
         """Return which of "key" and "value" have a subject for the topic, or None if the registry fails."""

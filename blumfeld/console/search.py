@@ -25,6 +25,7 @@ from blumfeld.concurrency.time_slicing import yield_to_loop
 from blumfeld.console import texts
 from blumfeld.console.contents import VIEWS, DecodeResult, RenderedContent, render_content, to_json_text, to_searchable
 from blumfeld.console.field_columns import cells, parse_columns
+from blumfeld.console.forms import plain_number
 from blumfeld.console.internal_records import INTERNAL_TOPICS, decode_internal
 from blumfeld.console.templating import url
 from blumfeld.env.clock import SystemClock
@@ -90,13 +91,12 @@ class Search:
         """The number of matching records on previous pages. `read` counts the offsets that those pages scanned."""
 
     def _number(self, name: str) -> int | None:
-        requested = self.query.get(name, "").replace(",", "").strip()
+        label = "offset" if name == "at" else name
+        requested = plain_number(label, self.query.get(name, ""))
         if not requested:
             return None
         if not (requested.isascii() and requested.isdecimal() and len(requested) < 20):
-            raise ValueError(
-                f"{'offset' if name == 'at' else name}: expected a non-negative integer, got {requested!r}"
-            )
+            raise ValueError(f"{label}: expected a non-negative integer, got {requested!r}")
         return int(requested)
 
     @property

@@ -97,10 +97,16 @@ async def change(visit: Visit) -> Response:
     """Set a config, or remove its override."""
     owner, name, setting = await _requested_config(visit)
     value = None if visit.form["reset"] else visit.form["value"].strip()
-    resource_name = EVERY_BROKER if visit.form["for_all"] else name
-    await Configs(visit.cluster).change(owner, resource_name, {setting.name: value})
-    outcome = "reset to its default" if value is None else "updated" if setting.is_secret else f"set to {value}"
-    return visit.redirect(_list_url(owner, name), f"{setting.name} was {outcome}.")
+    is_for_all = bool(visit.form["for_all"])
+    if is_for_all and owner is not ConfigResourceType.BROKER:
+        raise ValueError("Only a broker config can be applied to all brokers.")
+    if value == "" and setting.is_secret:  # the form cannot show the current value, so it starts empty
+        raise ValueError(f"{setting.name} was not changed. Enter its new value.")
+    await Configs(visit.cluster).change(owner, EVERY_BROKER if is_for_all else name, {setting.name: value})
+    shown = value or "an empty value"
+    outcome = "reset to its default" if value is None else "updated" if setting.is_secret else f"set to {shown}"
+    kept = f" Broker {name} keeps its own value until you reset that." if is_for_all and setting.is_own else ""
+    return visit.redirect(_list_url(owner, name), f"{setting.name} was {outcome}.{kept}")
 
 
 def _list_url(owner: ConfigResourceType, name: str) -> str:

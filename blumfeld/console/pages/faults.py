@@ -82,16 +82,23 @@ async def add(visit: Visit) -> Response:
     """Add a fault on the selected broker, or on all brokers."""
     _nodes(visit)
     form, arguments = visit.form, _fault_arguments(visit)
-    if form["broker"] in ("", ALL):
-        results = await visit.controls.ask_each("faults/add", **arguments)
-        if not results.answers:
-            raise ValueError("; ".join(results.failures.values()))
-        nodes = sorted(results.answers)
+    if form.selection("broker") in ("", ALL):
+        nodes = await _change_all_nodes(visit, "faults/add", arguments)
     else:
         nodes = [form.number("broker")]
         await visit.controls.ask(nodes[0], "faults/add", **arguments)
     noun = "broker" if len(nodes) == 1 else "brokers"
     return visit.redirect("/faults", f"Fault added on {noun} {', '.join(map(str, nodes))}.")
+
+
+async def _change_all_nodes(visit: Visit, endpoint: str, arguments: dict[str, Any]) -> list[int]:
+    """Call an endpoint on all nodes, and return their IDs. Raises ValueError if any node fails."""
+    results = await visit.controls.ask_each(endpoint, **arguments)
+    nodes = sorted(results.answers)
+    if results.failures:
+        partly = f"The change was applied only on node(s) {', '.join(map(str, nodes))}: " if nodes else ""
+        raise ValueError(partly + "; ".join(results.failures.values()))
+    return nodes
 
 
 def _fault_arguments(visit: Visit) -> dict[str, Any]:
@@ -117,7 +124,7 @@ def _fault_arguments(visit: Visit) -> dict[str, Any]:
 @page.post("/faults/undo", on=faults)
 async def undo(visit: Visit) -> Response:
     """Remove the fault that the form selects, or all faults if no fault is selected."""
-    count = await visit.console.active_faults.undo(visit.form["id"])
+    count = await visit.console.active_faults.undo(visit.form.selection("id"))
     return visit.redirect(
         "/faults",
         "Fault removed." if count == 1 else "All faults removed." if count else "The fault is no longer active.",
@@ -126,7 +133,7 @@ async def undo(visit: Visit) -> Response:
 
 @page.post("/faults/clock", on=faults)
 async def clock(visit: Visit) -> Response:
-    """Freeze, advance or resume the clock on all nodes that respond."""
+    """Freeze, advance or resume the clock on all nodes."""
     _nodes(visit)
     controls, action = visit.controls, visit.form["verb"]
     arguments: dict[str, Any] = {}
@@ -137,9 +144,7 @@ async def clock(visit: Visit) -> Response:
         arguments["time_ms"] = max((item["time_ms"] for item in results.answers.values()), default=None)
     elif action != "resume":
         raise ValueError("the clock action must be freeze, advance or resume")
-    results = await controls.ask_each(f"clock/{action}", **arguments)
-    if not results.answers:
-        raise ValueError("; ".join(results.failures.values()))
+    await _change_all_nodes(visit, f"clock/{action}", arguments)
     messages = {"freeze": "The clock is frozen.", "resume": "The clock follows real time again."}
     return visit.redirect(
         "/faults", messages.get(action) or f"The clock was advanced by {texts.duration(arguments['seconds'])}."
@@ -149,7 +154,7 @@ async def clock(visit: Visit) -> Response:
 @page.post("/faults/save", on=faults)
 async def save(visit: Visit) -> Response:
     """Save a snapshot of the cluster."""
-    name = visit.form["name"].strip() or "snapshot"
+    name = visit.form.selection("name") or "snapshot"
     await visit.controls.run_steps(snapshots.save(_nodes(visit), name))
     return visit.redirect("/faults", f'Saved snapshot "{name}". It is kept until the brokers stop.')
 

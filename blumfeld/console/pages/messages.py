@@ -130,13 +130,14 @@ async def download(visit: Visit) -> Response:
     topic = await visit.cluster.retry(lambda: describe_topic(visit.cluster, search.topic))
     if "all" in visit.query:
         low = await search.positions(visit.cluster, topic, all_partitions=True)
-        if missing := missing_partitions_notice(search, topic):
-            raise ValueError(f"The download was cancelled because it would be incomplete. {missing}")
         if search.is_backward:
             low = {partition: topic.extents[partition].start for partition in low}
         high = {partition: topic.extents[partition].end for partition in low}
     else:
         low, high = parse_positions(visit.query.get("low", "")), parse_positions(visit.query.get("high", ""))
+    missing = missing_partitions_notice(search, topic)
+    if missing and ("all" in visit.query or low.keys() - topic.extents.keys()):
+        raise ValueError(f"The download was cancelled because it would be incomplete. {missing}")
     extents = {
         partition: extent._replace(end=min(high.get(partition, 0), extent.end))
         for partition, extent in topic.extents.items()
@@ -163,6 +164,8 @@ async def _lines(visit: Visit, search: Search, topic: Topic, low: dict[int, int]
             offset = max(low[partition], extent.start)
             while offset < extent.end and not await visit.request.is_disconnected():
                 batch = await scan.next_page({partition: offset}, DOWNLOAD_BATCH_RECORDS, 0)
+                if batch.damage:  # the response has begun, so only a broken transfer can report the failure
+                    raise ValueError(f"The download of {topic.name} is incomplete: {batch.damage[0]}")
                 if await decoder.load_missing():
                     continue  # filter the same records again, now that they can be decoded
                 offset = batch.positions[partition]

@@ -75,7 +75,7 @@ async def new(visit: Visit) -> Response:
 async def send(visit: Visit) -> Response:
     """Produce the record and redirect to its page."""
     form = visit.form
-    name = form["topic"].strip() or visit.path["topic"]
+    name = form.selection("topic") or visit.path["topic"]
     record = await _source_record(visit)
     partition = await chosen_partition(visit, name)
     headers = _headers(form["headers"])
@@ -125,6 +125,8 @@ async def _encode(
     identifies the schema, and can add to `warnings`.
     """
     text, encoding, serde = visit.form[part], visit.form[f"{part}_as"], visit.console.schemas.serde
+    if encoding not in ("", "schema", *ENCODINGS) or (encoding == "same" and record is None):
+        raise ValueError(f"{part}: the encoding {encoding!r} is not available. Choose one from the list.")
     if encoding != "schema":
         return _from_field(part, text, encoding, None if record is None else getattr(record, part)), headers
     if serde is None:
@@ -167,6 +169,10 @@ def _to_field(data: bytes | None) -> tuple[str, str]:
 
 def _from_field(name: str, text: str, encoding: str, original: bytes | None) -> bytes | None:
     """Convert a form field to bytes according to its selected encoding."""
+    if encoding in ("null", "same") and text not in ("", _to_field(original)[0]):
+        raise ValueError(
+            f"{name}: the encoding {ENCODINGS[encoding]!r} ignores the text. Clear the text, or change the encoding."
+        )
     if encoding == "null":
         return None
     if encoding == "same":

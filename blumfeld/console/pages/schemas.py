@@ -45,7 +45,7 @@ async def add(visit: Visit) -> Response:
 @page.post("/topics/{topic}/messages/schemas/forget", on=schemas, changes=False)
 async def remove(visit: Visit) -> Response:
     """Remove a schema."""
-    visit.console.schemas.remove(visit.path["topic"], visit.form["name"])
-    return visit.redirect(
-        url("topics", visit.path["topic"], "messages", "schemas"), f"Removed schema {visit.form['name']}."
-    )
+    topic, name = visit.path["topic"], visit.form["name"]
+    existed = visit.console.schemas.remove(topic, name)
+    result = f"Removed schema {name}." if existed else f"Nothing to remove: {topic} has no schema {name}."
+    return visit.redirect(url("topics", topic, "messages", "schemas"), result)

@@ -166,8 +166,10 @@ async def purge(visit: Visit) -> Response:
     name = visit.path["topic"]
     if visit.form["name"].strip() != name:
         raise ValueError(f"No records were deleted. Type {name} to confirm.")
-    await purge_topic(visit.cluster, name)
-    return visit.redirect(url("topics", name, "messages"), f"Deleted all records of {name}.")
+    starts = {partition.index: partition.start for partition in await partitions_of(visit.cluster, name)}
+    was_empty = await purge_topic(visit.cluster, name) == starts
+    result = f"Nothing to delete: {name} has no records." if was_empty else f"Deleted all records of {name}."
+    return visit.redirect(url("topics", name, "messages"), result)
 
 
 @page.get("/topics/{topic}/delete")
