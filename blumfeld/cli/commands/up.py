@@ -243,6 +243,7 @@ def command(
         else:
             resolved = resolve(request, os.environ, node_id=node)
         _check_no_unfinished_repair(resolved)
+        _check_options_apply(resolved, request, is_one_node=node is not None, has_acls=bool(acls))
         if resolved.config.has_secrets:
             os.umask(0o077)  # dynamic configs may add secrets to the metadata log
         if plan_file is None:
@@ -266,6 +267,26 @@ def command(
                 click.echo("Warning: --restart has no effect on a single broker.", err=True)
             sys.exit(serve(resolved, services, ready_file, stop_with_stdin))
         sys.exit(_run_cluster(resolved, services, ready_file, stop_with_stdin, restart=restart))
+
+
+def _check_options_apply(resolved: Resolved, request: StartOptions, *, is_one_node: bool, has_acls: bool) -> None:
+    """Refuse security options that the resolved configuration would ignore, and warn of an overridden port."""
+    from blumfeld.config.listeners import parse_listeners
+
+    config = resolved.config
+    if is_one_node and request.security is not None and resolved.plan.security_directory is None:
+        raise click.UsageError(
+            "--user, --oauth and --tls cannot secure only one node. Stop the cluster and start it without --node."
+        )
+    if has_acls and not config.optional_str("authorizer.class.name"):
+        raise click.UsageError(
+            f"The ACLs would not be enforced, because {config.origin('authorizer.class.name')} sets an empty "
+            "authorizer.class.name. Remove that setting or the ACLs."
+        )
+    if request.port and config.origin("listeners") == "--set":
+        ports = [listener.port for listener in parse_listeners(config).broker]
+        if ports and request.port not in ports:
+            click.echo(f"Warning: --port {request.port} has no effect, because --set listeners overrides it.", err=True)
 
 
 def _check_no_unfinished_repair(resolved: Resolved) -> None:

@@ -148,7 +148,9 @@ def _resources(what: str, name: str, group: str) -> list[tuple[ResourceType, str
         if name not in ("", WILDCARD, CLUSTER_NAME):
             raise ValueError(f"A cluster operation cannot be limited to {name}. Leave the resource name empty.")
         return [CLUSTER]
-    resources = [(kind, name), (_R.GROUP, group)] if what == CONSUME else [(kind, name)]
+    resources: list[tuple[ResourceType, str]] = [(kind, name)]
+    if what == CONSUME:
+        resources.append((_R.GROUP, group))
     for resource_type, resource_name in resources:
         if not resource_name:
             raise ValueError(f"Enter the {resource_type.name.lower().replace('_', ' ')} name, or * for all.")

@@ -119,7 +119,7 @@ def read_selection(values: Mapping[str, Any]) -> AclSelection:
     patterns = {*values["patterns"], *(["prefixed"] if values["prefixed"] else [])}
     if len(patterns) > 1:
         raise ValueError(f"The pattern types {' and '.join(sorted(patterns))} cannot be combined. Give one of them")
-    resources = [
+    resources: list[tuple[ResourceType, str]] = [
         (kind, name)
         for kind, option in RESOURCE_OPTIONS.items()
         if kind is not ResourceType.CLUSTER

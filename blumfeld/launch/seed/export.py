@@ -69,13 +69,10 @@ async def export_seed(cluster: ClusterClient, topics: Collection[str], records: 
     from blumfeld.launch.security.acl_options import format_rule
 
     if topics:
-        applying = [AclFilter(ResourceType.TOPIC, name, PatternType.MATCH) for name in names]
-        rules = [
-            rule
-            for rule in rules
-            if rule.resource_type != ResourceType.TOPIC or any(each.matches(rule) for each in applying)
-        ]
-    seed.acls = [format_rule(rule) for rule in sorted(rules)]
+        rules = [rule for rule in rules if rule.resource_type != ResourceType.TOPIC]
+        for name in names:
+            rules += await list_acls(cluster, AclFilter(ResourceType.TOPIC, name, PatternType.MATCH))
+    seed.acls = [format_rule(rule) for rule in sorted(set(rules))]
     return seed, None
 
 

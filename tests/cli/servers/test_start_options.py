@@ -14,6 +14,7 @@ from blumfeld.cli.main import cli
 from blumfeld.launch.security.security_setup import set_up_security
 from blumfeld.launch.seed.seed_file import Seed
 from blumfeld.node.cluster_security import ClusterSecurity
+from blumfeld.node.ports import free_port
 from tests.cli.shell import blumfeld
 
 
@@ -103,3 +104,27 @@ def test_a_user_option_overrides_the_password_in_the_seed() -> None:
     with ClusterSecurity.for_data(None) as security:
         set_up_security(security, None, users={"ann": "strong"}, seed=Seed(users={"ben": "b", "ann": "weak"}))
         assert (security.librdkafka["sasl.username"], security.librdkafka["sasl.password"]) == ("ann", "strong")
+
+
+@pytest.mark.slow
+def test_security_options_are_enforced_or_refused(tmp_path: Path) -> None:
+    data = tmp_path / "data"
+    assert blumfeld("format", "--data", str(data)).returncode == 0
+    secured, command = ("run", "--data", str(data), "--user", "ann:a", "--sasl", "plain"), (sys.executable, "-V")
+    assert "start it without --node" in blumfeld(*secured, "--node", "1", *command).stderr
+    assert not (data / "guard").exists()
+    for node in ((), ("--node", "1")):
+        done = blumfeld(*secured, *node, sys.executable, "-m", "blumfeld", "topics")
+        assert done.returncode == 0, done.stderr
+    done = blumfeld("run", "--user", "ann:a", "--acl", "ann --cluster", "--set", "authorizer.class.name=", *command)
+    assert done.returncode == 1
+    assert "ACLs would not be enforced" in done.stderr
+
+
+@pytest.mark.slow
+def test_an_overridden_port_causes_a_warning() -> None:
+    port = free_port("127.0.0.1")
+    listeners = f"listeners=PLAINTEXT://127.0.0.1:{free_port('127.0.0.1', {port})}"
+    done = blumfeld("run", "--port", str(port), "--set", listeners, sys.executable, "-V")
+    assert done.returncode == 0
+    assert f"--port {port} has no effect" in done.stderr
