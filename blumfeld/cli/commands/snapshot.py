@@ -12,6 +12,8 @@ from blumfeld.cli.common.option_forwarding import ForwardingGroup
 from blumfeld.cli.common.session import json_option, show
 from blumfeld.launch.cluster_control import snapshots
 
+_SELECT_ALL = "All brokers must be running, and selected with --data or --ready-file."
+
 
 @click.group("snapshot", cls=ForwardingGroup)
 def command() -> None:
@@ -36,6 +38,12 @@ def save(nodes: Controls, name: str) -> None:
       blumfeld snapshot save before-test --data ./data
     """
     snapshots.save(list(nodes.values()), name)
+    if missing := _missing_brokers(nodes, name):
+        text = f"The snapshot was not saved on broker {missing}, so it is incomplete. {_SELECT_ALL}"
+        options = click.get_current_context().params
+        if options["broker"] is None and options["control"] is None:
+            raise click.ClickException(text)
+        click.echo(f"Warning: {text}", err=True)
 
 
 @command.command("restore")
@@ -48,7 +56,17 @@ def restore(nodes: Controls, name: str) -> None:
     Example:
       blumfeld snapshot restore before-test --data ./data
     """
+    if missing := _missing_brokers(nodes, name):
+        raise click.ClickException(f"Nothing was restored: broker {missing} would lose its records. {_SELECT_ALL}")
     snapshots.restore(list(nodes.values()), name)
+
+
+def _missing_brokers(nodes: Controls, name: str) -> str:
+    """Return the IDs of the brokers that hold replicas in a snapshot but are not among `nodes`, as text."""
+    for saved in next(iter(nodes.values())).ask("snapshots"):
+        if saved["name"] == name:
+            return " and ".join(str(broker) for broker in saved.get("brokers", ()) if broker not in nodes)
+    return ""
 
 
 @command.command("list")

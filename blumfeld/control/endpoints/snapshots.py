@@ -74,6 +74,8 @@ class _Snapshot:
     time_ms: int
     image: MetadataImage
     logs: dict[tuple[bytes, int], _SavedLog]
+    brokers: list[int]
+    """The brokers that hold replicas. A restore needs the logs that each of them saved."""
 
 
 class _Snapshots(dict[str, _Snapshot]):
@@ -94,6 +96,7 @@ def list_snapshots(node: Node) -> list[dict[str, Any]]:
             "time_ms": saved.time_ms,
             "topics": sum(not topic.startswith("__") for topic in saved.image.topics.ids),
             "bytes": sum(len(chunk) for log in saved.logs.values() for chunk in log.chunks),
+            "brokers": saved.brokers,
         }
         for name, saved in node.component(_Snapshots).items()
     ]
@@ -108,8 +111,14 @@ async def save(node: Node, *, name: str, offset: int = -1) -> int:
     image, now_ms = node.member.image, node.member.env.clock.time_ms()
     views = [_LogView(log) for log in node.logs.logs() if log.topic_id in image.topics.by_id]
     logs = await node.member.worker_pool.do(lambda: {view.partition: view.read() for view in views})
-    snapshots[name] = _Snapshot(now_ms, image, logs)
+    brokers = await node.member.worker_pool.do(lambda: _brokers_with_replicas(image))
+    snapshots[name] = _Snapshot(now_ms, image, logs, brokers)
     return image.offset
+
+
+def _brokers_with_replicas(image: MetadataImage) -> list[int]:
+    partitions = (partition for topic in image.topics.by_id.values() for partition in topic.partitions.values())
+    return sorted({broker for partition in partitions for broker in partition.replicas})
 
 
 def delete(node: Node, *, name: str) -> None:
