@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from contextlib import suppress
+from datetime import UTC, datetime
 from typing import Final
 
 from blumfeld.config.durations import duration, refuse_ambiguous_unit
 from blumfeld.env.times import iso_utc, parse_timestamp_ms
 
 _AGO: Final = r"(\d{1,6}) ?(s|sec|min|m|h|hours?|d|days?)(?: ago)?"
-_COMPACT_DATE: Final = r"((?:19[7-9]|20\d)\d{5})(\d{4}|\d{6}|\d{9})?"
-"""The output of `date +%Y%m%d`, alone or with the time to the minute, second or millisecond."""
+_COMPACT_DATES: Final = ("%Y%m%d", "%Y%m%d%H%M", "%Y%m%d%H%M%S", "%d%m%Y%H%M%S", "%m%d%Y%H%M%S")
 _FINER_UNITS: Final = {"microseconds": 1000, "nanoseconds": 1_000_000}
-_PLAUSIBLE_MS: Final = range(946_684_800_000, 4_102_444_800_000)
-"""The years 2000 to 2099."""
+_PLAUSIBLE_MS: Final = range(631_152_000_000, 4_102_444_800_000)
+"""The years 1990 to 2099."""
 
 
 def refuse_ambiguous_number(text: str) -> None:
@@ -23,17 +24,24 @@ def refuse_ambiguous_number(text: str) -> None:
     if not re.fullmatch("[0-9]{1,19}", digits):
         return
     number = int(digits)
-    readings = {f"Unix {unit}": number // per_ms for unit, per_ms in _FINER_UNITS.items()}
-    readings = {name: time_ms for name, time_ms in readings.items() if time_ms in _PLAUSIBLE_MS}
-    if date := re.fullmatch(_COMPACT_DATE, digits):
+    for name, time_ms in _other_readings(digits):
+        if time_ms in _PLAUSIBLE_MS:
+            as_milliseconds = "after the year 9999" if iso_utc(number).isdecimal() else iso_utc(number)
+            raise ValueError(
+                f"{text} can mean {name} ({iso_utc(time_ms)}) or Unix milliseconds ({as_milliseconds}). Give the time "
+                "in the form 2026-01-31T18:00."
+            )
+
+
+def _other_readings(digits: str) -> Iterator[tuple[str, int]]:
+    for unit, per_ms in _FINER_UNITS.items():
+        yield f"Unix {unit}", int(digits) // per_ms
+    whole_seconds = digits[: len("YYYYmmddHHMMSS")]
+    for pattern in _COMPACT_DATES:
         with suppress(ValueError):
-            readings["a date"] = parse_timestamp_ms(f"{date[1]}T{(date[2] or '00')[:6]}")
-    for name, time_ms in readings.items():
-        as_milliseconds = "after the year 9999" if iso_utc(number).isdecimal() else iso_utc(number)
-        raise ValueError(
-            f"{text} can mean {name} ({iso_utc(time_ms)}) or Unix milliseconds ({as_milliseconds}). Give the time in "
-            "the form 2026-01-31T18:00."
-        )
+            date = datetime.strptime(whole_seconds, pattern).replace(tzinfo=UTC)
+            if date.strftime(pattern) == whole_seconds:  # `strptime` also accepts fields without a leading zero
+                yield "a date", int(date.timestamp()) * 1000
 
 
 def parse_time(text: str, now_ms: int) -> int:
@@ -42,8 +50,10 @@ def parse_time(text: str, now_ms: int) -> int:
     The text is a date and time such as `2026-12-24 18:00` (UTC by default), an age such as `15 min`, `1d12h` or
     `PT1H`, or a Unix time in milliseconds. Raises ValueError if it is invalid or ambiguous.
     """
-    if text.isascii() and text.isdecimal() and len(text) > 8:
+    if text.isascii() and text.isdecimal() and 8 < len(text) < 20:
         refuse_ambiguous_number(text)
+        if int(text) * 1000 in _PLAUSIBLE_MS:
+            raise ValueError(f"{text} can mean Unix seconds or milliseconds, in 1970. For seconds, use {text}000.")
         if len(text) < 16:
             return int(text)
     refuse_ambiguous_unit(text)

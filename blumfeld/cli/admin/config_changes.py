@@ -65,7 +65,10 @@ async def apply_changes(
     Before returning, wait briefly until a broker reports the changes.
     """
     configs = Configs(cluster)
+    absent = await _absent_overrides(configs, owner, name, [key for key, value in changes.items() if value is None])
     await configs.change(owner, name, changes)
+    for key in absent:
+        click.echo(f"Nothing to delete: {key} had no override.", err=True)
     settings: dict[str, ConfigEntry] = {}
 
     async def attempt() -> None:
@@ -78,6 +81,13 @@ async def apply_changes(
     with suppress(RequestFailed):  # a broker may normalize the value, so it may never match
         await cluster.with_timeouts(PROPAGATION_TIMEOUT_S).retry(attempt)
     return {key: display_value(settings[key]) if key in settings else None for key in changes}
+
+
+async def _absent_overrides(configs: Configs, owner: ConfigResourceType, name: str, keys: list[str]) -> list[str]:
+    if not keys:
+        return []
+    overridden = {setting.name for setting in await configs.describe(owner, name) if setting.is_own}
+    return [key for key in keys if key not in overridden]
 
 
 def display_value(setting: ConfigEntry) -> str | None:

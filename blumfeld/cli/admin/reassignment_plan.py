@@ -45,6 +45,10 @@ def parse_rate(text: str) -> int:
     found = re.fullmatch(r"([0-9]{1,9}|[0-9]{1,18}$)(?:([KMG])I?B?)?", text.upper())
     if found is None or int(found[1]) == 0:
         raise click.BadParameter(f"{text!r} is not a positive number of bytes per second, such as 500000 or 10M")
+    if re.search("[KMG]B$", text.upper()):
+        decimal = int(found[1]) * 1000 ** list(_UNITS).index(found[2])
+        readings = "bits or bytes" if text.endswith("b") else "a power of 1024 or of 1000"
+        raise click.BadParameter(f"{text} can mean {readings}. For bytes, use {found[1]}{found[2]}iB or {decimal}.")
     return int(found[1]) * _UNITS[found[2] or ""]
 
 
@@ -64,7 +68,7 @@ def execution_options(function: F) -> F:
         "--throttle",
         type=parse_rate,
         metavar="RATE",
-        help="Copy at most RATE bytes per second to and from each broker, such as 10M.",
+        help="Copy at most RATE bytes per second to and from each broker, such as 10M for 10 MiB.",
     )(function)
     return click.option("--execute", is_flag=True, help="Apply the plan. Without this option, nothing is changed.")(
         function

@@ -112,6 +112,8 @@ async def describe(
       blumfeld brokers describe 1 --all-configs
     """
     name, _ = await _resolve_resource(cluster, broker, all_brokers)
+    if all_brokers and all_configs:
+        click.echo("Warning: --all-configs has no effect with --all. Give a broker ID instead.", err=True)
     missing = None if as_json else EMPTY_CELL
     rows = [
         (

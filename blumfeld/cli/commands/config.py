@@ -6,6 +6,7 @@ With `--group`, it shows or changes a group's configs in a running cluster inste
 from __future__ import annotations
 
 import os
+from collections.abc import Collection
 from difflib import get_close_matches
 
 import click
@@ -70,7 +71,7 @@ def command(
     if group is not None:
         _configure_group(click.get_current_context())
         return
-    if bootstrap or command_config:
+    if bootstrap is not None or command_config is not None:
         raise click.UsageError(
             "--bootstrap and --command-config require --group. For a running cluster's other configs, use "
             "`blumfeld brokers` or `blumfeld describe TOPIC`."
@@ -92,6 +93,8 @@ def command(
         )
         raise click.ClickException(f"Unknown property {', '.join(unknown)}: {hint}")
     if list_all:
+        for flag in _other_options(click.get_current_context(), ("names", "list_all", "as_json")):
+            click.echo(f"Warning: {flag} has no effect with --list, which shows the built-in defaults.", err=True)
         show(
             [
                 (option.name, option.type.name.lower(), format_value(option, option.default) or "", option.text)
@@ -123,18 +126,22 @@ def command(
     )
 
 
+def _other_options(context: click.Context, names: Collection[str | None]) -> list[str]:
+    """Return the options on the command line whose parameter names are not in `names`."""
+    return [
+        option.opts[0]
+        for option in context.command.params
+        if option.name not in names and context.get_parameter_source(option.name or "") is ParameterSource.COMMANDLINE
+    ]
+
+
 def _configure_group(context: click.Context) -> None:
     """Pass the options to the client command for group configs, which also reads the client's variables."""
     from blumfeld.cli.admin.group_configs import command as group_command
 
     given = context.params
-    accepted = {parameter.name for parameter in group_command.params}
-    for option in context.command.params:
-        if (
-            option.name not in accepted
-            and context.get_parameter_source(option.name or "") is ParameterSource.COMMANDLINE
-        ):
-            raise click.UsageError(f"{option.opts[0]} cannot be combined with --group.")
+    if others := _other_options(context, [parameter.name for parameter in group_command.params]):
+        raise click.UsageError(f"{others[0]} cannot be combined with --group.")
     broker_options.check_removals(None, given["settings"], given["unset"], no_config=False)
     arguments = [f"--set={text}" for text in given["settings"]] + [f"--unset={name}" for name in given["unset"]]
     for name in ("group", "bootstrap", "command_config"):

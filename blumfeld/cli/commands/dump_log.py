@@ -6,6 +6,7 @@ import json
 import sys
 from contextlib import suppress
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import Any
 
 import click
@@ -44,6 +45,10 @@ def command(files: tuple[str, ...], records: bool, values: str, verifying: bool,
       blumfeld dump-log --records ./data/1/orders-0
       blumfeld dump-log --verify ./data
     """
+    if verifying and records:
+        click.echo("Warning: --records has no effect with --verify, which prints only problems.", err=True)
+    if values != "text" and not records:
+        click.echo("Warning: --values has no effect without --records.", err=True)
     if verifying:
         _verify(list(files), as_json)
         return
@@ -81,13 +86,12 @@ def _dump_directory(directory: str, records: bool, values: str, as_json: bool) -
             with suppress(NotALogFileError):
                 _dump(path, records, values, as_json)
                 found = True
+    examples = ", ".join(sorted(directories)[:_MAX_NAMED_DIRECTORIES])
     if not found:
-        hint = (
-            f". Its subdirectories include {', '.join(sorted(directories)[:_MAX_NAMED_DIRECTORIES])}"
-            if directories
-            else ""
-        )
+        hint = f". Its subdirectories include {examples}" if directories else ""
         raise UnreadableFileError(f"No log files found in {directory}{hint}")
+    if directories:
+        click.echo(f"Warning: subdirectories such as {examples} are printed only if you give their paths.", err=True)
 
 
 def _dump(path: str, records: bool, values: str, as_json: bool) -> None:
@@ -117,6 +121,9 @@ def _verify(files: list[str], as_json: bool) -> None:
         if not as_json:
             click.echo(f"{problems} problem{'s' if problems > 1 else ''}", err=True)
         sys.exit(1)
+    for path in map(Path, files):
+        if path.is_dir() and not any(file.suffix in (".log", ".checkpoint") for file in path.rglob("*")):
+            click.echo(f"Warning: {path} has no records to verify.", err=True)
     if not as_json:
         click.echo("No problems found.")
 

@@ -77,6 +77,8 @@ def add(nodes: Controls, api: str, as_json: bool, **what: Any) -> None:
       blumfeld fault add EndTxn --close reply --nth 1 --control localhost:9999
       blumfeld fault add --client-id billing --drop request --ready-file ready.json
     """
+    if api and not api.replace(",", "").strip():
+        raise click.UsageError(f"{api!r} names no API. To match all requests, omit API.")
     parameters = {name: value for name, value in what.items() if value is not None}
     _show(
         ((node, [control.ask("faults/add", api=api, **parameters)]) for node, control in nodes.items()), as_json=as_json
@@ -110,10 +112,12 @@ def remove(nodes: Controls, fault: str | None, as_json: bool) -> None:
     faults_by_node = [(node, control.ask("faults/remove", id=fault)) for node, control in nodes.items()]
     if fault is not None and not any(removed for _, removed in faults_by_node):
         raise click.ClickException(f"Fault {fault} does not exist. Use `blumfeld fault list` to list the faults.")
-    _show(faults_by_node, as_json=as_json)
+    _show(faults_by_node, as_json=as_json, lists_changes=True)
 
 
-def _show(faults_by_node: Iterable[tuple[int, Iterable[Mapping[str, Any]]]], *, as_json: bool) -> None:
+def _show(
+    faults_by_node: Iterable[tuple[int, Iterable[Mapping[str, Any]]]], *, as_json: bool, lists_changes: bool = False
+) -> None:
     faults = [{"broker": node, **fault} for node, node_faults in faults_by_node for fault in node_faults]
     if as_json:
         click.echo(json.dumps(faults, indent=2))
@@ -135,4 +139,5 @@ def _show(faults_by_node: Iterable[tuple[int, Iterable[Mapping[str, Any]]]], *, 
         as_json=False,
         headings={"what": "settings", "done": "times injected"},
         empty_message="No faults configured.",
+        lists_changes=lists_changes,
     )

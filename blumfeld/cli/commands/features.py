@@ -73,6 +73,7 @@ async def command(
         ("feature", "level", "new level"),
         as_json=as_json,
         empty_message=f"The cluster already has the feature levels of Apache Kafka {release}.",
+        lists_changes=True,
     )
     irreversible = [
         level for level in FORMAT_CHANGE_VERSIONS if levels.get(METADATA_VERSION, 0) < level <= metadata_version
@@ -99,7 +100,13 @@ async def _enable_dynamic_quorum(
     if is_static:
         await update_features(cluster, {KRAFT_VERSION: 1}, validate_only=not execute)
     rows = [(KRAFT_VERSION, 0, 1)] if is_static else []
-    show(rows, ("feature", "level", "new level"), as_json=as_json, empty_message="The quorum is already dynamic.")
+    show(
+        rows,
+        ("feature", "level", "new level"),
+        as_json=as_json,
+        empty_message="The quorum is already dynamic.",
+        lists_changes=True,
+    )
     if is_static and not execute and not as_json:
         click.echo(
             "Nothing was changed. Add --execute to make the quorum dynamic; this change cannot be undone.", err=True

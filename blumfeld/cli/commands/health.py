@@ -27,7 +27,8 @@ from blumfeld.cli.servers.startup_errors import report_startup_errors
 @click.option(
     "--timeout",
     "timeout_s",
-    type=float,
+    type=click.FloatRange(0, 86_400, min_open=True),
+    metavar="SECONDS",
     default=2.5,
     show_default=True,
     help="Time to wait for a response, in seconds.",

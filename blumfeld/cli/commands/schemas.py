@@ -328,6 +328,10 @@ def _read(
         {"name": name, "subject": subject, "version": client.version(subject, version).version}
         for name, subject, version in references
     ]
+    by_name = {reference["name"]: reference for reference in resolved}
+    for reference in resolved:
+        if reference != by_name[reference["name"]]:
+            raise click.UsageError(f"--reference gives {reference['name']} two different schemas. Remove one of them.")
     return _Candidate(text, (schema_type or guess_schema_type(text, str(file.name))).upper(), resolved)
 
 

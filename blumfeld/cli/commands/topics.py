@@ -33,6 +33,7 @@ from blumfeld.cli.servers.broker_options import Integer
 from blumfeld.client.admin.configs import ConfigResourceType, Configs
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import RequestFailed
+from blumfeld.env.times import iso_utc
 
 internal_option = click.option("--internal", is_flag=True, help="Include internal topics.")
 
@@ -200,6 +201,8 @@ async def alter(
             print_changes(name, changes, values)
     if partitions is not None and partitions > count:
         await cluster.add_partitions(name, partitions)
+    elif partitions is not None:
+        click.echo(f"Nothing to add: {name} already has {count} partitions.", err=True)
     if as_json:
         click.echo(json.dumps({"topic": name, "partitions": partitions or count, "configs": values}, indent=2))
     elif partitions is not None:
@@ -271,16 +274,22 @@ async def purge(
       blumfeld topics purge orders --partition 0 --before-offset 120
     """
     from blumfeld.client.admin.purge import purge_topic
+    from blumfeld.client.consumer.consumer import EARLIEST, Consumer
 
     async def purge_one(topic: str) -> str:
         partitions = sorted(set(partition)) or None
+        starts = await Consumer(cluster).offsets(topic, partitions, EARLIEST)
         ends = await purge_topic(cluster, topic, partitions, before_offset=before_offset, before_ms=before)
+        if all(end <= starts.get(index, 0) for index, end in ends.items()):
+            return f"Nothing to purge: {topic} has no records in the selected range"
         if (partitions, before_offset, before) == (None, None, None):
             return f"Deleted all records of {topic}"
         return "\n".join(f"Purged {topic}-{index} before offset {ends[index]}" for index in sorted(ends))
 
     if before_offset is not None and before is not None:
         raise click.UsageError("--before cannot be combined with --before-offset.")
+    if before is not None and before > cluster.env.clock.time_ms():
+        click.echo(f"Warning: --before {iso_utc(before)} is in the future, so it covers the newest records.", err=True)
     if not confirm_deletion(name, may_ask=not yes, verb="Purge"):
         raise click.ClickException("No records were deleted.")
     await _for_each(cluster, name, purge_one, as_json=as_json)

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import functools
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any, TypeAlias
 
@@ -22,6 +22,10 @@ from blumfeld.node.ready_file import DATA_READY_FILE, Ready
 
 Controls: TypeAlias = dict[int, Control]
 """The control port clients of a cluster, by node ID."""
+_START_HINT = (
+    "Start the cluster with `blumfeld up --control-port` or `--profile test`, and select it with --data, --ready-file "
+    "or --control."
+)
 
 
 def control_command(function: Callable[..., None]) -> Callable[..., None]:
@@ -51,7 +55,7 @@ def control_command(function: Callable[..., None]) -> Callable[..., None]:
     def wrapper(
         control: str | None, data: str | None, ready_files: tuple[str, ...], broker: int | None, **others: Any
     ) -> None:
-        nodes = _find_control_ports(control, data, ready_files or tuple(filter(None, (os.environ.get(READY_FILE),))))
+        nodes = _find_control_ports(control, data, ready_files, needs_all=broker is None)
         if broker is not None and broker not in nodes:
             raise click.ClickException(
                 f"Broker {broker} does not exist. The broker IDs are {', '.join(map(str, nodes))}."
@@ -64,35 +68,48 @@ def control_command(function: Callable[..., None]) -> Callable[..., None]:
     return wrapper
 
 
-def _find_control_ports(control: str | None, data: str | None, ready_files: tuple[str, ...]) -> Controls:
-    """Return clients for the control ports given by --control, --data or --ready-file."""
+def _find_control_ports(
+    control: str | None, data: str | None, ready_files: tuple[str, ...], *, needs_all: bool
+) -> Controls:
+    """Return clients for the control ports given by --control, --data or --ready-file, which must agree."""
+    if not (control or data or ready_files):
+        ready_files = tuple(filter(None, (os.environ.get(READY_FILE),)))
+    found: dict[str, Controls] = {}
     if control is not None:
         node = Control(control if "://" in control else f"http://{control}", control)
         try:
-            return {int(node.ask("node")["id"]): node}
+            found["--control"] = {int(node.ask("node")["id"]): node}
         except ControlRefused as error:
             raise click.ClickException(str(error)) from error
-    files = [Path(file) for file in ready_files] if data is None else []
     if data is not None:
-        files = [
-            file
-            for file in (Path(data, DATA_READY_FILE), *sorted(Path(data).glob(f"*/{DATA_READY_FILE}")))
-            if file.exists()
-        ]
+        files = (Path(data, DATA_READY_FILE), *sorted(Path(data).glob(f"*/{DATA_READY_FILE}")))
+        found["--data"] = _read_ready_files(files, needs_all=False)
+    if ready_files:
+        found["--ready-file"] = _read_ready_files(map(Path, ready_files), needs_all=needs_all)
+    if len({frozenset(node.url for node in nodes.values()) for nodes in found.values()}) > 1:
+        raise click.UsageError(f"{' and '.join(found)} select different control ports. Give only one of them.")
+    if nodes := next(iter(found.values()), None):
+        return nodes
+    location = data or ", ".join(ready_files)
+    problem = f"No control port found in {location}" if location else "No cluster specified"
+    raise click.ClickException(f"{problem}. {_START_HINT}")
+
+
+def _read_ready_files(files: Iterable[Path], *, needs_all: bool) -> Controls:
+    """Return the control ports in the ready files of one cluster. With `needs_all`, every file must have one."""
     urls: dict[str, str] = {}
+    file_by_cluster: dict[str, Path] = {}
     for file in files:
         try:
             ready = Ready.read(os.fspath(file))
         except (OSError, ValueError, KeyError, TypeError) as error:
             raise click.ClickException(f"Cannot read the ready file {file}: {error}") from error
-        urls |= {} if ready is None else ready.control
-    if not urls:
-        location = data or ", ".join(ready_files)
-        raise click.ClickException(
-            (f"No control port found in {location}" if location else "No cluster specified")
-            + (
-                ". Start the cluster with `blumfeld up --control-port` or `--profile test`, and "
-                "select it with --data, --ready-file or --control."
-            )
-        )
+        if ready is not None and ready.control:
+            urls |= ready.control
+            file_by_cluster[ready.cluster_id] = file
+        elif needs_all:
+            raise click.ClickException(f"No control port found in {file}. {_START_HINT}")
+    if len(file_by_cluster) > 1:
+        names = " and ".join(map(str, file_by_cluster.values()))
+        raise click.UsageError(f"{names} belong to different clusters. Run the command once for each cluster.")
     return {int(node_id): Control(url, f"node {node_id}") for node_id, url in urls.items()}

@@ -1,7 +1,7 @@
 """Forwarding of options given before a subcommand, as in `blumfeld -b HOST topics delete NAME`.
 
-Forwarded options are inserted before the subcommand's own arguments, so an option in both places counts as repeated
-(see `option_rules.py`). An option that the subcommand does not accept is reported, never silently dropped.
+Forwarded options are inserted before the subcommand's own arguments, so if an option is given in both places, the value
+after the subcommand wins. An option that the subcommand does not accept is reported, never silently dropped.
 """
 
 from __future__ import annotations
@@ -86,11 +86,12 @@ class ForwardingGroup(click.Group):
                 f"{self._unknown_command_hint}."
             )
         name, subcommand, rest = super().resolve_command(ctx, args)
-        if subcommand is not None:
-            rest = [*_forwarded_arguments(ctx, subcommand), *rest]
-            if not ctx.resilient_parsing:
-                check_arguments(click.Context(subcommand, ctx, name, **subcommand.context_settings), rest)
-        return name, subcommand, rest
+        if subcommand is None:
+            return name, None, rest
+        forwarded = _forwarded_arguments(ctx, subcommand)
+        if not ctx.resilient_parsing:
+            check_arguments(click.Context(subcommand, ctx, name, **subcommand.context_settings), rest, forwarded)
+        return name, subcommand, [*forwarded, *rest]
 
 
 def _find_command(word: str, context: click.Context | None) -> str | None:

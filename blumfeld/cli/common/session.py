@@ -27,6 +27,7 @@ from blumfeld.cli.common.client_config import (
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError, NoBroker, NoKafka, OutOfReach, RequestFailed
 from blumfeld.client.start_times import parse_time, refuse_ambiguous_number
+from blumfeld.config.durations import refuse_ambiguous_unit
 from blumfeld.env.clock import SystemClock
 from blumfeld.env.environment import Env
 from blumfeld.env.printable import printable, unescaped
@@ -75,6 +76,7 @@ def parse_timestamp(given: str) -> int:
     """Convert a date or an age to Unix milliseconds. A plain number is in that unit, unless it is ambiguous."""
     try:
         refuse_ambiguous_number(given)
+        refuse_ambiguous_unit(given)
     except ValueError as error:
         raise click.BadParameter(str(error)) from error
     with suppress(ValueError):
@@ -205,13 +207,18 @@ def client_command(function: Callable[..., Awaitable[None]]) -> Callable[..., No
             finally:
                 await cluster.close()
 
+        may_end_early = click.get_current_context().command.name == "consume"
         try:
             asyncio.run(_until_sigterm(session()))
         except ValueError as error:
             raise click.ClickException(str(error)) from error
         except (KeyboardInterrupt, asyncio.CancelledError):
+            if not may_end_early:
+                click.echo("Warning: the command was interrupted, and may have done only part of its work.", err=True)
             sys.exit(0)
-        except BrokenPipeError:  # only `consume` lets a closed pipe end it
+        except BrokenPipeError:
+            if not may_end_early:
+                raise  # click exits with code 1
             sys.stderr.close()
             sys.exit(0)
 
@@ -290,15 +297,19 @@ def show(
     as_json: bool,
     empty_message: str = "No results.",
     headings: Mapping[str, str] | None = None,
+    lists_changes: bool = False,
 ) -> None:
     """Print rows as JSON objects, as a table or as tab-separated lines.
 
     Unless JSON is requested, a terminal gets a table, and other output gets tab-separated lines with a header.
 
     Scripts depend on `titles`, which are the JSON keys and the tab-separated header. `headings` maps some of them to
-    more descriptive headings for the table. `empty_message` is printed on a terminal if there are no rows.
+    more descriptive headings for the table. `empty_message` is printed on a terminal if there are no rows. With
+    `lists_changes`, scripts get it too, on stderr.
     """
     found = [list(row) for row in rows]
+    if lists_changes and not (found or as_json or sys.stdout.isatty()):
+        click.echo(empty_message, err=True)
     if as_json:
         keys = [title.lower().replace(" ", "_") for title in titles]
         click.echo(json.dumps([dict(zip(keys, row, strict=True)) for row in found], indent=2))

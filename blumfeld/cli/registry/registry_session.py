@@ -71,6 +71,8 @@ def registry_command(function: Callable[..., None]) -> Callable[..., None]:
             options = RegistryOptions(url, registry_ca, registry_cert, is_selected=True)
         else:
             options = _registry_of_cluster(bootstrap, command_config)
+            if (registry_ca or registry_cert) and options.url.startswith("https:"):
+                click.echo(f"Warning: --registry-ca and --registry-cert need --registry {options.url}.", err=True)
         try:
             function(options.create_client(), **arguments)
         except RegistryError as error:
@@ -91,8 +93,6 @@ def _given_url(registry: str | None) -> str | None:
         source = context.get_parameter_source(name) or (context.parent and context.parent.get_parameter_source(name))
         return source is ParameterSource.COMMANDLINE
 
-    if is_given("registry") and not registry:
-        raise click.UsageError("--registry needs a URL.")
     if (is_given("bootstrap") or is_given("command_config")) and not is_given("registry"):
         return None
     return registry or os.environ.get(SHARED_URL)

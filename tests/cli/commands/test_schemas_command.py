@@ -108,7 +108,7 @@ def test_bad_input(schemas, tmp_path: Path):
     assert "Invalid schema" in schemas("check", "bad", "-", stdin='{"type": "record"}', code=3)
     assert "No such file" in schemas("check", "bad", tmp_path / "missing", code=2)
     assert "NAME=SUBJECT" in schemas("check", "bad", "-", "--reference", "money", code=2)
-    assert "not a subject" in schemas("compatibility", "", "--set", "NONE", code=2)
+    assert "not a subject" in schemas("compatibility", " ", "--set", "NONE", code=2)
     assert "use --set FULL" in schemas("compatibility", "FULL", code=2)
 
 
