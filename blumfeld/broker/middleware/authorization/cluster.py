@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from blumfeld.broker.controller_apis import ControllerNode
 from blumfeld.cluster.metadata.configs import ConfigResourceType
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_configs import DescribeConfigsResponse
-from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsResponse
 from blumfeld.security.acls import Operation, ResourceType
 
 if TYPE_CHECKING:
@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from blumfeld.broker.middleware.authorization.authorized_request import AuthorizedRequest
 
 _DENIED = ErrorCode.CLUSTER_AUTHORIZATION_FAILED
+_BROKER_RESOURCES = (ConfigResourceType.BROKER, ConfigResourceType.BROKER_LOGGER)
 _CONFIGS_DENIED = {
     ConfigResourceType.TOPIC: ErrorCode.TOPIC_AUTHORIZATION_FAILED,
     ConfigResourceType.GROUP: ErrorCode.GROUP_AUTHORIZATION_FAILED,
@@ -23,11 +24,11 @@ _CONFIGS_DENIED = {
 
 
 def _pass_through(call: AuthorizedRequest) -> Any:
-    """Call the handler without an ACL check, because the handler or the controller does the check."""
+    """Call the handler without an ACL check, because the handler does the check."""
     return call.handle()
 
 
-metadata = describe_topic_partitions = describe_cluster = alter_configs = _pass_through
+metadata = describe_topic_partitions = describe_cluster = _pass_through
 
 
 def _cluster(operation: Operation) -> Callable[[AuthorizedRequest], Any]:
@@ -109,33 +110,37 @@ def describe_configs(call: AuthorizedRequest) -> Any:
     return authorize_config_resources(call, "results", result_type, lambda _: Operation.DESCRIBE_CONFIGS, configs=[])
 
 
-def incremental_alter_configs(call: AuthorizedRequest) -> Any:
-    """Authorize the log level changes of an IncrementalAlterConfigs request.
+def alter_configs(call: AuthorizedRequest) -> Any:
+    """Authorize the changes to broker configs and log levels, before the broker validates or applies them.
 
     They require ALTER_CONFIGS on the cluster. The controller authorizes all other resources.
     """
 
     def operation_on(resource_type: int) -> Operation | None:
-        return Operation.ALTER_CONFIGS if resource_type == ConfigResourceType.BROKER_LOGGER else None
+        return Operation.ALTER_CONFIGS if resource_type in _BROKER_RESOURCES else None
 
-    return authorize_config_resources(call, "responses", IncrementalAlterConfigsResponse.Resource, operation_on)
+    return authorize_config_resources(call, "responses", type(call.request).RESPONSE.Resource, operation_on)
+
+
+incremental_alter_configs = alter_configs
 
 
 def describe_delegation_token(call: AuthorizedRequest) -> Any:
     """Remove from the response the delegation tokens that the client may not see.
 
-    A client may see a token if it is the owner or a renewer. It may also see the token if it has DESCRIBE on the token
-    or DESCRIBE_TOKENS on the owner.
+    A client may see a token if it is the owner, the requester or a renewer. It may also see the token if it has
+    DESCRIBE on the token or DESCRIBE_TOKENS on the owner.
     """
-    rules, principal = call.access.rules, call.context.principal[:2]
+    rules, principal = call.access.rules, str(call.context.principal)
+    node = call.broker.context if isinstance(call.broker, ControllerNode) else call.broker
+    records = node.image.security.tokens  # Older response versions do not name the requester.
 
     def may_see(token: Any) -> bool:
-        owner = (token.principal_type, token.principal_name)
+        record = records[token.token_id]
         return (
-            principal == owner
-            or any(principal == (renewer.principal_type, renewer.principal_name) for renewer in token.renewers)
+            principal in (record.owner, record.requester, *record.renewers)
             or rules.allows(Operation.DESCRIBE, ResourceType.DELEGATION_TOKEN, token.token_id)
-            or rules.allows(Operation.DESCRIBE_TOKENS, ResourceType.USER, ":".join(owner))
+            or rules.allows(Operation.DESCRIBE_TOKENS, ResourceType.USER, record.owner)
         )
 
     def filter_visible(response: Any) -> Any:

@@ -77,6 +77,7 @@ CLUSTER_OPERATION_BY_API: Final[Mapping[ApiKey, Operation]] = {
 }
 """The cluster operation that each controller API requires."""
 
+_FIRST_FETCH_WITHOUT_PARTITION_ERRORS: Final = 13
 _TOPIC_DENIED: Final = ErrorCode.TOPIC_AUTHORIZATION_FAILED
 _CLUSTER_DENIED: Final = ErrorCode.CLUSTER_AUTHORIZATION_FAILED
 
@@ -105,7 +106,7 @@ class GuardedController:
         if operation is not None:
             if access.may_cluster(operation):
                 return await handle(request, context)
-            return error_response(request, _CLUSTER_DENIED, _CLUSTER_DENIED.text)
+            return _cluster_denial(request, context.api_version)
         call = AuthorizedRequest(access, self._controller, context, copy(request), self._handle)
         try:
             if not self.is_active:
@@ -128,6 +129,15 @@ class GuardedController:
 
 class _NotController(Exception):
     """Raised when a request reaches a controller that is not the active controller."""
+
+
+def _cluster_denial(request: Request, version: int) -> Any:
+    response: Any = error_response(request, _CLUSTER_DENIED, _CLUSTER_DENIED.text)
+    if type(request).KEY is ApiKey.FETCH and version < _FIRST_FETCH_WITHOUT_PARTITION_ERRORS:
+        from blumfeld.broker.middleware.authorization.records import denied_fetch_topics
+
+        response.responses = denied_fetch_topics(request, _CLUSTER_DENIED)
+    return response
 
 
 def _create_topics(call: AuthorizedRequest) -> Any:
@@ -166,17 +176,21 @@ def _create_topics(call: AuthorizedRequest) -> Any:
 def _delete_topics(call: AuthorizedRequest) -> Any:
     """Authorize a DeleteTopics request, which requires DELETE on the cluster or on each topic.
 
-    Only a client with DESCRIBE on a topic can learn from the response whether the topic exists.
+    Deleting a topic by name also requires DESCRIBE on it, because the response shows whether the topic exists.
     """
     request, rules = call.request, call.access.rules
     if rules.allows(Operation.DELETE, ResourceType.CLUSTER, CLUSTER_NAME):
         return call.handle()
     topics = call.broker.image.topics
 
-    def is_allowed(name: str | None) -> bool:
-        if name is None or (topics.get(name) is None and call.is_topic_visible(name)):
-            return True
-        return call.may_on_topic(Operation.DELETE, name)
+    def is_name_allowed(name: str) -> bool:
+        may_delete = topics.get(name) is None or call.may_on_topic(Operation.DELETE, name)
+        return may_delete and call.may_on_topic(Operation.DESCRIBE, name)
+
+    def is_allowed(topic: Any) -> bool:
+        if topic.name:
+            return is_name_allowed(topic.name)
+        return call.may_on_topic(Operation.DELETE, call.topic_name(topic))
 
     def deny(name: str | None, topic_id: bytes = ZERO_UUID) -> DeleteTopicsResponse.Topic:
         return DeleteTopicsResponse.Topic(
@@ -187,10 +201,8 @@ def _delete_topics(call: AuthorizedRequest) -> Any:
         name = call.topic_name(topic)
         return deny(name if topic.name or (name and call.is_topic_visible(name)) else None, topic.topic_id)
 
-    request.topic_names, by_name = split_authorized(request.topic_names, is_allowed, deny)
-    request.topics, by_topic = split_authorized(
-        request.topics, lambda topic: is_allowed(call.topic_name(topic)), deny_topic
-    )
+    request.topic_names, by_name = split_authorized(request.topic_names, is_name_allowed, deny)
+    request.topics, by_topic = split_authorized(request.topics, is_allowed, deny_topic)
     denied = by_name or by_topic  # a request uses only one of the two fields
     if not request.topic_names and not request.topics:
         return DeleteTopicsResponse(responses=list(denied.values()))

@@ -107,22 +107,25 @@ def fetch(call: AuthorizedRequest) -> Any:
     if call.may_on_cluster(Operation.CLUSTER_ACTION):
         context.access = None
         return call.handle()
-    return FetchResponse(
-        responses=[
-            FetchResponse.Topic(
-                topic=topic.topic,
-                topic_id=topic.topic_id,
-                partitions=[denied_fetch_partition(p.partition) for p in topic.partitions],
-            )
-            for topic in request.topics
-        ]
-    )
+    return FetchResponse(responses=denied_fetch_topics(request, _DENIED))
 
 
-def denied_fetch_partition(index: int) -> FetchResponse.Topic.Partition:
+def denied_fetch_topics(request: Any, error: ErrorCode) -> list[FetchResponse.Topic]:
+    """Return Fetch results that have an error for every requested partition."""
+    return [
+        FetchResponse.Topic(
+            topic=topic.topic,
+            topic_id=topic.topic_id,
+            partitions=[denied_fetch_partition(p.partition, error) for p in topic.partitions],
+        )
+        for topic in request.topics
+    ]
+
+
+def denied_fetch_partition(index: int, error: ErrorCode = _DENIED) -> FetchResponse.Topic.Partition:
     """Return the Fetch result for a partition that the client may not read."""
     return FetchResponse.Topic.Partition(
-        partition_index=index, error_code=_DENIED, high_watermark=-1, aborted_transactions=[], records=b""
+        partition_index=index, error_code=error, high_watermark=-1, aborted_transactions=[], records=b""
     )
 
 
