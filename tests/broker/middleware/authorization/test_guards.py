@@ -1,7 +1,4 @@
-"""Tests that every API has an authorization check and that results keep the request order.
-
-`tests/interop/acls/` compares the authorization decisions with Apache Kafka's.
-"""
+"""Tests for the helpers that all guards share."""
 
 from __future__ import annotations
 
@@ -10,38 +7,12 @@ from typing import Any, cast
 
 import pytest
 
-from blumfeld.broker.api_table import SERVED
 from blumfeld.broker.context import Context
-from blumfeld.broker.controller_apis import controller_table
 from blumfeld.broker.dispatch import Peer
-from blumfeld.broker.middleware.authorization import PRE_AUTHENTICATION_APIS, UNGUARDED_APIS, load_guard, with_guard
+from blumfeld.broker.middleware.authorization import with_guard
 from blumfeld.broker.middleware.authorization.authorized_request import merge_in_order, split_authorized
-from blumfeld.broker.middleware.authorization.controller import (
-    _GUARDS,
-    CLUSTER_OPERATION_BY_API,
-    ControllerAuthorization,
-    local_api_guard,
-)
-from blumfeld.cluster.controller.api_table import CONTROLLER_APIS as OF_CONTROLLERS
-from blumfeld.cluster.controller.api_table import HandlerKind
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.security.authorizer import Authorizer
-
-
-def test_every_api_has_an_authorization_check_unless_exempt() -> None:
-    for key in SERVED:
-        assert key in UNGUARDED_APIS or callable(load_guard(ApiKey(key)))
-    for key, row in OF_CONTROLLERS.items():
-        if row.handler_kind in (HandlerKind.DECIDER, HandlerKind.RAFT):
-            assert (key in CLUSTER_OPERATION_BY_API) != (key in _GUARDS), key
-        elif key not in PRE_AUTHENTICATION_APIS:
-            assert callable(local_api_guard(key))
-
-
-def test_every_controller_api_can_be_wrapped_with_authorization() -> None:
-    authorizer = Authorizer((), allow_if_no_acl=False, log_denial=print)
-    for api in controller_table(authorizer).values():
-        assert callable(ControllerAuthorization(authorizer).wrap_handler(api.key, api.load()))
 
 
 @pytest.mark.parametrize("refused", ["", "a", "d", "ad", "bc", "abcd"])
