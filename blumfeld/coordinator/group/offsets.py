@@ -292,7 +292,7 @@ class Offsets:
                 )
                 if not in_use and self._has_offset(request.group_id, topic.name, index):
                     to_write.append(offset_tombstone(request.group_id, topic.name, index))
-        return Decision(to_write, [Completion(ticket, response)])
+        return Decision(to_write, [Completion(ticket, response)], await_commit=True)
 
     def _has_offset(self, group_id: str, topic: str, partition: int) -> bool:
         store = self._store

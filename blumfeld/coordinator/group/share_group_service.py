@@ -309,7 +309,9 @@ class ShareGroupCoordinator:
                 else Decision()
             )
 
-        await self._write(group_id, write)
+        written = await self._write(group_id, write)
+        if isinstance(written, RequestRejected):
+            failed.update(dict.fromkeys(deleted_topic_ids, written.error))
         return failed
 
     # --- Access to the runtime ---
