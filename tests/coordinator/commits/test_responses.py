@@ -1,0 +1,231 @@
+"""Checks that no coordinator response, and no later write, gets ahead of a write that it depends on.
+
+Each script runs on a whole broker whose internal topics commit only when the test allows it. It is then repeated with
+each kind of failure at each of its writes. Neither the request nor its retry may then succeed.
+"""
+
+import asyncio
+from itertools import count
+from types import SimpleNamespace
+
+import pytest
+
+from blumfeld.broker.api_table import SERVED
+from blumfeld.cluster.replica.leader_state import LeaderState
+from blumfeld.coordinator.runtime import replica_log
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.keys import ApiKey, request_class
+from tests.coordinator.commits import scripts
+from tests.coordinator.commits.scripts import GROUPS, SCRIPTS, SHARES, TOPIC, TRANSACTIONS
+from tests.helpers.simulated_broker import SETTLE_S, errors_in, simulated_broker
+
+LOGS = (GROUPS, TRANSACTIONS, SHARES)
+PROPERTIES = {
+    "group.initial.rebalance.delay.ms": "0",
+    "group.streams.initial.rebalance.delay.ms": "0",
+    "offsets.commit.timeout.ms": "500",
+    "share.coordinator.write.timeout.ms": "500",
+    "request.timeout.ms": "500",
+}
+OTHER_CLIENTS = {GROUPS: scripts.offsets, TRANSACTIONS: scripts.transaction_version_1, SHARES: scripts.share_state}
+"""For each log, a script whose first step writes to it."""
+NEVER_WAIT = {
+    ApiKey.HEARTBEAT,
+    ApiKey.CONSUMER_GROUP_DESCRIBE,
+    ApiKey.SHARE_GROUP_DESCRIBE,
+    ApiKey.STREAMS_GROUP_DESCRIBE,
+    ApiKey.DESCRIBE_GROUPS,
+    ApiKey.DESCRIBE_TRANSACTIONS,
+    ApiKey.LIST_TRANSACTIONS,
+    ApiKey.STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE,
+}
+"""The APIs that write nothing and answer from the latest state. See docs/internals/coordinator.md."""
+
+
+class Logs:
+    """Controls the appends and commits of the internal topics."""
+
+    def __init__(self, broker, monkeypatch):
+        self._components = broker.components
+        self._partitions = {log: broker.partition(log) for log in LOGS}
+        self._data = broker.partition(TOPIC)
+        self._advance, append = LeaderState.advance_high_watermark, replica_log.ReplicaLog.append
+        self._last_offsets = {log: [] for log in LOGS}
+        self.is_held = False
+        self.rejecting = None
+
+        def advance_unless_held(state, now):
+            return (state.log is self._data.log or not self.is_held) and self._advance(state, now)
+
+        def append_unless_rejected(log, *arguments, **options):
+            if log._partition.topic == self.rejecting:
+                return replica_log.AppendResult(ErrorCode.NOT_ENOUGH_REPLICAS)
+            result = append(log, *arguments, **options)
+            self._last_offsets[log._partition.topic].append(result.last_offset)
+            return result
+
+        monkeypatch.setattr(LeaderState, "advance_high_watermark", advance_unless_held)
+        monkeypatch.setattr(replica_log.ReplicaLog, "append", append_unless_rejected)
+
+    def uncommitted(self):
+        return {log for log, each in self._partitions.items() if each.high_watermark < each.log_end_offset}
+
+    def end_offset(self, log):
+        return self._partitions[log].log_end_offset
+
+    def commit(self, log, end_offset):
+        partition = self._partitions[log]
+        partition.log.update_high_watermark(end_offset)
+        self._components.replicas.notify_waiters(partition)
+
+    def commit_all_but_one_record_of_next_batch(self, log):
+        high_watermark = self._partitions[log].high_watermark
+        self.commit(log, next(offset for offset in self._last_offsets[log] if offset >= high_watermark))
+
+    def reload(self, log):
+        """End the coordinator's leadership of a log, and start a new one that finds the uncommitted records."""
+        self._coordinator(log).on_resigned(log, 0, None)
+        self._coordinator(log).on_elected(self._partitions[log])
+
+    async def restore(self):
+        self.is_held, self.rejecting = False, None
+        for log in LOGS:
+            self.commit(log, self.end_offset(log))
+        await asyncio.sleep(SETTLE_S)
+
+    def _coordinator(self, log):
+        parts = self._components
+        return {GROUPS: parts.groups, TRANSACTIONS: parts.transactions, SHARES: parts.shares.coordinator}[log]
+
+
+class Runner:
+    def __init__(self, broker, logs):
+        self.broker, self.logs = broker, logs
+        self._names = map(str, count())
+
+    async def run_script(self, script, failure=None, failing_step=None, failing_write=None):
+        """Run a script and check each step, or run it up to one write and check the failure of that write."""
+        steps, response = script(next(self._names)), None
+        for position in count():
+            try:
+                step = steps.send(response)
+            except StopIteration:
+                return
+            try:
+                if position == failing_step:
+                    await self._check_failure(step, failure, failing_write)
+                    return
+                response = await self._check_success(step, () if failure else awaited_logs(step))
+            except Exception as error:
+                error.add_note(f"Step {position}, failing write {failing_write}: {step}")
+                raise
+
+    async def _check_success(self, step, logs):
+        self.logs.is_held = bool(logs)
+        requests = await self._start(step)
+        for log in logs:
+            await self._check_withheld(requests, log)
+            self.logs.commit(log, self.logs.end_offset(log))
+        responses = await asyncio.gather(*requests)
+        assert [errors_in(response) for response in responses] == [{step.error} - {None}] * len(responses)
+        await self.logs.restore()
+        return responses[-1]
+
+    async def _check_failure(self, step, failure, failing_write):
+        *committed, failing = awaited_logs(step)[: failing_write + 1]
+        rejecting = failing if failure == "rejected append" else None
+        self.logs.is_held, self.logs.rejecting = True, None if committed else rejecting
+        requests = await self._start(step)
+        for number, log in enumerate(committed, 1):
+            await self._check_withheld(requests, log)
+            if number == len(committed):
+                self.logs.rejecting = rejecting
+            self.logs.commit(log, self.logs.end_offset(log))
+        if not rejecting:
+            await self._check_withheld(requests, failing)
+        if failure == "lost leadership":
+            self.logs.reload(failing)
+        await asyncio.sleep(SETTLE_S)
+        assert self.logs.uncommitted() <= {failing}
+        retry = await self._send(step) if step.is_retried else requests[-1]
+        await asyncio.wait([requests[-1], retry])
+        for request in (*requests, retry):
+            is_still_waiting = request.cancel()  # A follower waits until the group's leader tries again.
+            assert is_still_waiting or reports_failure(step, request.result()), request.result()
+        await self.logs.restore()
+
+    async def _start(self, step):
+        """Send the requests of a step. One that only reads follows the write of another client."""
+        if step.reads and self.logs.is_held:
+            earlier = next(OTHER_CLIENTS[step.reads](next(self._names)))
+        else:
+            earlier = step.alongside
+        requests = [await self._send(earlier)] if earlier else []
+        end_offset = step.reads and self.logs.end_offset(step.reads)
+        requests.append(await self._send(step))
+        if step.reads:
+            assert self.logs.end_offset(step.reads) == end_offset, "the step is meant to write nothing"
+            return requests[-1:]
+        return requests
+
+    async def _send(self, step):
+        request = asyncio.ensure_future(self.broker.send(step.key, step.fields, version=step.version))
+        await asyncio.sleep(SETTLE_S)
+        return request
+
+    async def _check_withheld(self, requests, log):
+        """Check that nothing proceeds while the last record of a write is uncommitted."""
+        await asyncio.sleep(SETTLE_S)
+        assert self.logs.uncommitted() == {log}
+        self.logs.commit_all_but_one_record_of_next_batch(log)
+        await asyncio.sleep(SETTLE_S)
+        assert [request.result() for request in requests if request.done()] == []
+        assert self.logs.uncommitted() == {log}
+
+
+def awaited_logs(step):
+    return [step.reads] if step.reads else step.writes
+
+
+def reports_failure(step, response):
+    if step.key is ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS:  # Kafka reports the failure as a missing offset.
+        return response.groups[0].topics[0].partitions[0].start_offset == -1
+    return bool(errors_in(response) - {step.error})
+
+
+def steps_of(script):
+    """Yield a script's steps without running them."""
+    steps, response = script("name"), None
+    while True:
+        try:
+            yield steps.send(response)
+        except StopIteration:
+            return
+        response = SimpleNamespace(member_id="", generation_id=0, member_epoch=0, producer_id=0, producer_epoch=0)
+
+
+@pytest.fixture
+def runner(monkeypatch):
+    with simulated_broker(PROPERTIES) as broker:
+        broker.run(broker.create_topics(TOPIC))
+        yield Runner(broker, Logs(broker, monkeypatch))
+
+
+def test_every_api_that_names_a_group_or_transaction_is_in_a_script():
+    checked = {step.key for script in SCRIPTS for step in steps_of(script) if awaited_logs(step)}
+    for key in map(ApiKey, SERVED):
+        if any(field.name.startswith(("group", "transaction")) for field in request_class(key).fields):
+            assert (key in checked) != (key in NEVER_WAIT), key
+
+
+@pytest.mark.parametrize("script", SCRIPTS)
+def test_response_is_withheld_until_the_write_is_committed(runner, script):
+    runner.broker.run(runner.run_script(script))
+
+
+@pytest.mark.parametrize("failure", ["rejected append", "timeout", "lost leadership"])
+@pytest.mark.parametrize("script", SCRIPTS)
+def test_response_is_an_error_if_the_write_fails(runner, script, failure):
+    for position, step in enumerate(steps_of(script)):
+        for write in range(len(step.writes if failure == "rejected append" else awaited_logs(step))):
+            runner.broker.run(runner.run_script(script, failure, position, write))
