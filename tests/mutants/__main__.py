@@ -7,7 +7,7 @@ import argparse
 import json
 import random
 
-from tests.mutants import PACKAGES
+from tests.mutants import SOURCE_FILES
 from tests.mutants.operators import list_mutants
 from tests.mutants.selection import digest, measure, select
 from tests.mutants.workspace import ROOT, Workspace
@@ -65,7 +65,7 @@ def judge(workspace, mutants, tests, options):
 
 def main():
     options = parse_options()
-    files = sorted(file for package in PACKAGES for file in (ROOT / package).rglob("*.py"))
+    files = sorted(file for pattern in SOURCE_FILES for file in ROOT.glob(pattern))
     sources = {file.relative_to(ROOT).as_posix(): file.read_bytes() for file in files}
     population = [mutant for path, source in sources.items() for mutant in list_mutants(path, source)]
     sample = random.Random(options.seed).sample(population, min(options.count, len(population)))

@@ -8,7 +8,7 @@ from pathlib import Path
 import coverage
 import pytest
 
-from tests.mutants import PACKAGES
+from tests.mutants import SOURCE_FILES
 
 
 def pytest_addoption(parser):
@@ -24,7 +24,7 @@ class Recorder:
         self.output = output
         self.tests = {}
         self.failed = set()
-        self.coverage = coverage.Coverage(data_file=None, config_file=False, include=[f"{p}/*" for p in PACKAGES])
+        self.coverage = coverage.Coverage(data_file=None, config_file=False, include=list(SOURCE_FILES))
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtestloop(self):

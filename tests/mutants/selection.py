@@ -11,12 +11,13 @@ from tests.mutants.workspace import ROOT, Workspace
 
 TEST_FILES = (
     "tests/broker/api/test_*.py",
+    "tests/broker/middleware/authorization/test_*.py",
     "tests/broker/produce/test_*.py",
     "tests/broker/share/test_*.py",
-    "tests/cluster/replica/test_*.py",
-    "tests/cluster/test_*.py",
+    "tests/cluster/**/test_*.py",
     "tests/cluster_e2e/test_simulated_*.py",
     "tests/coordinator/**/test_*.py",
+    "tests/security/test_authorizer.py",
     "tests/sim/test_seeds.py",
     "tests/storage/**/test_*.py",
 )

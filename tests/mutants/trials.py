@@ -65,6 +65,8 @@ def _judge(trial, items, functions):
         return _run(tests, position)
 
     code = _wait(_fork(run_mutated))
+    if code not in (PASSED, NOT_APPLIED, -signal.SIGPROF):  # A busy machine can cause a failure, so it must repeat.
+        code = _wait(_fork(run_mutated))
     if code == NOT_APPLIED:
         return
     result = {"verdict": "survives", "test": None}
