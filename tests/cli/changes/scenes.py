@@ -65,7 +65,7 @@ class Scene:
         return [row.split("\t") for row in self.do(line).splitlines()[1:]]
 
     def write(self, name: str, text: str) -> None:
-        path = self.data.with_name(name)
+        path = self.data.with_name(f"{type(self).__name__}-{name}")
         path.write_text(text)
         self.variables[name] = str(path)
 
@@ -107,8 +107,8 @@ class Topics(Scene):
 
 
 class Clone(Topics):
-    def build(self):
-        super().build()
+    def reset(self):
+        super().reset()
         source, _ = self.fixtures("trio")
         source.restore("empty")
         for topic in ("c", "d", "cd"):
