@@ -122,7 +122,7 @@ def _verify(files: list[str], as_json: bool) -> None:
             click.echo(f"{problems} problem{'s' if problems > 1 else ''}", err=True)
         sys.exit(1)
     for path in map(Path, files):
-        if path.is_dir() and not any(file.suffix in (".log", ".checkpoint") for file in path.rglob("*")):
+        if path.is_dir() and not any({".log", ".checkpoint"} & set(file.suffixes) for file in path.rglob("*")):
             click.echo(f"Warning: {path} has no records to verify.", err=True)
     if not as_json:
         click.echo("No problems found.")
