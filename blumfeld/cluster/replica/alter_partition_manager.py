@@ -62,8 +62,11 @@ class AlterPartitionQueue:
             for partition in list(islice(self._unsent, budgets.ALTER_PARTITION_CHANGES)):
                 proposal = self._unsent.pop(partition)
                 if partition.isr.is_current(proposal):
+                    assert partition.is_leader, "an ISR proposal has outlived the leadership"
+                    assert proposal.partition_epoch == partition.partition_epoch, "the ISR proposal is superseded"
                     self._in_flight[partition.topic_id, partition.index] = proposal
                     topics.setdefault(partition.topic_id, []).append(_to_partition_request(proposal, members))
+        assert len(self._in_flight) <= budgets.ALTER_PARTITION_CHANGES, "the request has too many proposals"
         self.has_retries = False
         if not topics:
             return None

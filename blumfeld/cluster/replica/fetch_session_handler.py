@@ -124,6 +124,7 @@ class FetchSessionHandler:
 
     def reset(self) -> None:
         """Start a new session with the next request, which also closes the old session on the leader."""
+        assert self._changed.keys() <= self._sent.keys(), "a changed partition is not in the session"
         self._epoch = FIRST_EPOCH
         self._sent = dict.fromkeys(self._sent)
         self._forgotten.clear()

@@ -129,6 +129,7 @@ class FollowerFetchState:
         """Start fetching a partition in its current leader epoch."""
         state = self._states[partition] = _PartitionFetchState(partition, self._session.request_number)
         self._by_key[partition.topic_id, partition.index] = state
+        assert len(self._by_key) == len(self._states), "two replicas of one partition are being fetched"
         self._out_of_range.pop(partition, None)
         self._session.add(partition)
 

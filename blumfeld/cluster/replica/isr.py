@@ -112,6 +112,7 @@ class Isr:
     def propose(self, proposal: IsrProposal) -> None:
         """Set the pending proposal and add its members to the maximal ISR."""
         assert self.proposal is None, "an ISR change is already pending"
+        assert self.maximal == self.committed, "the maximal ISR has members of an earlier proposal"
         self.proposal = proposal
         self.maximal = self.committed.union([member for member, _ in proposal.isr])
 
@@ -121,6 +122,7 @@ class Isr:
 
     def handle_error(self, error: ErrorCode) -> ProposalOutcome:
         """Apply an error to the pending proposal and return the outcome."""
+        assert self.proposal is not None, "no ISR change is pending"
         if error in NOT_APPLIED_ERRORS:
             ineligible = self.ineligible | (self.maximal - self.committed - self.changed_brokers)
             self.commit(self.committed)

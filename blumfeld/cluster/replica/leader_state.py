@@ -232,6 +232,7 @@ class LeaderState:
 
     def reevaluate(self, now: float) -> None:
         """Try to advance the high watermark and expand the ISR."""
+        assert self.registration is not _NO_REGISTRATION, "only the leader computes the high watermark"
         self.advance_high_watermark(now)
         self.maybe_expand_isr(now)
 
@@ -273,6 +274,7 @@ class LeaderState:
 
     def _propose(self, members: Iterable[int]) -> None:
         assert self.partition is not None, "a retired partition has no ISR to change"
+        assert self.partition.is_leader, "only the leader proposes ISR changes"
         isr = tuple([(member, self._epoch_of(member)) for member in sorted(members)])
         self.isr.propose(IsrProposal(self.partition, isr, RECOVERED))
 

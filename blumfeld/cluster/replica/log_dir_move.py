@@ -198,6 +198,8 @@ class LogDirMove:
                 return None
             self.stage = Stage.ASSIGNED
             return lambda: future_logs.prepare(future)
+        assert self.stage is Stage.ASSIGNED, "the controller has not recorded the new directory"
+        assert future.log_end_offset == current.log_end_offset, "the future log has not caught up"
         partition.replace_log(self._logs.swap_future(partition.topic, partition.index))
         self.stage = Stage.SWAPPED
         return future.flush

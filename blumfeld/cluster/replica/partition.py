@@ -185,6 +185,7 @@ class Partition:
         """Apply metadata that makes this replica the leader. Return whether a new leader epoch has started."""
         if registration.partition_epoch < self.partition_epoch:
             return False
+        assert registration.leader == self.membership.node_id, "the metadata names another leader"
         leader_state, was_leader = self.leader_state, self.role is _LEADER
         new_epoch = registration.leader_epoch > self.leader_epoch
         is_consecutive = was_leader and registration.leader_epoch == self.leader_epoch + 1
@@ -201,6 +202,7 @@ class Partition:
             self.leader_epoch = registration.leader_epoch
             end = self.log.log_end_offset
             self.log.assign_epoch(self.leader_epoch, end)
+            assert self.log.latest_epoch == self.leader_epoch, "the epoch cache lacks the new leader epoch"
             leader_state.start_epoch(end, is_consecutive=is_consecutive, now=now)
         leader_state.advance_high_watermark(now)
         leader_state.maybe_expand_isr(now)
@@ -213,6 +215,7 @@ class Partition:
         """
         if registration.partition_epoch < self.partition_epoch:
             return False
+        assert registration.leader != self.membership.node_id, "a replica cannot follow itself"
         new_epoch = registration.leader_epoch > self.leader_epoch or self.role is not _FOLLOWER
         self.role = _FOLLOWER
         self.leader_id = registration.leader

@@ -231,6 +231,7 @@ class Purgatory:
             heapq.heapify(self._deadlines)
 
     def _rearm(self) -> None:
+        assert self._live_count or not self._waiters, "a completed waiter is still registered under a key"
         deadlines = self._deadlines
         while deadlines and deadlines[0][2].try_complete is _completed:
             heapq.heappop(deadlines)

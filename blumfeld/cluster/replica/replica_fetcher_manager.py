@@ -106,6 +106,7 @@ class ReplicaFetcherManager:
         if self._stopped:
             return  # Metadata still arrives during shutdown, but the logs are about to be closed.
         leader = partition.leader_id
+        assert not partition.is_leader, "a leader does not fetch"
         fetcher = self._fetchers.get(leader)
         if fetcher is None:
             from blumfeld.cluster.replica.replica_fetcher import ReplicaFetcher

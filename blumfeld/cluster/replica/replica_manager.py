@@ -467,6 +467,7 @@ class ReplicaManager:
     def _apply_partition(
         self, topic: str, topic_id: bytes, index: int, registration: PartitionRegistration, now: float
     ) -> None:
+        assert self._started, "metadata must not be acted on before the start"
         node_id = self.membership.node_id
         if node_id not in registration.replicas:
             self._remove(topic, topic_id, index, registration.leader_epoch)

@@ -100,7 +100,8 @@ class OffsetStore:
         later in the log.
         """
         for (group_id, topic, partition), offset in self._pending.pop(producer_id, {}).items():
-            self._close(group_id, topic, partition, producer_id)
+            closed = self._close(group_id, topic, partition, producer_id)
+            assert closed, "a pending offset was not marked as unstable"
             if committed:
                 current = self.get(group_id, topic, partition)
                 if current is None or offset.record_offset > current.record_offset:

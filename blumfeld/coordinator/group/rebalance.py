@@ -234,6 +234,7 @@ class Rebalances:
             group.await_join(member, None)
             member.is_new = False
             member.has_queued_response = True
+        assert group.awaiting_join == 0, "the count of pending JoinGroup requests is wrong"
         self._timers.schedule(("sync", group.group_id), group.rebalance_timeout_ms)
         return Decision(
             responses=chain(responses, self._join_responses(group, group.generation, group.leader, recipients))
@@ -307,6 +308,7 @@ class Rebalances:
         if group.state not in (GroupState.COMPLETING_REBALANCE, GroupState.STABLE) or not group.pending_syncs:
             return NOTHING
         responses: list[Completion] = []
+        assert group.pending_syncs.keys() <= group.members.keys(), "a removed member is expected to send SyncGroup"
         late = list(group.pending_syncs)
         for member_id in late:
             self.remove_member(group, member_id, responses)

@@ -91,6 +91,7 @@ class DeadlineQueue:
         if not self._deadlines:
             self._heap.clear()
             return None
+        assert len(self._heap) >= len(self._deadlines), "a deadline has no heap entry"
         for _ in range(budgets.DEADLINE_HEAP_ENTRIES):
             queued_ms, _, deadline = self._heap[0]
             if queued_ms == deadline.queued_ms == deadline.due_ms:

@@ -204,6 +204,7 @@ class Shard(Generic[M]):
 
     def activate(self) -> None:
         """Start handling requests after the whole log has been replayed."""
+        assert self.state is State.LOADING, "a shard is activated only once"
         self.state = State.ACTIVE
         self._written = self.log.log_end_offset
         self.log.watch(self.release)

@@ -288,6 +288,7 @@ class MarkerSender:
 
     def _finish_if_done(self, pending: _PendingMarkers) -> None:
         if not pending.remaining and not pending.is_finished:
+            assert self._pending[_id(pending)] is pending, "replaced markers must not complete the transaction"
             del self._pending[_id(pending)]
             pending.finish()
             pending.done()

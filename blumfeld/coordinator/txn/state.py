@@ -83,6 +83,7 @@ class Transaction(NamedTuple):
 
     def initialized(self, producer_id: int, producer_epoch: int, timeout_ms: int, now_ms: int) -> Transaction:
         """Return the transaction in the EMPTY state, with the producer ID, epoch and timeout from InitProducerId."""
+        assert self.state not in (TransactionState.ONGOING, *PREPARED), "the transaction would never get its markers"
         return self._next(
             TransactionState.EMPTY,
             now_ms,
@@ -95,6 +96,7 @@ class Transaction(NamedTuple):
 
     def with_partitions(self, added: Iterable[TopicPartition], client_version: int, now_ms: int) -> Transaction:
         """Return the state after adding partitions. If no transaction is open, this starts one."""
+        assert not self.is_prepared, "a prepared transaction cannot be reopened"
         return self._next(
             TransactionState.ONGOING,
             now_ms,
@@ -110,6 +112,8 @@ class Transaction(NamedTuple):
 
         If no transaction was open, the start time is set to `now_ms`.
         """
+        assert not self.is_prepared, "the outcome of a prepared transaction is final"
+        assert epoch >= self.producer_epoch, "the producer epoch must not decrease"
         return self._next(
             TransactionState.PREPARE_COMMIT if committed else TransactionState.PREPARE_ABORT,
             now_ms,
@@ -124,6 +128,7 @@ class Transaction(NamedTuple):
 
         Call this method after all transaction markers are written.
         """
+        assert self.is_prepared, "a transaction cannot complete before its outcome is decided"
         committed = self.state is TransactionState.PREPARE_COMMIT
         state = TransactionState.COMPLETE_COMMIT if committed else TransactionState.COMPLETE_ABORT
         producer_id, epoch = self.next_identity

@@ -125,6 +125,7 @@ class TransactionMachine:
         else:
             previous_epoch = NO_EPOCH if expected is None else epoch
             epoch += 1
+            assert epoch < MAX_EPOCH, "the highest epoch is reserved for fencing"
         if not self.transactions:
             self._timers.schedule(EXPIRE_KEY, self._config.expiration_interval_ms)
         initialized = (current or Transaction(producer_id)).initialized(

@@ -194,6 +194,7 @@ class ModernGroup(Generic[M]):
         member = self.members.pop(member_id, None)
         if member is not None:
             count(self.subscribers, member.subscribed_topics, -1)
+        assert self.members or not self.subscribers, "an empty group has subscribers"
         return member
 
     def put_target(self, member_id: str, target: Assignment) -> None:
