@@ -246,7 +246,7 @@ async def test_describe_a_group(surfer):
     [
         full("earliest", "", ""),
         ("latest", "ignored", f"{TOPIC}:1"),
-        ("offset", " 0,003 ", TOPIC),
+        ("offset", " 003 ", TOPIC),
         ("shift", "-1,000", ""),
         full("datetime", "2020-01-31 18:00", ""),
         full("duration", "90m", f"{TOPIC}:0,1"),

@@ -9,6 +9,7 @@ import pytest
 
 from blumfeld.client.consumer.scan import Topic
 from blumfeld.console import group_diagnosis, search
+from blumfeld.console.forms import Form
 from blumfeld.console.overview import Overview
 from blumfeld.console.pages import clients, faults
 from blumfeld.console.pages.group import MAX_TOPICS, ranges
@@ -51,8 +52,8 @@ async def test_brokers_that_are_out_of_sync(isr: list[int], text: str) -> None:
 
 @pytest.mark.parametrize(("nodes", "text"), [([1], "broker 1"), ([1, 2], "brokers 1, 2")])
 async def test_brokers_on_which_a_fault_was_added(nodes: list[int], text: str) -> None:
-    visit: Any = Mock(form={"broker": ""})
-    visit.controls.ask_each = AsyncMock(return_value=Mock(answers=dict.fromkeys(nodes)))
+    visit: Any = Mock(form=Form({"broker": faults.ALL}))
+    visit.controls.ask_each = AsyncMock(return_value=Mock(answers=dict.fromkeys(nodes), failures={}))
     with patch.object(faults, "_nodes"), patch.object(faults, "_fault_arguments", return_value={}):
         await faults.add(visit)
     visit.redirect.assert_called_once_with("/faults", f"Fault added on {text}.")
