@@ -145,6 +145,7 @@ async def transaction_apis(api: str, version: int, state: str) -> Probe:
     2        1        | BAD_EPOCH  BAD_EPOCH  ok            OUT_OF_ORDER
     2        2        | BAD_EPOCH  BAD_EPOCH  ok*           OUT_OF_ORDER
     2        3        | BAD_EPOCH  BAD_EPOCH  OUT_OF_ORDER  OUT_OF_ORDER
+    0        1        | ok*        ok*        ok*           ok*
     """,
     "Produce.topic_data.partition_data.records",
 )
@@ -247,3 +248,23 @@ async def produce_after_epoch_zero(sequence: int) -> Probe:
     producer = Producer()
     assert not await producer.produce(0, 12, transactional=False)
     return producer.probe(lambda epoch: producer.produce(epoch, 12, sequence, transactional=False))
+
+
+@table(
+    """
+    tv | n-1       n         n+1
+    1  | removed*  removed*  removed*
+    2  | removed*  kept*     removed*
+    """
+)
+async def marker_during_verification(tv: int) -> Probe:
+    """A marker removes the guard of a write with epoch `n`, unless it ends the previous transaction (KIP-890)."""
+    producer = await Producer().reach("added")
+    partition = producer.brokers.world[1].partition()
+    partition.start_verification(PRODUCER_ID, EPOCH, 0, 0, bumped=tv == 2)
+
+    async def send(epoch: int) -> Any:
+        error = await producer.write_marker("topic", tv, epoch)
+        return error or ("kept" if partition.log.producers.verifications else "removed")
+
+    return producer.probe(send)

@@ -252,3 +252,45 @@ def append_by_a_coordinator(role: str) -> Probe:
     """Apache Kafka has no such check. Its rule for a fetch's leader epoch applies to the leader."""
     replica = Replica(role)
     return Probe(LEADER_EPOCH, lambda epoch: replica.node.produce("d", leader_epoch=epoch).error, replica.snapshot)
+
+
+@table(
+    """
+    fetches | n-1         n                     n+1         -1
+    0       | OLD_LEADER  OFFSET_NOT_AVAILABLE  NEW_LEADER  OFFSET_NOT_AVAILABLE
+    1       | OLD_LEADER  ok                    NEW_LEADER  ok
+    """
+)
+def consumer_fetch_in_a_followers_new_epoch(fetches: int) -> Probe:
+    """Apache Kafka differs: its follower serves consumers before a fetch has confirmed its log in the new epoch."""
+    replica = Replica("follower")
+    replica.world.elect(1, [1, 2])
+    replica.world.replicate(rounds=fetches)
+    return Probe(
+        LEADER_EPOCH + 1, lambda epoch: replica.consumer_fetch(current_leader_epoch=epoch).error_code, replica.snapshot
+    )
+
+
+@table(
+    """
+    role     | n                          n+1                       n+2
+    leader   | same_epoch,progress_kept*  new_epoch,progress_kept*  new_epoch*
+    follower | same_epoch*                new_epoch*                new_epoch*
+    """
+)
+def leader_epoch_in_metadata(role: str) -> Probe:
+    """Apache Kafka differs: a leader also keeps its followers' progress if it has missed an epoch."""
+    replica = Replica(role)
+    world, partition = replica.world, replica.node.partition()
+
+    def send(epoch: int) -> str:
+        registration = world.image.topics.partition(replica.topic_id, 0)
+        registration = registration._replace(leader_epoch=epoch, partition_epoch=partition.partition_epoch + 2)
+        if role == "leader":
+            is_new = partition.become_leader(registration, world.clock.monotonic())
+        else:
+            is_new = partition.become_follower(registration)
+        has_progress = any(follower.log_end_offset >= 0 for follower in partition.followers.values())
+        return ("new_epoch" if is_new else "same_epoch") + (",progress_kept" if has_progress else "")
+
+    return Probe(LEADER_EPOCH, send, replica.snapshot)

@@ -40,12 +40,13 @@ HISTORIES = {
     # The following states start at the last epoch of the producer ID.
     "exhausted": [],
     "rotated": ["add", "commit"],
+    "fenced_at_last_epoch": ["add", "time_out"],
 }
 
 
 def probe(state: str, tv: int, request: Callable[[Producer], Any]) -> Probe:
     """Prepare a state. A successful response is described by its epoch if it has one, or as `new_id`."""
-    first_epoch = MAX_EPOCH - 1 if state in ("exhausted", "rotated") else 5
+    first_epoch = MAX_EPOCH - 1 if state in ("exhausted", "rotated", "fenced_at_last_epoch") else 5
     stored = transaction_record("ada", Transaction(PRODUCER_ID, producer_epoch=first_epoch - 1), tv)
     world = TransactionHarness([stored], version=tv, marks_at_once=state not in ("committing", "aborting"))
     producer = world.producer(client_version=tv if tv == 2 else 0).ready()
@@ -181,3 +182,13 @@ def last_epoch(state: str, action: str) -> Probe:
         "add": lambda producer: producer.add("orders-0"),
     }
     return probe(state, 2, requests[action])
+
+
+@table(
+    """
+    state                          | -1
+    exhausted,fenced_at_last_epoch | new_id*
+    """
+)
+def new_producer_after_the_last_epoch(state: str) -> Probe:
+    return probe(state, 1, Producer.initialize)
