@@ -10,6 +10,7 @@ import re
 import shlex
 import shutil
 import sys
+import tarfile
 from collections.abc import Callable
 from pathlib import Path
 
@@ -18,12 +19,12 @@ from click.testing import CliRunner, Result
 
 from blumfeld.cli.kafka_tools import TOOLS, run_tool
 from blumfeld.cli.main import cli
+from blumfeld.node.ports import free_port
 from blumfeld.protocol.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
 from blumfeld.testing import Cluster
 from tests.helpers.raw import Raw
 from tests.helpers.waiting import wait_until
 from tests.launch.brokers import contents
-from tests.recovery.test_upgrade import properties, unpack
 
 Facts = dict[str, str]
 DAY_MS = 86_400_000
@@ -411,6 +412,16 @@ class KafkaDisks(Disks):
     """Two log directories of Apache Kafka 3.6."""
 
     def copy_to(self, directory):
-        unpack("stopped", directory).rename(directory / "1")
-        settings = properties() | {"log.dirs": (directory / "1").as_posix()}
+        with tarfile.open(Path(__file__).parents[2] / "recovery" / "kafka-3.6.1.tar.xz") as tar:
+            tar.extraction_filter = getattr(tarfile, "data_filter", None)  # Python has filters since 3.11.4.
+            tar.extractall(directory, [member for member in tar if member.name.startswith("stopped")])
+        broker, controller = (f"127.0.0.1:{free_port('127.0.0.1')}" for _ in range(2))
+        settings = {
+            "log.dirs": (directory / "stopped").rename(directory / "1").as_posix(),
+            "process.roles": "broker,controller",
+            "node.id": "1",
+            "controller.quorum.voters": f"1@{controller}",
+            "controller.listener.names": "CONTROLLER",
+            "listeners": f"PLAINTEXT://{broker},CONTROLLER://{controller}",
+        }
         self.write(f"{directory.name}_config", "\n".join(f"{name}={value}" for name, value in settings.items()))
