@@ -241,7 +241,7 @@ def _describe_offline(partitions: Sequence[tuple[str, int]], absent: Sequence[in
     topic, index = partitions[0]
     command = f"blumfeld elect-leaders --unclean --topic {topic} --partition {index}"
     if len(partitions) > 1:
-        command += " (or --all for every offline partition)"
+        command += " (`blumfeld doctor` prints the other commands)"
     remedy = start if absent else "Bring back the missing log directory"
     return (
         f"{problem}: no running replica is known to have every committed record. {remedy}, or accept the loss of"
