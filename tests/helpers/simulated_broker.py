@@ -19,6 +19,11 @@ PROPERTIES = {
     "offsets.topic.num.partitions": "1",
     "transaction.state.log.num.partitions": "1",
     "share.coordinator.state.topic.num.partitions": "1",
+    **{
+        f"group.{kind}.{timeout}": "1800000"  # Members stay in their groups without heartbeats.
+        for kind in ("consumer", "share", "streams")
+        for timeout in ("session.timeout.ms", "max.session.timeout.ms")
+    },
 }
 
 

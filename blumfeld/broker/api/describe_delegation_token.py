@@ -31,7 +31,7 @@ _Token = DescribeDelegationTokenResponse.Token
 def describe_delegation_token(
     node: NodeContext, context: Context, request: DescribeDelegationTokenRequest
 ) -> DescribeDelegationTokenResponse | Awaitable[DescribeDelegationTokenResponse]:
-    """Return the tokens that the requested principals own or may renew.
+    """Return the tokens that the given principals own, have requested or may renew.
 
     If `owners` is null, the request matches all tokens.
     """
@@ -43,7 +43,7 @@ def describe_delegation_token(
     tokens = list(node.image.security.tokens.values())
     if request.owners is not None:
         owners = {f"{owner.principal_type}:{owner.principal_name}" for owner in request.owners}
-        tokens = [token for token in tokens if token.owner in owners or owners.intersection(token.renewers)]
+        tokens = [token for token in tokens if owners & {token.owner, token.requester, *token.renewers}]
 
     def describe() -> DescribeDelegationTokenResponse:
         described = [_describe_one(token, secret, context.api_version) for token in tokens]

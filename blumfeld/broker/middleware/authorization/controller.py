@@ -174,14 +174,12 @@ def _create_topics(call: AuthorizedRequest) -> Any:
 
 
 def _delete_topics(call: AuthorizedRequest) -> Any:
-    """Authorize a DeleteTopics request, which requires DELETE on the cluster or on each topic.
+    """Authorize a DeleteTopics request, which requires DELETE on each topic.
 
     Deleting a topic by name also requires DESCRIBE on it, because the response shows whether the topic exists.
+    Unlike in Apache Kafka, no ACL on the cluster allows the deletion.
     """
-    request, rules = call.request, call.access.rules
-    if rules.allows(Operation.DELETE, ResourceType.CLUSTER, CLUSTER_NAME):
-        return call.handle()
-    topics = call.broker.image.topics
+    request, topics = call.request, call.broker.image.topics
 
     def is_name_allowed(name: str) -> bool:
         may_delete = topics.get(name) is None or call.may_on_topic(Operation.DELETE, name)

@@ -127,6 +127,7 @@ def _topics(names):
     yield Rule(A.CREATE_TOPICS, create(["missing"]), needs, "configs", since=5, only_with=configs)
     yield Rule(A.CREATE_TOPICS, create(["t"]) | {"validate_only": False}, "CREATE cluster or CREATE topic t", "exists")
     yield Rule(A.CREATE_TOPICS, create(["t", "t", "__cluster_metadata"]), "", "invalid")
+    # Kafka also accepts DELETE on the cluster. Blumfeld deliberately does not (docs/reference/compatibility.md).
     describe, remove = "DESCRIBE topic old", "DELETE topic old"
     yield Rule(A.DELETE_TOPICS, delete(["old"]), f"{describe}, {remove}", before=state.create_old_topic)
     yield Rule(A.DELETE_TOPICS, delete(names("missing")), "DESCRIBE topic missing", "unknown")
@@ -250,7 +251,7 @@ def _transactions(names):
         batched = {"transactions": [x | {"topics": topics, "verify_only": flag}]}
         yield Rule(A.ADD_PARTITIONS_TO_TXN, batched, "CLUSTER_ACTION cluster", f"verify_only={flag}", since=4)
         yield Rule(A.END_TXN, x | {"committed": flag}, write, f"committed={flag}")
-        marker = {"producer_id": 8_000, "transaction_result": flag, "topics": [{"name": "u", "partition_indexes": [0]}]}
+        marker = {"producer_id": 8_000, "transaction_result": flag, "topics": [{"name": "t", "partition_indexes": [0]}]}
         yield Rule(A.WRITE_TXN_MARKERS, {"markers": [marker]}, "ALTER cluster or CLUSTER_ACTION cluster", f"{flag}")
     yield Rule(A.ADD_OFFSETS_TO_TXN, x | {"group_id": "g"}, f"{write}, READ group g")
     describe, filtered = "DESCRIBE transactional_id open", {"DESCRIBE topic t": lists("t")}
@@ -259,13 +260,14 @@ def _transactions(names):
 
 
 def _shares(names):
-    t, member, needs = names("t"), {"group_id": "share", "member_id": "m"}, "READ group share, READ topic t"
+    t, u = names("t"), names("u")  # `u` stays empty, because acquired records would cause writes in later tests.
+    member, needs = {"group_id": "share", "member_id": "m"}, "READ group share, READ topic u"
     fetch = member | {"max_records": 1, "batch_size": 1}
-    yield Rule(A.SHARE_FETCH, fetch | {"topics": _entries(t, "topic_id", partitions=[PARTITION])}, needs)
+    yield Rule(A.SHARE_FETCH, fetch | {"topics": _entries(u, "topic_id", partitions=[PARTITION])}, needs)
     yield Rule(A.SHARE_FETCH, fetch | {"share_session_epoch": 1}, needs, "session", before=state.open_share_session)
     accepted = [PARTITION | {"acknowledgement_batches": [{"acknowledge_types": [1]}]}]
     for key, epoch in ((A.SHARE_FETCH, -1), (A.SHARE_ACKNOWLEDGE, -1), (A.SHARE_ACKNOWLEDGE, 1)):
-        fields = member | {"share_session_epoch": epoch, "topics": _entries(t, "topic_id", partitions=accepted)}
+        fields = member | {"share_session_epoch": epoch, "topics": _entries(u, "topic_id", partitions=accepted)}
         yield Rule(key, fields, needs, f"acknowledgement in epoch {epoch}", before=state.open_share_session)
     describe, filtered = "DESCRIBE group share", {"DESCRIBE topic t": lists("t")}
     groups = [{"group_id": "share", "topics": _entries(t, "topic_name", partitions=[0])}]

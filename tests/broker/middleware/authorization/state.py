@@ -98,5 +98,6 @@ async def open_fetch_session(broker, version):
 
 
 async def open_share_session(broker, version):
-    topics = [{"topic_id": "t", "partitions": [{"partition_index": 0}]}]
+    topics = [{"topic_id": "u", "partitions": [{"partition_index": 0}]}]
     await broker.require(A.SHARE_FETCH, {"group_id": "share", "member_id": "m", "topics": topics})
+    await asyncio.sleep(SETTLE_S)

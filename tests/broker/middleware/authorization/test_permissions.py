@@ -8,6 +8,7 @@ each operation on each of the rule's resources, which covers the implied operati
 import asyncio
 from itertools import combinations, product
 from typing import NamedTuple
+from uuid import uuid4
 
 import pytest
 
@@ -258,7 +259,7 @@ def test_idempotent_producer_needs_write_on_only_one_topic(checker, operation):
 @pytest.mark.parametrize("operation", OPERATIONS["topic"])
 def test_regex_subscription_matches_only_topics_that_the_member_may_describe(checker, operation):
     key, acls = ApiKey.CONSUMER_GROUP_HEARTBEAT, Acls(("READ group *", f"{operation} topic t"))
-    fields = JOIN | {"group_id": operation, "subscribed_topic_regex": "t", "topic_partitions": []}
+    fields = JOIN | {"group_id": f"regex-{uuid4()}", "subscribed_topic_regex": "t", "topic_partitions": []}
     joined = checker.send(acls, key, fields)
     checker.broker.run(asyncio.sleep(SETTLE_S))
     response = checker.send(acls, key, fields | {"member_epoch": joined.member_epoch})
@@ -275,7 +276,7 @@ def test_name_of_a_topic_id_needs_describe(checker, key, operation, name):
 @pytest.mark.parametrize("user", ["owner", "renewer", "requester", "stranger"])
 def test_users_of_a_token_see_it_without_acls(checker, user):
     key, broker = ApiKey.DESCRIBE_DELEGATION_TOKEN, checker.broker
-    filters = (None, [{"principal_type": "User", "principal_name": "owner"}])
+    filters = (None, [{"principal_type": "User", "principal_name": user}])
     for version, owners in product(served_versions(key, BROKER), filters):
         response = broker.run(broker.require(key, {"owners": owners}, version=version, user=user))
         assert [token.principal_name for token in response.tokens] == ([] if user == "stranger" else ["owner"])
