@@ -130,7 +130,9 @@ def _replace(pairs: list[tuple[Any, Any]]) -> None:
     new = {id(old): (old, replacement) for old, replacement in pairs}
     for module in list(sys.modules.values()):
         names = getattr(module, "__dict__", None)
-        if type(names) is dict and names is not globals():
+        if type(names) is not dict or names is globals():
+            continue
+        if not new.keys().isdisjoint(map(id, list(names.values()))):  # skips most modules without a loop in Python
             for name, value in list(names.items()):
                 if id(value) in new:
                     names[name] = new[id(value)][1]
