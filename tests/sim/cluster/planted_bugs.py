@@ -131,7 +131,7 @@ def count_fetches_of_an_earlier_epoch(patch: Patcher) -> None:
         self.epoch_start_offset = -1
         self.isr.commit(isr)
 
-    def begin(self: LeaderState, end_offset: int, *, follows_on: bool, now: float) -> None:
+    def begin(self: LeaderState, end_offset: int, *, is_consecutive: bool, now: float) -> None:
         self.epoch_start_offset = end_offset
 
     patch.setattr(LeaderState, "resign", end)
@@ -141,8 +141,8 @@ def count_fetches_of_an_earlier_epoch(patch: Patcher) -> None:
 def keep_follower_state_after_missed_epochs(patch: Patcher) -> None:
     """Keep follower offsets when a leader is re-elected after missing other leaders' epochs."""
 
-    def begin(self: LeaderState, end_offset: int, *, follows_on: bool, now: float) -> None:
-        original(self, end_offset, follows_on=any(f.log_end_offset >= 0 for f in self.followers.values()), now=now)
+    def begin(self: LeaderState, end_offset: int, *, is_consecutive: bool, now: float) -> None:
+        original(self, end_offset, is_consecutive=any(f.log_end_offset >= 0 for f in self.followers.values()), now=now)
 
     original = LeaderState.start_epoch
     patch.setattr(LeaderState, "start_epoch", begin)
