@@ -1,21 +1,17 @@
-"""Loads the suite's plugins, adds the option `--require-java`, and speeds up parallel collection."""
+"""Loads the suite's plugins and adds the option `--require-java`."""
 
 from __future__ import annotations
 
-import gc
 import os
 import signal
 from collections.abc import Generator, Iterator
-from contextlib import suppress
-from importlib import import_module
-from pathlib import Path
 
 import pytest
 
 from bench.bytecode import keep_bytecode
 from tests.interop import java
 
-pytest_plugins = ["tests.plugins.tiers", "tests.plugins.hypothesis_seeds", "tests.plugins.leaked_clients"]
+pytest_plugins = [f"tests.plugins.{name}" for name in ("tiers", "hypothesis_seeds", "leaked_clients", "overhead")]
 
 keep_bytecode()  # The tests start hundreds of processes.
 signal.signal(signal.SIGINT, signal.default_int_handler)  # Shells start background jobs with SIGINT ignored.
@@ -29,29 +25,6 @@ def pytest_configure(config: pytest.Config) -> None:
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--require-java", action="store_true", help="Fail tests that need Java instead of skipping them")
-
-
-@pytest.hookimpl(wrapper=True)
-def pytest_collection(session: pytest.Session) -> Generator[None, object, object]:
-    """Keep the garbage collector away from the modules and tests, which live until the end of the run."""
-    gc.disable()
-    try:
-        _import_share_of_modules(session)
-        return (yield)
-    finally:
-        gc.freeze()
-        gc.enable()
-
-
-def _import_share_of_modules(session: pytest.Session) -> None:
-    """Import a different share of the test modules in each xdist worker, so that each module is compiled only once."""
-    worker: dict[str, str] | None = getattr(session.config, "workerinput", None)
-    if worker is None or session.config.args != session.config.getini("testpaths"):
-        return
-    modules = sorted(Path(__file__).parent.rglob("test_*.py"))
-    for file in modules[int(worker["workerid"].removeprefix("gw")) :: int(worker["workercount"])]:
-        with suppress(Exception, pytest.skip.Exception):  # Normal collection reports the error later.
-            import_module(".".join(file.relative_to(session.config.rootpath).with_suffix("").parts))
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

@@ -27,6 +27,7 @@ def test_every_supported_api_has_a_sample_request() -> None:
     assert {ApiKey(key) for key in SERVED} == set(REQUESTS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("key", "version"), CASES, ids=[f"{key.name}-{version}" for key, version in CASES])
 async def test_every_api_version_returns_a_response(scene: BrokerHarness, key: ApiKey, version: int) -> None:
     request = REQUESTS[key](scene, request_class(key), version)

@@ -55,6 +55,7 @@ def test_mutated_sasl_and_tls_handshakes_do_not_bypass_authentication(
     assert tally.outcomes.keys() & {"authenticated", "answered"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("served", [CASES, cases(controller_table())], ids=["broker", "controller"])
 def test_generated_requests_can_be_decoded(served: list[tuple[ApiKey, int]]) -> None:
     plausible = RequestGenerator(random.Random(SEED), [bytes(16)])

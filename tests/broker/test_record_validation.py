@@ -16,6 +16,8 @@ from blumfeld.protocol.records import Record, build_batch, replace_payload
 from blumfeld.testing import Cluster
 from tests.helpers.raw import Raw, framed
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:

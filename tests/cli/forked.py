@@ -94,7 +94,7 @@ def _fork_server(owner: int) -> socket.socket:
 def main() -> None:
     """Import the CLI, then fork for each request until the control socket closes. Each child runs `blumfeld`."""
     for package in PRELOADED_PACKAGES:
-        for module in pkgutil.iter_modules(import_module(package).__path__, f"{package}."):
+        for module in pkgutil.walk_packages(import_module(package).__path__, f"{package}."):
             import_module(module.name)
     gc.collect()
     gc.freeze()

@@ -147,7 +147,7 @@ class FakeLogManager:
         self.flushes.clear()
 
     def stored_logs(self, key: tuple[str, int] | None = None) -> list[StoredLog]:
-        logs = [StoredLog.of(log) for log in self.by_name.values()]
+        logs = [StoredLog.of(log) for log in self.by_name.values() if key in (None, (log.topic, log.partition))]
         logs += [StoredLog(*damaged, None, -1, DIRECTORY, None) for damaged in self.damaged]
         return [stored for stored in logs if key in (None, (stored.topic, stored.partition))]
 

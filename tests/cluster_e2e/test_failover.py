@@ -50,16 +50,14 @@ def a_follower(cluster: Cluster) -> tuple[int, str]:
     return victim, put_leader_on(cluster, leading)
 
 
-VICTIMS = [a_leader, a_leader_and_controller, a_controller, a_follower]
+OTHER_VICTIMS = [a_leader, a_controller, a_follower]
 VICTIMS_WITH_FULL_MARKS = [
     a_leader_and_controller,
-    *(pytest.param(one, marks=pytest.mark.full) for one in VICTIMS if one is not a_leader_and_controller),
+    *(pytest.param(one, marks=pytest.mark.full) for one in OTHER_VICTIMS),
 ]
 
 
-@pytest.mark.readme
-@pytest.mark.slow
-@pytest.mark.parametrize("choose", VICTIMS)
+@pytest.mark.parametrize("choose", [pytest.param(a_leader_and_controller, marks=pytest.mark.readme), *OTHER_VICTIMS])
 def test_kill_9_fails_over_quickly_without_losing_records(
     cluster: Cluster, choose: Callable[[Cluster], tuple[int, str]]
 ) -> None:

@@ -75,6 +75,7 @@ def test_every_endpoint_is_described_in_openapi(kafka_broker: Cluster) -> None:
     assert all(operation["summary"] for path in paths.values() for operation in path.values())
 
 
+@pytest.mark.slow
 def test_control_port_of_a_secured_broker_requires_the_secret(tmp_path: Path) -> None:
     ready = tmp_path / "ready"
     arguments = ["up", "--port", "0", "--profile", "test", "--user", "alice:secret"]
@@ -92,6 +93,7 @@ def test_control_port_of_a_secured_broker_requires_the_secret(tmp_path: Path) ->
         process.stop()
 
 
+@pytest.mark.slow
 def test_dev_profile_has_no_control_port() -> None:
     with (
         Cluster(profile="dev") as cluster,

@@ -63,6 +63,7 @@ def random_pattern(rng, depth):
     return rng.choice([one + other, one + other, f"({one}|{other})", f"(?:{one}){repeat}"])
 
 
+@pytest.mark.slow
 def test_the_automaton_agrees_with_re2():
     rng = random.Random(1)
     for _ in range(1000):

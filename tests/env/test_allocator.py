@@ -28,6 +28,7 @@ print((resident() - before) >> 20)
 """
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="requires glibc")
 def test_large_blocks_are_returned_to_the_os() -> None:
     def kept(chosen: bool) -> int:

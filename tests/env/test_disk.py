@@ -273,6 +273,7 @@ with open(sys.argv[1], "r+") as file:
 """
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows has only one kind of file lock")
 def test_lock_conflicts_with_java_file_locks_in_both_directions(tmp_path: Path) -> None:
     path = tmp_path / ".lock"

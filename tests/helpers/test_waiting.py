@@ -35,6 +35,7 @@ async def test_a_timeout_without_a_description_quotes_the_condition():
         await until(lambda: len(records) > 1, timeout_s=0)
 
 
+@pytest.mark.slow
 def test_a_wait_ends_when_a_watched_process_exits():
     with (
         subprocess.Popen([sys.executable, "-Sc", "raise SystemExit(3)"]) as process,

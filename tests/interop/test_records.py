@@ -32,6 +32,7 @@ def test_every_acks_setting_delivers_in_order(client: Client, durable_broker: Cl
     assert [record.offset for record in got] == list(range(50))
 
 
+@pytest.mark.readme
 def test_records_with_the_same_key_stay_ordered_in_one_partition(client: Client, topic: str) -> None:
     records = [ProducerRecord(str(n).encode(), key=f"key-{n % 7}".encode()) for n in range(140)]
     placed = client.produce(topic, records)

@@ -31,6 +31,7 @@ def test_the_source_agrees_with_the_record_reader() -> None:
     assert min(tally["valid"], tally["invalid"]) > 200
 
 
+@pytest.mark.slow
 @needs_extension
 def test_both_forms_agree_on_mutated_batches() -> None:
     assert inspect.isbuiltin(kernel.find_timestamp)
@@ -39,6 +40,7 @@ def test_both_forms_agree_on_mutated_batches() -> None:
     assert min(tally["valid"], tally["invalid"]) > 600
 
 
+@pytest.mark.slow
 @needs_extension
 @pytest.mark.skipif(REQUEST_PATH_FORM == "compiled", reason="test_request_path.py covers this form")
 def test_an_extension_is_ignored_after_its_source_changes(tmp_path: Path) -> None:
@@ -51,6 +53,7 @@ def test_an_extension_is_ignored_after_its_source_changes(tmp_path: Path) -> Non
     assert run_python("-c", script, cwd=tmp_path).split() == ["interpreted", "7"]
 
 
+@pytest.mark.slow
 def test_version_reports_the_form() -> None:
     first = f"blumfeld, version {blumfeld.__version__}"
     assert run_python("-m", "blumfeld", "--version").splitlines() == [

@@ -72,6 +72,7 @@ def test_no_nested_function_captures_another() -> None:
     assert captured == set()
 
 
+@pytest.mark.slow
 def test_the_interpreted_form_needs_no_package_of_mypy(tmp_path: Path) -> None:
     missing = dict.fromkeys(["librt", "mypy_extensions", REQUEST_PATH_LIBRARY])
     script = f"import sys; sys.modules.update({missing}){PRINT_FORMS}"
@@ -119,6 +120,7 @@ def test_the_fixtures_work_in_a_second_run_of_pytester(tmp_path: Path) -> None:
     assert "2 passed" in run(script, tmp_path, PYTEST_DISABLE_PLUGIN_AUTOLOAD="1").splitlines()[-1]
 
 
+@pytest.mark.slow
 def test_the_whole_package_can_be_imported_again(tmp_path: Path) -> None:
     script = f"""import sys{PRINT_FORMS}
 for name in [name for name in sys.modules if name.startswith("blumfeld")]:

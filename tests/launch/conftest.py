@@ -27,7 +27,6 @@ def watch(monkeypatch: pytest.MonkeyPatch) -> Iterator[CallbackMonitor]:
     interpreter.resume()
     yield watch
     gc.set_threshold(*thresholds)
-    gc.unfreeze()
 
 
 @pytest.fixture

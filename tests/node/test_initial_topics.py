@@ -9,6 +9,9 @@ import pytest
 from blumfeld.testing import Cluster, Kafka
 from tests.launch.brokers import running
 
+pytestmark = pytest.mark.slow
+
+
 TOPICS = "orders:3:1,users:1:1:compact,plain"
 
 
@@ -31,7 +34,6 @@ def test_every_broker_knows_the_initial_topics_when_ready() -> None:
         assert kafka.topics() == ["orders"]
 
 
-@pytest.mark.slow
 def test_invalid_entries_are_logged_and_valid_topics_are_created(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

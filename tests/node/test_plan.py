@@ -48,6 +48,7 @@ def test_a_port_in_use_is_not_free(monkeypatch: pytest.MonkeyPatch) -> None:
             free_port("127.0.0.1")
 
 
+@pytest.mark.slow
 def test_two_processes_never_pick_the_same_port(monkeypatch: pytest.MonkeyPatch) -> None:
     first = free_port("127.0.0.1") // 200 * 200
     between(monkeypatch, first, first + 199)
@@ -166,6 +167,7 @@ def test_ready_file_round_trips_without_leaving_temporary_files(tmp_path: Path) 
     assert [p.name for p in tmp_path.iterdir()] == ["ready.json"]
 
 
+@pytest.mark.slow
 def test_node_id_that_contradicts_the_plan_is_rejected() -> None:
     output = failed_start_output("--brokers", "2", "--set", "node.id=7")
     assert "node.id: '7' (--set) is not allowed" in output

@@ -10,7 +10,6 @@ from pathlib import Path
 
 import pytest
 
-from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.node.plan import PLAN_FILE
 from blumfeld.node.ports import free_port
 from blumfeld.protocol.messages.api_versions import ApiVersionsRequest
@@ -19,8 +18,12 @@ from blumfeld.protocol.primitives import ZERO_UUID
 from blumfeld.testing import Cluster, Kafka
 from tests.cli.shell import blumfeld
 from tests.cluster_e2e.helpers import wait_for_isr
+from tests.helpers.forked_broker import ForkedBroker
 from tests.helpers.waiting import wait_until
 from tests.node.quorum_requests import HOST, ask, voters
+
+pytestmark = pytest.mark.slow
+
 
 READY_S = 60.0
 FIRST, SECOND, THIRD = 1, 2, 3
@@ -31,7 +34,7 @@ class GrowingCluster:
 
     def __init__(self, home: Path) -> None:
         self.home = home
-        self.processes: dict[int, BrokerProcess] = {}
+        self.processes: dict[int, ForkedBroker] = {}
         taken: set[int] = set()
         self.ports = {(node, name): self._port(taken) for node in (1, 2, 3) for name in ("PLAINTEXT", "CONTROLLER")}
 
@@ -60,7 +63,7 @@ class GrowingCluster:
         return str(path)
 
     def start(self, node: int, *arguments: str, cluster_id: str = "", wait: bool = True) -> None:
-        process = self.processes[node] = BrokerProcess(
+        process = self.processes[node] = ForkedBroker(
             ["up", *arguments], ready_file=str(self.home / f"{node}.ready"), log_file=str(self.home / f"{node}.log")
         )
         process.start({**os.environ, "CLUSTER_ID": cluster_id} if cluster_id else None)
@@ -79,7 +82,6 @@ def shop(tmp_path: Path) -> Iterator[GrowingCluster]:
         process.kill()
 
 
-@pytest.mark.slow
 def test_one_broker_grows_to_three_controllers(shop: GrowingCluster, tmp_path: Path) -> None:
     data = ("--data", str(tmp_path / "shop"))
     port = shop.ports[FIRST, "PLAINTEXT"]
@@ -125,7 +127,6 @@ def test_one_broker_grows_to_three_controllers(shop: GrowingCluster, tmp_path: P
         assert "Traceback" not in shop.processes[node].tail(1000)
 
 
-@pytest.mark.slow
 def test_voter_that_lost_its_directory_rejoins_with_a_new_directory_id(tmp_path: Path) -> None:
     """Its earlier votes were lost with the directory, so it must not keep its old voter identity."""
     with Cluster(brokers=3, data=tmp_path, timeout_s=READY_S) as cluster:

@@ -13,10 +13,12 @@ import pytest
 from tests.helpers.waiting import wait_until
 from tests.launch.brokers import failed_start_output, running
 
+pytestmark = pytest.mark.slow
+
+
 CLEAN_SHUTDOWN = ".kafka_cleanshutdown"
 
 
-@pytest.mark.slow
 def test_failed_start_removes_a_stale_ready_file(tmp_path: Path) -> None:
     ready = tmp_path / "ready.json"
     for brokers in "1", "2":

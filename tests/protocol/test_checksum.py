@@ -19,6 +19,7 @@ def test_crc32c_matches_published_check_values(data: bytes, expected: int) -> No
     assert crc32c(memoryview(bytearray(b"??" + data))[2:]) == expected
 
 
+@pytest.mark.slow
 def test_crc32c_package_is_not_imported_but_remains_importable() -> None:
     code = (
         "import sys; import blumfeld.protocol.checksum as ours; lean = 'importlib.metadata' not in sys.modules\n"

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pickle
 
 import kio.schema.errors as kio
-import pytest
 
 from blumfeld.protocol.errors import ErrorCode
 
@@ -14,11 +13,18 @@ def test_error_codes_have_no_gaps() -> None:
     assert [int(code) for code in ErrorCode] == list(range(-1, 137))
 
 
-@pytest.mark.parametrize("code", ErrorCode, ids=lambda code: code.name)
-def test_every_error_has_a_short_description(code: ErrorCode) -> None:
-    assert code.text.endswith(".") == (code is not ErrorCode.NONE)
-    assert len(code.text) <= 100
-    assert isinstance(code.retriable, bool)
+def test_every_error_has_a_short_description() -> None:
+    for code in ErrorCode:
+        assert code.text.endswith(".") == (code is not ErrorCode.NONE)
+        assert len(code.text) <= 100
+        assert isinstance(code.retriable, bool)
+
+
+def test_names_and_retriability_match_kio() -> None:
+    for code in ErrorCode:
+        if code < ErrorCode.GROUP_DELETION_FAILED:
+            other = kio.ErrorCode(code)
+            assert (other.name.upper(), other.retriable) == (code.name, code.retriable)
 
 
 def test_error_descriptions_are_unique() -> None:
@@ -39,10 +45,3 @@ def test_leadership_errors_are_retriable_and_fatal_errors_are_not() -> None:
 
 
 # kio lacks the codes of Kafka 4.4, which start with GROUP_DELETION_FAILED.
-@pytest.mark.parametrize(
-    "code", [c for c in ErrorCode if c < ErrorCode.GROUP_DELETION_FAILED], ids=lambda code: code.name
-)
-def test_names_and_retriability_match_kio(code: ErrorCode) -> None:
-    other = kio.ErrorCode(code)
-    assert other.name.upper() == code.name
-    assert other.retriable == code.retriable

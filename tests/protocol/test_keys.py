@@ -47,6 +47,7 @@ def test_removed_api_keys_have_no_messages(key: ApiKey) -> None:
         response_class(key)
 
 
+@pytest.mark.slow
 def test_message_modules_are_imported_lazily() -> None:
     code = (
         "import sys; from blumfeld.protocol.keys import ApiKey, request_class\n"

@@ -208,6 +208,7 @@ def test_declaring_a_class_does_not_parse_its_fields() -> None:
     assert count_calls(declare, 100) < 500  # about three calls per field
 
 
+@pytest.mark.slow
 def test_declarations_do_not_import_the_compiler() -> None:
     code = (
         "import sys; import blumfeld.protocol.messages.produce; "

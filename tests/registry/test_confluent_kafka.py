@@ -53,7 +53,6 @@ def assert_incompatible(topic: str, serializer: Any, value: Any, field: str) -> 
     assert raised.value.http_status_code == 409
 
 
-@pytest.mark.readme
 @pytest.mark.slow
 def test_avro(broker: Cluster, connect: Connect, topic: str) -> None:
     customer = {"type": "record", "name": "shop.Customer", "fields": [{"name": "name", "type": "string"}]}

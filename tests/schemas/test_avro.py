@@ -141,6 +141,7 @@ def test_lenient_parsing_keeps_invalid_names_and_defaults() -> None:
         parse("AVRO", '"Missing"', lenient=True)
 
 
+@pytest.mark.slow
 def test_a_long_chain_of_shared_records_is_compared_once_per_record() -> None:
     def chain(last: str) -> list[Any]:
         return [record("R0", a=last), *(record(f"R{i + 1}", a=f"R{i}", b=f"R{i}") for i in range(2000))]

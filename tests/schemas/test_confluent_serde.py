@@ -23,6 +23,9 @@ from blumfeld.testing import unique_name
 from tests.schemas.registry_fixture import registry_fixture  # noqa: F401
 from tests.schemas.samples import ORDERS, SAMPLES
 
+pytestmark = pytest.mark.slow
+
+
 LINE = {"cents": 1 << 60, "receipt": b"\xff\0"}
 
 

@@ -115,6 +115,7 @@ def events(count: int, kind: str, **fields: Any) -> list[Any]:
     return [closed(**{f"f{n}": STRING for n in range(20)}, **fields, **marks[kind](n)) for n in range(count)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["constant", "nested", "name"])
 def test_a_union_of_200_events_evolves_within_the_step_limit(kind: str) -> None:
     old = {"oneOf": events(200, kind)}

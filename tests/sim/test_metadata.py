@@ -298,7 +298,10 @@ class Scenario:
                 await self.groups[node_id].stop()
 
 
-@pytest.mark.parametrize("seed", range(100), ids=lambda seed: f"seed{seed}")
+SEEDS = [*range(20), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(20, 100))]
+
+
+@pytest.mark.parametrize("seed", SEEDS, ids=lambda seed: f"seed{seed}")
 async def test_random_metadata_changes_never_crash_a_broker_or_lose_committed_records(seed: int) -> None:
     failures: list[dict[str, Any]] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, failure: failures.append(failure))

@@ -8,6 +8,9 @@ import sys
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
+
 PROGRAM = """
 import multiprocessing, signal, sys
 from tests.sim.workers import workers

@@ -93,6 +93,7 @@ def test_unreachable_advertised_address_is_logged_once_per_client(tmp_path: Path
             assert said.count(f"Client 'shop' at {HOST} was given the advertised address {HOST}:NOBODY {LINE}") == 1
 
 
+@pytest.mark.slow
 def test_pending_check_does_not_bypass_authorization(tmp_path: Path) -> None:
     port, closed_port = free_port(HOST), free_port(HOST)
     authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"

@@ -147,6 +147,7 @@ async def test_bytes_after_close_notify_are_not_buffered(scene: TlsHarness, cert
     theirs.abort()
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(shutil.which("openssl") is None, reason="needs openssl to send key updates")
 async def test_client_that_only_sends_key_updates_is_disconnected(
     scene: TlsHarness, certificates: Certificates, monkeypatch: pytest.MonkeyPatch

@@ -18,6 +18,8 @@ from blumfeld.testing import Cluster
 from tests.checks.chaos.scenes import COMMIT, LOADING, WRITE, lines
 from tests.helpers.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def cluster():
@@ -149,7 +151,6 @@ def test_a_large_compressed_batch_is_recognised(cluster, first_line):
     assert "Offsets 0 and 1 of scans-0 are the same record" in first_line("got offset 2, want offset 1")
 
 
-@pytest.mark.slow
 def test_a_broker_counts_the_events_that_it_drops(cluster, first_line):
     partitions = [TopicPartition("orders", index) for index in range(MAX_ITEMS)]
     with closing(Consumer({"bootstrap.servers": cluster.bootstrap_servers, "group.id": "monitor"})) as consumer:

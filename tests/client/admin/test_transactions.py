@@ -141,6 +141,7 @@ async def test_groups_without_committed_offsets_are_not_listed_as_blocked(
     await world.transactions.abort(found)
 
 
+@pytest.mark.slow
 async def test_hanging_transaction_is_found_and_aborted() -> None:
     """Faulty clients leave such transactions on brokers that do not verify partitions."""
     with Cluster(config={"transaction.partition.verification.enable": False}) as cluster:

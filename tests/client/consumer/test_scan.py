@@ -63,6 +63,7 @@ def value_of(record: Consumed | Record) -> int:
     return int((record.value or b"").rstrip(b"x"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.parametrize("is_backward", [False, True])
 def test_scan_returns_every_record_once_and_in_order(

@@ -13,6 +13,9 @@ from blumfeld.control.client import Control
 from blumfeld.testing import Cluster, unique_name
 from tests.helpers.waiting import until, wait_until
 
+pytestmark = pytest.mark.slow
+
+
 TIMEOUT_S = 90.0
 LOST_RESPONSE, LEADER_MOVE, REBALANCE = 0, 1, 0
 """Seeds with which the first produce request or the first commit has that effect."""
@@ -80,7 +83,6 @@ def test_idempotent_producers_write_each_record_once_and_in_order(cluster: Clust
     assert faults
 
 
-@pytest.mark.slow
 @seeds(0)
 def test_librdkafka_pipelines_to_several_partitions_without_duplicates(cluster: Cluster, seed: int) -> None:
     from confluent_kafka import Producer
@@ -195,7 +197,6 @@ def test_a_fault_of_the_test_takes_precedence(cluster: Cluster) -> None:
     assert faults == []
 
 
-@pytest.mark.slow
 def test_the_leader_really_moves_in_a_secured_cluster() -> None:
     with Cluster(brokers=3, user="alice:secret") as three:
         topic = three.kafka.topic()
@@ -277,7 +278,6 @@ def test_a_kafka_python_consumer_rejoins_after_a_rebalance(cluster: Cluster, see
     assert "rebalance" in faults or seed != REBALANCE
 
 
-@pytest.mark.slow
 @seeds(REBALANCE)
 def test_an_exactly_once_processor_writes_each_result_once(cluster: Cluster, seed: int) -> None:
     from confluent_kafka import Consumer, KafkaException, Producer

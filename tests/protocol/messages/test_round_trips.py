@@ -6,6 +6,7 @@ In the interop tier, bytes, field names and values are also compared with Apache
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import groupby
 from random import Random
 
 import pytest
@@ -18,15 +19,16 @@ from tests.protocol.messages.oracles import Kafka, KafkaPython, Kio, Oracle, dis
 from tests.protocol.messages.random_messages import random_message
 
 ORACLES: tuple[Oracle, ...] = (Kio(), KafkaPython())
+VERSIONS = {message: list(versions) for message, versions in groupby(all_versions(), lambda each: each.message)}
 
 
-@pytest.fixture
-def messages(subject: Versioned, pytestconfig: pytest.Config) -> list[Message]:
-    """The same few messages in every run, or many new ones with `--full`."""
-    seed, count = (Random().getrandbits(32), 50) if pytestconfig.getoption("--full") else (str(subject), 4)
+@pytest.fixture(params=VERSIONS, ids=lambda message: message.__name__)
+def samples(request: pytest.FixtureRequest) -> list[tuple[Versioned, Message]]:
+    """Messages of one type in each version: the same four in every run, or fifty new ones with `--full`."""
+    seed, count = (Random().getrandbits(32), 50) if request.config.getoption("--full") else (request.param.__name__, 4)
     print(f"seed: {seed!r}")
     random = Random(seed)
-    return [random_message(subject, random) for _ in range(count)]
+    return [(subject, random_message(subject, random)) for subject in VERSIONS[request.param] for _ in range(count)]
 
 
 @pytest.fixture(scope="module")
@@ -36,26 +38,24 @@ def kafka() -> Iterator[Kafka]:
     kafka.close()
 
 
-@pytest.mark.parametrize("subject", all_versions(), ids=str)
-def test_message_round_trips_and_matches_the_python_codecs(subject: Versioned, messages: list[Message]) -> None:
-    oracles = [oracle for oracle in ORACLES if oracle.has(subject)]
-
-    for message in messages:
+def test_message_round_trips_and_matches_the_python_codecs(samples) -> None:
+    for subject, message in samples:
+        print(subject)
         encoded = message.encode(subject.version)
         decoded = subject.message.decode(encoded, subject.version)
         assert decoded == message
         assert decoded.encode(subject.version) == encoded
         assert b"".join(decoded.encode_parts(subject.version)) == encoded
-        if oracles:
+        if oracles := [oracle for oracle in ORACLES if oracle.has(subject)]:
             bare = without_unknown_tags(decoded).encode(subject.version)
             for oracle in oracles:
                 assert oracle.read_and_write(subject, bare) == bare, f"for {oracle.name}"
 
 
 @pytest.mark.java
-@pytest.mark.parametrize("subject", all_versions(), ids=str)
-def test_message_matches_apache_kafka(kafka: Kafka, subject: Versioned, messages: list[Message]) -> None:
-    for message in messages:
+def test_message_matches_apache_kafka(kafka: Kafka, samples) -> None:
+    for subject, message in samples:
+        print(subject)
         encoded = message.encode(subject.version)
         result = kafka.ask(subject, encoded)
         assert result is not None

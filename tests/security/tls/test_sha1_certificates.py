@@ -17,6 +17,7 @@ from blumfeld.security.tls.credentials import Credentials
 from tests.helpers.certificates import Certificates
 
 pytestmark = [
+    pytest.mark.slow,
     pytest.mark.skipif(not shutil.which("openssl"), reason="needs the openssl command"),
     pytest.mark.filterwarnings("ignore:ssl.TLSVersion.TLSv1:DeprecationWarning"),
 ]

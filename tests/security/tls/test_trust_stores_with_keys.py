@@ -46,6 +46,7 @@ def test_issuers_of_a_key_entry_are_not_trusted(tmp_path: Path, scheme: pkcs12.P
     assert_only_the_entry_is_trusted(trusting(key_entry(files, scheme)), files)
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(shutil.which("openssl") is None, reason="needs openssl")
 @pytest.mark.parametrize("options", [[], ["-certpbe", "NONE"]])
 def test_issuers_in_an_openssl_store_are_not_trusted(tmp_path: Path, options: list[str]) -> None:

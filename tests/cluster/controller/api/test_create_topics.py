@@ -298,6 +298,7 @@ def test_request_is_limited_to_10000_partitions(controller: Controller) -> None:
     assert result.error_message == "Excessively large number of partitions per request."
 
 
+@pytest.mark.slow
 def test_the_cost_of_creating_topics_is_linear_in_their_number() -> None:
     def calls_per_topic(count: int) -> float:
         controller = Controller().with_brokers(1, 2, 3)

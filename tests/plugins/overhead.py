@@ -1,0 +1,59 @@
+"""Reduces the CPU time that pytest and xdist use themselves, which exceeds that of a typical quick test."""
+
+from __future__ import annotations
+
+import gc
+from collections.abc import Generator
+from contextlib import suppress
+from importlib import import_module
+from pathlib import Path
+
+import pytest
+
+GC_THRESHOLD = 50_000
+"""The number of new objects between two garbage collections. Python 3.11's default is 700."""
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection(session: pytest.Session) -> Generator[None, object, object]:
+    """Keep the garbage collector away from the modules and tests, which live until the end of the run."""
+    gc.disable()
+    try:
+        _import_share_of_modules(session.config)
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.set_threshold(GC_THRESHOLD)
+        gc.enable()
+
+
+def _import_share_of_modules(config: pytest.Config) -> None:
+    """Import a different share of the test modules in each xdist worker, so that each module is compiled only once."""
+    worker: dict[str, str] | None = getattr(config, "workerinput", None)
+    if worker is None or config.args != config.getini("testpaths"):
+        return
+    modules = sorted(Path(__file__).parents[1].rglob("test_*.py"))
+    for file in modules[int(worker["workerid"].removeprefix("gw")) :: int(worker["workercount"])]:
+        if not config.hook.pytest_ignore_collect(collection_path=file, config=config):
+            with suppress(Exception, pytest.skip.Exception):  # Normal collection reports the error later.
+                import_module(".".join(file.relative_to(config.rootpath).with_suffix("").parts))
+
+
+def pytest_sessionstart(session: pytest.Session) -> None:
+    """Make an xdist worker omit the four messages per test that `-q` does not display. Failures are always sent."""
+    option = session.config.option
+    if option.verbose >= 0 or option.xmlpath or option.durations is not None:
+        return
+    for plugin in session.config.pluginmanager.get_plugins():
+        if type(plugin).__name__ == "WorkerInteractor":
+            plugin.sendevent = _only_results(plugin.sendevent)
+
+
+def _only_results(send):
+    def send_result(name, **event):
+        is_fixture_report = name == "testreport" and event["data"]["when"] != "call"
+        if name in ("logstart", "logfinish") or (is_fixture_report and event["data"]["outcome"] == "passed"):
+            return
+        send(name, **event)
+
+    return send_result
