@@ -17,6 +17,7 @@ START_TIMEOUT_S = 120.0
 STARTED = b"Kafka Server started"
 HEAP = ("-server", "-Xmx1G", "-Xms1G")
 COLLECTOR = ("-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35")
+JVM_OPTIONS = (*HEAP, *COLLECTOR)
 LOG4J = """rootLogger.level = INFO
 rootLogger.appenderRef.out.ref = out
 appender.out.type = Console
@@ -105,7 +106,7 @@ share.coordinator.state.topic.replication.factor={factor}
     def _command(self, node: int, main: str, *arguments: str) -> list[str]:
         home = self._directory / str(node)
         return [
-            *("java", *HEAP, *COLLECTOR),
+            *("java", *JVM_OPTIONS),
             *("-cp", self._classpath, f"-Dlog4j2.configurationFile={home}/log4j2.properties", main),
             *arguments,
         ]

@@ -11,7 +11,6 @@ from typing import Any
 
 import pytest
 
-from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.node.ports import free_port
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.api_versions import ApiVersionsRequest
@@ -21,6 +20,7 @@ from blumfeld.testing import Cluster, Kafka
 from tests.broker.api.produce_requests import request
 from tests.cluster.fake_cluster import batch
 from tests.cluster_e2e.helpers import wait_until_all_in_sync
+from tests.helpers.forked_broker import ForkedBroker
 from tests.helpers.raw import Closed, Raw, decoded, framed
 from tests.helpers.waiting import wait_until
 from tests.launch.clusters.roles import CLUSTER_ID, options
@@ -41,11 +41,11 @@ class Nodes:
     def __init__(self, home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setenv("CLUSTER_ID", CLUSTER_ID)
         self.home = home
-        self.processes: dict[str, BrokerProcess] = {}
+        self.processes: dict[str, ForkedBroker] = {}
         self.ports: dict[str, int] = {}
         self.sessions = LONG_SESSIONS
 
-    def launch(self, name: str, node_id: int | None = None) -> BrokerProcess:
+    def launch(self, name: str, node_id: int | None = None) -> ForkedBroker:
         if name not in self.ports:
             self.ports[name] = free_port(HOST, set(self.ports.values()))
         is_controller = name == CONTROLLER
@@ -60,7 +60,7 @@ class Nodes:
             "offsets.topic.replication.factor": "1",
             **self.sessions,
         }
-        process = self.processes[name] = BrokerProcess(
+        process = self.processes[name] = ForkedBroker(
             ["up", *options(properties)],
             ready_file=str(self.home / f"{name}.ready"),
             log_file=str(self.home / f"{name}.log"),

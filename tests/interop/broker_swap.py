@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from blumfeld.launch.processes.broker import BrokerProcess
+from tests.helpers.forked_broker import ForkedBroker
 from tests.interop.kafka import ApacheKafka
 
 NO_INDEX_YET = re.compile(r"partition=(empty|__consumer_offsets)-\d+, .*Could not find offset index file")
@@ -23,9 +23,9 @@ def unexpected_errors(theirs: ApacheKafka, *, after_kill: bool) -> list[str]:
     return [line for line in errors if not any(known.search(line) for known in harmless)]
 
 
-def blumfeld_broker(theirs: ApacheKafka, directory: Path) -> BrokerProcess:
+def blumfeld_broker(theirs: ApacheKafka, directory: Path) -> ForkedBroker:
     """Return a Blumfeld broker process that uses an Apache Kafka node's server.properties."""
-    return BrokerProcess(
+    return ForkedBroker(
         ["up", "--config", str(theirs.settings)],
         ready_file=str(directory / "ready"),
         log_file=str(directory / "ours.log"),

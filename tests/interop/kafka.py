@@ -12,8 +12,8 @@ from pathlib import Path
 from blumfeld.node.plan import PLAN_FILE, Plan
 from blumfeld.node.ports import free_port
 from tests.helpers.waiting import wait_until
-from tests.interop.java import class_path
-from tests.interop.java_classes import class_archive_options
+from tests.interop.java import java_command
+from tests.interop.java_tools import tool
 
 CLUSTER_ID = "AAAAAAAAQAC5AAAAAAAAAA"
 START_TIMEOUT_S = 300
@@ -40,8 +40,7 @@ class KafkaServer:
         self._settings = settings
         self._log = log
         logging = log.with_suffix(".log4j2.properties")
-        self.java = ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", f"-Dlog4j2.configurationFile={logging}"]
-        self.java += [*class_archive_options(jars), "-cp", class_path(jars)]
+        self.java = java_command(jars, "-Xmx512m", f"-Dlog4j2.configurationFile={logging}")
         logging.write_text(LOGGING)
         self._process: subprocess.Popen[bytes] | None = None
 
@@ -172,8 +171,7 @@ class ApacheKafka:
         server = KafkaServer(self.settings, self.log, self._jars)
         if self._format_options is not None:
             options = [*self._quorum_options, "-t", CLUSTER_ID, "-c", str(self.settings), *self._format_options]
-            format_storage = [*server.java, "kafka.tools.StorageTool", "format", *options]
-            subprocess.run(format_storage, check=True, capture_output=True, timeout=START_TIMEOUT_S)
+            tool("kafka.tools.StorageTool", "format", *options)
         self._server = server.__enter__()
         return self
 

@@ -8,9 +8,9 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
-from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.node.ports import free_port
 from blumfeld.testing import Kafka
+from tests.helpers.forked_broker import ForkedBroker
 from tests.interop.java import java_command, require_java
 from tests.interop.java_tools import tool
 from tests.interop.kafka_controller import CLUSTER_ID, HOST, NAME
@@ -50,7 +50,7 @@ class Ports:
 
 
 @contextmanager
-def ours(home: Path, node: int, properties: Mapping[str, str]) -> Iterator[BrokerProcess]:
+def ours(home: Path, node: int, properties: Mapping[str, str]) -> Iterator[ForkedBroker]:
     """Format and run a Blumfeld node, yielding once it is ready."""
     settings = [part for name, value in properties.items() for part in ("--set", f"{name}={value}")]
     subprocess.run(
@@ -58,7 +58,7 @@ def ours(home: Path, node: int, properties: Mapping[str, str]) -> Iterator[Broke
         check=True,
         capture_output=True,
     )
-    process = BrokerProcess(
+    process = ForkedBroker(
         ["up", "--profile", "dev", *settings],
         ready_file=str(home / f"{node}.ready"),
         log_file=str(home / f"{node}.log"),

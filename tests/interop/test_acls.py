@@ -22,8 +22,8 @@ from confluent_kafka.admin import (
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.errors import TopicAuthorizationFailedError
 
-from blumfeld.launch.processes.broker import BrokerProcess
 from tests.cli.shell import Shell
+from tests.helpers.forked_broker import ForkedBroker
 from tests.helpers.secured_broker import PASSWORD, USER, SecuredBroker
 from tests.interop.clients.interface import TIMEOUT_S
 from tests.interop.java_tools import JavaTools
@@ -192,7 +192,7 @@ def test_acls_command_adds_lists_and_removes_acls(guarded: SecuredBroker, shell:
 
 
 def test_acl_option_sets_the_initial_acls(tmp_path: Path) -> None:
-    process = BrokerProcess(
+    process = ForkedBroker(
         ["up", "--oauth", "--port", "0", "--acl", "alice --producer --topic orders"],
         ready_file=str(tmp_path / "ready"),
         log_file=str(tmp_path / "log"),

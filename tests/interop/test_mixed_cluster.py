@@ -13,11 +13,11 @@ from confluent_kafka import KafkaError, KafkaException, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 from kafka import KafkaConsumer as PythonConsumer
 
-from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.node.ports import free_port
 from blumfeld.testing import Kafka
 from tests.cluster_e2e.helpers import wait_for_markers
 from tests.helpers.certificates import Certificates
+from tests.helpers.forked_broker import ForkedBroker
 from tests.helpers.waiting import wait_until
 from tests.interop.clients.transactions import read_with_kafka_python
 from tests.interop.kafka_controller import CLUSTER_ID, HOST, NAME, kafka_controller
@@ -212,7 +212,7 @@ def test_added_controller_listener_is_propagated_in_a_mixed_quorum(tmp_path: Pat
         protocols = f"listener.security.protocol.map={NAME}:PLAINTEXT,OTHER:PLAINTEXT"
         both = ["--set", f"listeners={first},{second}", "--set", f"controller.listener.names={NAME},OTHER"]
         for more, known in (([], {first}), ([*both, "--set", protocols], {first, second})):
-            process = BrokerProcess(
+            process = ForkedBroker(
                 ["up", *settings, *more], ready_file=str(tmp_path / "ready"), log_file=str(tmp_path / "log")
             )
             process.start()

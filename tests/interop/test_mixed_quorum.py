@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.protocol.messages.add_raft_voter import AddRaftVoterRequest
 from blumfeld.protocol.messages.remove_raft_voter import RemoveRaftVoterRequest
 from blumfeld.storage.directories.checkpoint import META_PROPERTIES, decode_properties
+from tests.helpers.forked_broker import ForkedBroker
 from tests.helpers.waiting import wait_until
 from tests.interop.java_tools import tool
 from tests.interop.kafka_controller import CLUSTER_ID, HOST, NAME, kafka_controller
@@ -42,8 +42,8 @@ class Quorum:
         self.files = {CONTROLLER: home / "kafka" / "server.properties", OURS: self.properties}
 
     @contextmanager
-    def ours(self, *options: str) -> Iterator[BrokerProcess]:
-        process = BrokerProcess(
+    def ours(self, *options: str) -> Iterator[ForkedBroker]:
+        process = ForkedBroker(
             ["up", "--config", str(self.properties), *options],
             ready_file=str(self.home / "ready"),
             log_file=str(self.home / "log"),

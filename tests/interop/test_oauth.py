@@ -19,7 +19,7 @@ from aiokafka.abc import AbstractTokenProvider
 from confluent_kafka import Consumer, KafkaException, Producer
 from kafka import KafkaConsumer, KafkaProducer
 
-from blumfeld.launch.processes.broker import BrokerProcess
+from tests.helpers.forked_broker import ForkedBroker
 from tests.interop.clients.interface import TIMEOUT_S
 from tests.interop.java_tools import JavaTools, ToolFailed
 
@@ -35,7 +35,7 @@ class OAuthBroker:
 
     def __init__(self, directory: Path, *arguments: str) -> None:
         settings = [word for setting in SETTINGS for word in ("--set", setting)]
-        self.process = BrokerProcess(
+        self.process = ForkedBroker(
             ["up", "--oauth", "--port", "0", *settings, *arguments],
             ready_file=str(directory / "ready"),
             log_file=str(directory / "log"),

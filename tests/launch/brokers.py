@@ -10,6 +10,7 @@ from pathlib import Path
 
 from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.testing.kafka import Kafka
+from tests.helpers.forked_broker import ForkedBroker
 from tests.launch.mounts import Mounts
 
 START_TIMEOUT_S = 60.0
@@ -53,10 +54,12 @@ def running(
     scratch: Path, *arguments: str, mounts: Mounts | None = None, timeout_s: float = 30.0
 ) -> Iterator[RunningBroker]:
     """Run `blumfeld up ARGUMENTS` for the duration of the block. The output goes to the file `log`."""
-    process = MountedBroker(
-        with_port(arguments), ready_file=str(scratch / "ready"), log_file=str(scratch / "log"), on_line=None
-    )
-    process.mounts = mounts
+    files = {"ready_file": str(scratch / "ready"), "log_file": str(scratch / "log")}
+    if mounts is None:
+        process = ForkedBroker(with_port(arguments), **files)
+    else:
+        process = MountedBroker(with_port(arguments), **files)
+        process.mounts = mounts
     process.start()
     try:
         ready = process.wait_ready(START_TIMEOUT_S)

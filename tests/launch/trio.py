@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-import subprocess
-import sys
 from collections.abc import Mapping
 from pathlib import Path
 
 from blumfeld.env.environment import Env
-from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.node.ports import free_port
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
 from blumfeld.rpc.node_client import NodeClient, NodeConnectionError
+from tests.cli.shell import blumfeld
 from tests.cluster_e2e.helpers import METADATA_TOPIC
+from tests.helpers.forked_broker import ForkedBroker
 from tests.helpers.secured_broker import jaas
 from tests.helpers.waiting import wait_until
 
@@ -60,7 +59,7 @@ class Trio:
         self.home = home
         taken: set[int] = set()
         self.ports: dict[tuple[int, str], int] = {}
-        self.processes: dict[int, BrokerProcess] = {}
+        self.processes: dict[int, ForkedBroker] = {}
         for node in NODES:
             self.listen(node, listeners, taken)
         self.listeners = listeners
@@ -85,9 +84,7 @@ class Trio:
         voters = ",".join(f"{n}@{HOST}:{self.ports[n, controller]}:{DIRECTORIES[n]}" for n in NODES)
         for node in NODES:
             command = ["format", "--config", str(self.write(node)), "--initial-controllers", voters, *arguments]
-            done = subprocess.run(
-                [sys.executable, "-m", "blumfeld", *command], capture_output=True, text=True, timeout=60, check=False
-            )
+            done = blumfeld(*command)
             assert done.returncode == 0, done.stderr
 
     def write(self, node: int) -> Path:
@@ -114,7 +111,7 @@ class Trio:
 
     def start(self, *nodes: int) -> None:
         for node in nodes or NODES:
-            self.processes[node] = BrokerProcess(
+            self.processes[node] = ForkedBroker(
                 ["up", "--config", str(self.write(node))],
                 ready_file=str(self.home / f"{node}.ready"),
                 log_file=str(self.home / f"{node}.log"),

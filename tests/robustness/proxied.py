@@ -15,9 +15,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.node.plan import PLAN_FILE, NodePlan, Plan
 from blumfeld.node.ports import free_port
+from tests.helpers.forked_broker import ForkedBroker
 from tests.robustness.links import HOST
 
 PROTOCOLS = "INTERNAL:PLAINTEXT,CLIENT:PLAINTEXT,CONTROLLER:PLAINTEXT"
@@ -54,7 +54,7 @@ class Links:
 class Node:
     """One broker process behind its proxies."""
 
-    def __init__(self, plan: NodePlan, process: BrokerProcess, client_port: int, links: Links) -> None:
+    def __init__(self, plan: NodePlan, process: ForkedBroker, client_port: int, links: Links) -> None:
         self.id = plan.id
         self.process = process
         self.client_port = client_port
@@ -123,7 +123,7 @@ class ProxiedCluster:
                 f"listener.security.protocol.map={PROTOCOLS}",
                 "inter.broker.listener.name=INTERNAL",
             ]
-            process = BrokerProcess(
+            process = ForkedBroker(
                 [
                     *("up", "--plan", str(data / PLAN_FILE), "--node", str(node.id)),
                     *(part for setting in own for part in ("--set", setting)),

@@ -22,12 +22,14 @@ from tests.interop.differential.compare import (
 )
 from tests.interop.differential.play import run_script
 from tests.interop.differential.settings import SETTINGS
-from tests.interop.java import require_java
+from tests.interop.java import QUICK, require_java
+from tests.interop.java_classes import class_archive_options
 
 
 @pytest.fixture
-def apache_kafka(tmp_path: Path) -> Iterator[str]:
-    require_java()
+def apache_kafka(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
+    options = [*QUICK, "-Xmx512m", *class_archive_options(require_java())]
+    monkeypatch.setattr("bench.peers.kafka.JVM_OPTIONS", options)
     peer = KafkaPeer(tmp_path / "kafka")
     with open(tmp_path / "kafka" / "1" / "server.properties", "a", encoding="utf-8") as properties:
         properties.writelines(f"{name}={value}\n" for name, value in SETTINGS.items())

@@ -22,8 +22,8 @@ from itertools import product as product_of
 from pathlib import Path
 from typing import Any
 
-from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.node.ports import free_port
+from tests.helpers.forked_broker import ForkedBroker
 from tests.helpers.waiting import WaitFailed
 from tests.interop.java import require_java
 from tests.interop.java_tools import JavaTools, ToolFailed
@@ -65,7 +65,7 @@ class Guide:
         self._release = re.findall(r"kafka-clients-(\d+\.\d+)", " ".join(require_java()))[0]
         self._ports: dict[str, str] = {}
         self._servers: dict[int, KafkaServer] = {}
-        self._processes: list[BrokerProcess] = []
+        self._processes: list[ForkedBroker] = []
         self._stack = ExitStack()
         self._tools = JavaTools()
         self._server = socket.create_server(("127.0.0.1", 0))
@@ -183,14 +183,14 @@ class Guide:
         """Run `blumfeld up --config FILE --ready-file FILE` and wait until the node is ready."""
         settings = self.home / config
         log = str(settings.with_suffix(".log"))
-        node = BrokerProcess(["up", "--config", str(settings)], ready_file=str(self.home / ready), log_file=log)
+        node = ForkedBroker(["up", "--config", str(settings)], ready_file=str(self.home / ready), log_file=log)
         node.start()
         self._processes.append(node)
         self._stack.callback(self._end, node)
         node.wait_ready(READY_S)
 
     @staticmethod
-    def _end(node: BrokerProcess) -> None:
+    def _end(node: ForkedBroker) -> None:
         code = node.stop()
         assert code == 0, node.tail()
         assert "Traceback" not in node.tail(100_000), node.tail(100_000)

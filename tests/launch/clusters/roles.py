@@ -2,22 +2,16 @@
 
 from __future__ import annotations
 
-import subprocess
-import sys
 from collections.abc import Mapping
+
+from tests.cli.shell import blumfeld
 
 CLUSTER_ID = "4L6g3nShT-eMCtK--X86sw"
 
 
 def formatted(*arguments: str) -> str:
     """Run `blumfeld format ARGUMENTS` and return its output."""
-    done = subprocess.run(
-        [sys.executable, "-m", "blumfeld", "format", *arguments],
-        capture_output=True,
-        text=True,
-        timeout=60,
-        check=False,
-    )
+    done = blumfeld("format", *arguments)
     assert done.returncode == 0, done.stderr
     return done.stdout
 

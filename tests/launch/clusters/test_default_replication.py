@@ -9,11 +9,11 @@ import pytest
 from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource
 
-from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.launch.settings.planning import StartOptions
 from blumfeld.launch.settings.resolution import resolve
 from blumfeld.node.ports import free_port
 from blumfeld.testing import Kafka
+from tests.helpers.forked_broker import ForkedBroker
 
 HOST = "127.0.0.1"
 TIMEOUT_S = 60
@@ -26,7 +26,7 @@ class Nodes:
     def __init__(self, home: Path) -> None:
         self.home = home
         self.controller = f"{HOST}:{free_port(HOST)}"
-        self.processes: dict[int, BrokerProcess] = {}
+        self.processes: dict[int, ForkedBroker] = {}
 
     def start(self, node: int, role: str = "broker") -> None:
         file = self.home / f"{node}.properties"
@@ -37,7 +37,7 @@ class Nodes:
             "offsets.topic.num.partitions=2\ntransaction.state.log.num.partitions=2\n"
         )
         ready, log = (str(self.home / f"{node}.{suffix}") for suffix in ("ready", "log"))
-        self.processes[node] = BrokerProcess(["up", "--config", str(file)], ready_file=ready, log_file=log)
+        self.processes[node] = ForkedBroker(["up", "--config", str(file)], ready_file=ready, log_file=log)
         self.processes[node].start()
 
     def address(self, node: int) -> str:

@@ -16,11 +16,11 @@ from blumfeld.config.kafka_config import load
 from blumfeld.config.listeners import parse_listeners
 from blumfeld.env.disk import RealDisk
 from blumfeld.env.resolver import Resolver
-from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.node.advertised_addresses import is_own_quorum
 from blumfeld.node.formatting import read_bootstrap_records
 from blumfeld.protocol.messages.metadata_log import UserScramCredentialRecord
 from blumfeld.testing.kafka import Kafka
+from tests.helpers.forked_broker import ForkedBroker
 from tests.launch.brokers import contents, failed_start_output
 from tests.launch.trio import HOST, NODES, READY_S, Trio, voters_known_at
 
@@ -107,7 +107,7 @@ def test_kafka_initial_controllers_variable_sets_the_initial_voters(tmp_path: Pa
     with Trio(tmp_path, ("PLAINTEXT", "CONTROLLER"), {}) as trio:
         voters = ",".join(f"{n}@{HOST}:{trio.ports[n, 'CONTROLLER']}:{DIRECTORY_IDS[n]}" for n in NODES)
         for node in NODES:
-            process = trio.processes[node] = BrokerProcess(
+            process = trio.processes[node] = ForkedBroker(
                 ["up", "--config", str(trio.write(node))],
                 ready_file=str(tmp_path / f"{node}.ready"),
                 log_file=str(tmp_path / f"{node}.log"),

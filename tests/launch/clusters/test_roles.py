@@ -14,7 +14,6 @@ import pytest
 
 from bench.steady import SteadyProducer
 from blumfeld.env.environment import Env
-from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.node.ports import free_port
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_cluster import DescribeClusterRequest
@@ -25,6 +24,8 @@ from blumfeld.protocol.schema import Request
 from blumfeld.rpc.node_client import NodeClient, NodeConnectionError
 from blumfeld.storage.directories.checkpoint import decode_properties
 from blumfeld.testing import Kafka
+from tests.cli.shell import blumfeld
+from tests.helpers.forked_broker import ForkedBroker
 from tests.helpers.waiting import wait_until
 from tests.launch.brokers import contents, failed_start_output
 from tests.launch.clusters.roles import CLUSTER_ID, formatted, options
@@ -45,7 +46,7 @@ class SplitCluster:
         self.ports = ports
         self.properties = {node: self._properties(node, quorum) for node in ports}
         self.processes = {
-            node: BrokerProcess(
+            node: ForkedBroker(
                 ["up", *options(properties)],
                 ready_file=str(home / f"{node}.ready"),
                 log_file=str(home / f"{node}.log"),
@@ -202,7 +203,7 @@ def test_controller_only_node_is_healthy_once_it_listens(tmp_path: Path) -> None
     assert code == 1
     assert "Node 9 is not healthy" in output
     assert "Traceback" not in output
-    process = BrokerProcess(["up", *given], ready_file=str(tmp_path / "ready"), log_file=str(tmp_path / "log"))
+    process = ForkedBroker(["up", *given], ready_file=str(tmp_path / "ready"), log_file=str(tmp_path / "log"))
     process.start()
     try:
         process.wait_ready(READY_S)
@@ -240,7 +241,7 @@ def test_formatted_cluster_starts_with_its_cluster_id(tmp_path: Path) -> None:
             f"{'0' * 20}-{'0' * 10}.checkpoint"
         ]
     before = contents(data)
-    process = BrokerProcess(
+    process = ForkedBroker(
         ["up", "--data", str(data)], ready_file=str(tmp_path / "ready"), log_file=str(tmp_path / "log")
     )
     process.start()
@@ -262,8 +263,7 @@ def test_format_leaves_formatted_directories_unchanged(tmp_path: Path) -> None:
     formatted("--cluster-id", CLUSTER_ID, *options(node))
     before = contents(tmp_path)
     node["log.dirs"] = f"{first},{second}"
-    command = [sys.executable, "-m", "blumfeld", "format", "--cluster-id", CLUSTER_ID, *options(node)]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    done = blumfeld("format", "--cluster-id", CLUSTER_ID, *options(node))
     assert done.returncode == 1
     assert f"{first} is already formatted" in done.stderr
     assert contents(tmp_path) == before
@@ -298,8 +298,7 @@ def test_ssl_listener_without_key_store_is_rejected_before_writing_data(tmp_path
     ],
 )
 def test_invalid_format_options_are_rejected(arguments: tuple[str, ...], wanted: str) -> None:
-    command = [sys.executable, "-m", "blumfeld", "format", *arguments]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    done = blumfeld("format", *arguments)
     assert done.returncode in (1, 2)
     assert wanted in done.stderr
     assert "Traceback" not in done.stderr

@@ -5,14 +5,13 @@ from __future__ import annotations
 import asyncio
 import os
 import shutil
-import subprocess
-import sys
 import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING
 from unittest.mock import patch
 
 from blumfeld.env.environment import Env
+from tests.cli.shell import blumfeld
 from tests.launch.trio import HOST, Trio
 from tests.sim.accidents.accident import Accident, AccidentFailed
 from tests.sim.accidents.deployment import NODES, PROPERTIES
@@ -75,8 +74,7 @@ class Processes:
         self._run("recover", "rejoin", "--config", str(self._trio.write(node)), "--execute")
 
     def _run(self, *arguments: str, check: bool = True) -> None:
-        command = [sys.executable, "-m", "blumfeld", *arguments]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=self.timeout_s, check=False)
+        done = blumfeld(*arguments)
         self.tell(f"$ blumfeld {' '.join(arguments)}\n{done.stdout}{done.stderr}")
         if check and done.returncode:
             raise AccidentFailed(f"`blumfeld {' '.join(arguments)}` exited with {done.returncode}: {done.stderr}")
