@@ -3,21 +3,32 @@ PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
 WORKERS ?= 2
-# Most tests wait for processes, so twice as many workers as processors finish sooner.
-TEST_WORKERS ?= $(shell expr 2 \* $(WORKERS))
+# Most of the slower tests wait for processes, so more workers than processors finish sooner.
+TEST_WORKERS ?= $(shell expr 3 \* $(WORKERS))
 FRAMES ?= 100000
 # Set CONSTRAINTS= to install the newest versions instead of the pinned ones.
 CONSTRAINTS ?= constraints.txt
+# Without cached bytecode, each of the processes that the tests start would compile its modules again.
+unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help constraints docs run test test-system test-interop test-full test-install test-compiled wheel test-containers test-frameworks test-kafka smoke check check-platforms accidents bench bench-cluster robustness churn fuzz fuzz-compiled mutants sim clean venv
+.PHONY: help constraints docs run test test-system test-interop test-full test-install test-compiled wheel test-containers test-frameworks test-kafka smoke check lint check-platforms accidents bench bench-cluster robustness churn fuzz fuzz-compiled mutants sim clean venv
 
 venv: $(VENV)/.installed  ## install all extras and the development tools
 
+PIP_INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check
+PACKAGES = $(addprefix --constraint ,$(CONSTRAINTS)) --editable '.$(EXTRAS)'
+INSTALL = $(PIP_INSTALL) $(PACKAGES)
+# uv installs the development tools several times as fast as pip. It does not read pip's settings, so pip takes over if
+# these name another index, or if uv fails.
+UV_INSTALL = ! $(BIN)/python -m pip config list | grep -q index && $(PIP_INSTALL) --only-binary uv uv && \
+  $(BIN)/uv pip install --quiet --python $(BIN)/python --reinstall-package blumfeld
+
 $(VENV)/.installed: EXTRAS := [dev]
+$(VENV)/.installed: INSTALL = $(UV_INSTALL) $(PACKAGES) || $(PIP_INSTALL) $(PACKAGES)
 $(VENV)/.installed $(VENV)/.installed-broker: pyproject.toml blumfeld/kernel/source.py $(CONSTRAINTS)
 	@$(PYTHON) -c 'import sys; sys.exit(0 if sys.version_info >= (3, 11) else "Python 3.11 or newer is needed: make PYTHON=python3.12 …")'
 	test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check $(addprefix --constraint ,$(CONSTRAINTS)) --editable '.$(EXTRAS)'
+	@echo "Installing .$(EXTRAS) into $(VENV)"; $(INSTALL)
 	touch $@
 
 help:  ## list the targets
@@ -38,14 +49,15 @@ docs: venv  ## regenerate the reference pages that are derived from the code
 run: $(or $(wildcard $(VENV)/.installed),$(VENV)/.installed-broker)  ## start one broker on 127.0.0.1:9092 (ARGS="--port 0")
 	$(BIN)/blumfeld up --own-foreground $(ARGS)
 
-PYTEST := $(BIN)/python -m pytest -n $(TEST_WORKERS) --dist worksteal
-# A fixed hash seed gives sets of strings the same order in every run.
-TIER := PYTHONHASHSEED=0 $(PYTEST) --tier
+PYTEST = $(BIN)/python -m pytest -n $(TEST_WORKERS) --dist worksteal
+# A fixed hash seed gives sets of strings the same order in every run. `make check` runs tests/style.
+TIER = PYTHONHASHSEED=0 $(PYTEST) --ignore tests/style --tier
 
-test: venv  ## run the quick tests, which need only Python
+test: TEST_WORKERS = $(WORKERS)
+test: venv  ## run the quick tests: those that start no process, and a few end-to-end ones
 	@$(TIER) quick -q $(ARGS)
 
-test-system: venv  ## run the tests that take longer: clusters of real processes and long simulations
+test-system: venv  ## run the tests with real processes, and the long simulations
 	@$(TIER) system -q $(ARGS)
 
 test-interop: venv  ## run the tests that need Java with Maven, Go, Node.js or Chromium
@@ -82,11 +94,13 @@ test-frameworks: venv  ## run crash-test on services in six frameworks; needs Ja
 test-kafka: venv  ## run Apache Kafka's own integration tests; needs Linux, Java and Maven (ARGS=--sample, ARGS=--help)
 	$(BIN)/python -m tests.kafka_suite $(ARGS)
 
-check: venv  ## run ruff, mypy, mypyc, the import contracts and tests/style
+check: lint  ## run `make lint`, and check that mypyc can compile the request path
+	$(BIN)/python -m blumfeld.kernel.build --request-path --check
+
+lint: venv  ## run ruff, mypy, the import contracts and tests/style
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
-	$(BIN)/python -m blumfeld.kernel.build --request-path --check
 	$(BIN)/lint-imports --no-cache
 	$(BIN)/python -m pytest -q tests/style
 
