@@ -13,6 +13,7 @@ from blumfeld.protocol.messages.describe_delegation_token import (
     DescribeDelegationTokenRequest,
     DescribeDelegationTokenResponse,
 )
+from blumfeld.security.acls import Operation, ResourceType
 from blumfeld.security.delegation_tokens import parse_principal, token_hmac
 from blumfeld.security.principal import ANONYMOUS
 
@@ -40,16 +41,30 @@ def describe_delegation_token(
         return _error_response(ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED)
     if not secret:
         return _error_response(ErrorCode.DELEGATION_TOKEN_AUTH_DISABLED)
-    tokens = list(node.image.security.tokens.values())
+    tokens = [token for token in node.image.security.tokens.values() if _is_visible(context, token)]
     if request.owners is not None:
         owners = {f"{owner.principal_type}:{owner.principal_name}" for owner in request.owners}
-        tokens = [token for token in tokens if owners & {token.owner, token.requester, *token.renewers}]
+        tokens = [token for token in tokens if owners & _users(token)]
 
     def describe() -> DescribeDelegationTokenResponse:
         described = [_describe_one(token, secret, context.api_version) for token in tokens]
         return DescribeDelegationTokenResponse(error_code=ErrorCode.NONE, tokens=described)
 
     return node.worker_pool.do(describe) if len(tokens) > MAX_INLINE_TOKENS else describe()
+
+
+def _users(token: DelegationTokenRecord) -> set[str]:
+    return {token.owner, token.requester, *token.renewers}
+
+
+def _is_visible(context: Context, token: DelegationTokenRecord) -> bool:
+    access = context.access
+    return (
+        access is None
+        or str(context.principal) in _users(token)
+        or access.rules.allows(Operation.DESCRIBE, ResourceType.DELEGATION_TOKEN, token.token_id)
+        or access.rules.allows(Operation.DESCRIBE_TOKENS, ResourceType.USER, token.owner)
+    )
 
 
 def _error_response(error: ErrorCode) -> DescribeDelegationTokenResponse:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from blumfeld.broker.controller_apis import ControllerNode
 from blumfeld.cluster.metadata.configs import ConfigResourceType
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_configs import DescribeConfigsResponse
@@ -16,7 +15,6 @@ if TYPE_CHECKING:
     from blumfeld.broker.middleware.authorization.authorized_request import AuthorizedRequest
 
 _DENIED = ErrorCode.CLUSTER_AUTHORIZATION_FAILED
-_BROKER_RESOURCES = (ConfigResourceType.BROKER, ConfigResourceType.BROKER_LOGGER)
 _CONFIGS_DENIED = {
     ConfigResourceType.TOPIC: ErrorCode.TOPIC_AUTHORIZATION_FAILED,
     ConfigResourceType.GROUP: ErrorCode.GROUP_AUTHORIZATION_FAILED,
@@ -28,7 +26,7 @@ def _pass_through(call: AuthorizedRequest) -> Any:
     return call.handle()
 
 
-metadata = describe_topic_partitions = describe_cluster = _pass_through
+metadata = describe_topic_partitions = describe_cluster = describe_delegation_token = _pass_through
 
 
 def _cluster(operation: Operation) -> Callable[[AuthorizedRequest], Any]:
@@ -110,44 +108,26 @@ def describe_configs(call: AuthorizedRequest) -> Any:
     return authorize_config_resources(call, "results", result_type, lambda _: Operation.DESCRIBE_CONFIGS, configs=[])
 
 
-def alter_configs(call: AuthorizedRequest) -> Any:
-    """Authorize the changes to broker configs and log levels, before the broker validates or applies them.
+def _alter_on_broker(call: AuthorizedRequest, *resource_types: ConfigResourceType) -> Any:
+    """Authorize the changes to resources of the given types, before the broker validates or applies them.
 
     They require ALTER_CONFIGS on the cluster. The controller authorizes all other resources.
     """
 
     def operation_on(resource_type: int) -> Operation | None:
-        return Operation.ALTER_CONFIGS if resource_type in _BROKER_RESOURCES else None
+        return Operation.ALTER_CONFIGS if resource_type in resource_types else None
 
     return authorize_config_resources(call, "responses", type(call.request).RESPONSE.Resource, operation_on)
 
 
-incremental_alter_configs = alter_configs
+def alter_configs(call: AuthorizedRequest) -> Any:
+    """Authorize the broker configs in an AlterConfigs request."""
+    return _alter_on_broker(call, ConfigResourceType.BROKER)
 
 
-def describe_delegation_token(call: AuthorizedRequest) -> Any:
-    """Remove from the response the delegation tokens that the client may not see.
-
-    A client may see a token if it is the owner, the requester or a renewer. It may also see the token if it has
-    DESCRIBE on the token or DESCRIBE_TOKENS on the owner.
-    """
-    rules, principal = call.access.rules, str(call.context.principal)
-    node = call.broker.context if isinstance(call.broker, ControllerNode) else call.broker
-    records = node.image.security.tokens  # Older response versions do not name the requester.
-
-    def may_see(token: Any) -> bool:
-        record = records[token.token_id]
-        return (
-            principal in (record.owner, record.requester, *record.renewers)
-            or rules.allows(Operation.DESCRIBE, ResourceType.DELEGATION_TOKEN, token.token_id)
-            or rules.allows(Operation.DESCRIBE_TOKENS, ResourceType.USER, record.owner)
-        )
-
-    def filter_visible(response: Any) -> Any:
-        response.tokens = list(filter(may_see, response.tokens))
-        return response
-
-    return call.map_response(call.handle(), filter_visible)
+def incremental_alter_configs(call: AuthorizedRequest) -> Any:
+    """Authorize the broker configs and log levels in an IncrementalAlterConfigs request."""
+    return _alter_on_broker(call, ConfigResourceType.BROKER, ConfigResourceType.BROKER_LOGGER)
 
 
 def alter_replica_log_dirs(call: AuthorizedRequest) -> Any:

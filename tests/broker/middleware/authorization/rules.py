@@ -152,6 +152,7 @@ def _configs(names):
         yield Rule(A.DESCRIBE_CONFIGS, {"resources": described}, f"DESCRIBE_CONFIGS {resource}", case)
         altered, needs = {"resources": resources}, f"ALTER_CONFIGS {resource}"
         if case == "logger":
+            yield Rule(A.ALTER_CONFIGS, altered, "", "unsupported type", listeners=(BROKER,))
             yield Rule(A.INCREMENTAL_ALTER_CONFIGS, altered, needs, case, listeners=(BROKER,))
             yield Rule(A.INCREMENTAL_ALTER_CONFIGS, altered, "CLUSTER_ACTION cluster", case, listeners=(CONTROLLER,))
         else:
