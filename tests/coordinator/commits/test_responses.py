@@ -20,12 +20,14 @@ from tests.coordinator.commits.scripts import GROUPS, SCRIPTS, SHARES, TOPIC, TR
 from tests.helpers.simulated_broker import SETTLE_S, errors_in, simulated_broker
 
 LOGS = (GROUPS, TRANSACTIONS, SHARES)
+PRUNE_INTERVAL_S = 10
 PROPERTIES = {
     "group.initial.rebalance.delay.ms": "0",
     "group.streams.initial.rebalance.delay.ms": "0",
     "offsets.commit.timeout.ms": "500",
     "share.coordinator.write.timeout.ms": "500",
     "request.timeout.ms": "500",
+    "share.coordinator.state.topic.prune.interval.ms": str(PRUNE_INTERVAL_S * 1_000),
 }
 OTHER_CLIENTS = {GROUPS: scripts.offsets, TRANSACTIONS: scripts.transaction_version_1, SHARES: scripts.share_state}
 """For each log, a script whose first step writes to it."""
@@ -229,3 +231,19 @@ def test_response_is_an_error_if_the_write_fails(runner, script, failure):
     for position, step in enumerate(steps_of(script)):
         for write in range(len(step.writes if failure == "rejected append" else awaited_logs(step))):
             runner.broker.run(runner.run_script(script, failure, position, write))
+
+
+def test_share_state_is_pruned_only_after_its_replacement_is_committed(runner):
+    broker, logs = runner.broker, runner.logs
+
+    async def initialize(state_epoch):
+        topics = [{"topic_id": TOPIC, "partitions": [{"partition": 0, "state_epoch": state_epoch}]}]
+        await broker.send(ApiKey.INITIALIZE_SHARE_GROUP_STATE, {"group_id": "g", "topics": topics})
+
+    broker.run(initialize(1))
+    logs.is_held = True
+    broker.run(initialize(2))
+    broker.run(asyncio.sleep(PRUNE_INTERVAL_S))
+    assert broker.partition(SHARES).log_start_offset == 0
+    broker.run(logs.restore())
+    assert broker.partition(SHARES).log_start_offset == 1
