@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import click
 
+from blumfeld.cli.common.advice import advice
 from blumfeld.cli.common.progress import BYTES, ProgressBar
 from blumfeld.cli.common.session import EMPTY_CELL, show
 from blumfeld.client.admin.elections import elect_leaders
@@ -34,10 +35,6 @@ F = TypeVar("F", bound=Callable[..., Any])
 MAX_ERRORS_SHOWN: Final = 10
 _MAX_VALUE_SHOWN: Final = 200
 _UNITS: Final = {"": 1, "K": 1 << 10, "M": 1 << 20, "G": 1 << 30}
-_STILL_RUNNING: Final = (
-    "The reassignment continues in the cluster. `blumfeld reassign --wait` follows it until it completes, and"
-    " `blumfeld reassign --cancel` reverts it. Both commands remove the throttle."
-)
 
 
 def parse_rate(text: str) -> int:
@@ -154,7 +151,7 @@ class ReassignmentPlan:
             f"The controller rejected {len(errors)} of {len(self.moves)} reassignment(s):", errors.values()
         )
         if len(errors) < len(self.moves):
-            raise click.ClickException(f"{text}\n{_STILL_RUNNING}")
+            raise click.ClickException(f"{text}\n{_still_running()}")
         if throttle is not None:
             await self.remove_throttle()
         raise click.ClickException(text)
@@ -178,9 +175,11 @@ class ReassignmentPlan:
                 on_poll = advance if sys.stderr.isatty() else None
                 await wait_for_reassignments(self._cluster, self.moves, timeout_s=timeout_s, on_poll=on_poll)
             except ReassignmentIncomplete as error:
-                raise click.ClickException(f"{error}.\n{_STILL_RUNNING}" if error.is_running else str(error)) from error
+                raise click.ClickException(
+                    f"{error}.\n{_still_running()}" if error.is_running else str(error)
+                ) from error
             except asyncio.CancelledError:
-                raise click.ClickException(f"Interrupted. {_STILL_RUNNING}") from None
+                raise click.ClickException(f"Interrupted. {_still_running()}") from None
         # A partition whose preferred replica is down keeps its leader, so failures are expected here.
         await elect_leaders(self._cluster, list(self.moves))
 
@@ -214,8 +213,8 @@ class ReassignmentPlan:
         try:
             if await remove_throttle(self._cluster, topics, report, unmarked=unmarked):
                 click.echo(
-                    "The brokers keep their throttle rates while another reassignment is in progress. Run `blumfeld"
-                    " reassign --wait` to wait for it and then remove them.",
+                    "The brokers keep their throttle rates while another reassignment is in progress. Run"
+                    f" {advice('reassign --wait')} to wait for it and then remove them.",
                     err=True,
                 )
         except (ClientError, NodeConnectionError) as error:
@@ -234,6 +233,13 @@ class ReassignmentPlan:
         copies = [(key, broker) for key in pending for broker in self.moves[key].adding]
         copied = await replica_sizes(self._cluster, copies)
         return sum(max(self._sizes.get(copy[0], 0) - copied.get(copy, 0), 0) for copy in copies)
+
+
+def _still_running() -> str:
+    return (
+        f"The reassignment continues in the cluster. {advice('reassign --wait')} follows it until it completes, and"
+        f" {advice('reassign --cancel')} reverts it. Both commands remove the throttle."
+    )
 
 
 def _print_removed(removed: Removed) -> None:

@@ -14,6 +14,7 @@ from typing import Final
 import click
 
 from blumfeld.cli.admin.reassignment_plan import ReassignmentPlan, execution_options, format_ids
+from blumfeld.cli.common.advice import advice
 from blumfeld.cli.common.session import client_command, json_option
 from blumfeld.cli.servers.broker_options import Integer
 from blumfeld.cli.servers.startup_errors import report_startup_errors
@@ -127,9 +128,8 @@ async def command(
     steps = [] if execute else ["Add --execute to apply this plan."]
     if voter_step is not None:
         steps.append(voter_step)
-    rerun_command = (
-        f"`blumfeld decommission {broker}{'' if data is None else f' --data {shlex.quote(data)}'} --execute`"
-    )
+    data_option = "" if data is None else f" --data {shlex.quote(data)}"
+    rerun_command = advice(f"decommission {broker}{data_option} --execute")
     if is_running:
         steps.append(f"Stop broker {broker}, then run {rerun_command} to unregister it.")
     elif data is not None and voter_step is not None:
@@ -160,8 +160,8 @@ async def command(
     if execute and not is_running and data is None:
         click.echo(
             "If the cluster was started with `blumfeld up --data DIR`, also run"
-            f" `blumfeld decommission {broker} --data DIR --execute` and restart the cluster. Otherwise `blumfeld up`"
-            " starts the removed broker again and counts it when choosing default replication factors.",
+            f" {advice(f'decommission {broker} --data DIR --execute')} and restart the cluster. Otherwise"
+            " `blumfeld up` starts the removed broker again and counts it when choosing default replication factors.",
             err=True,
         )
 
@@ -217,15 +217,15 @@ async def _voter_step(cluster: ClusterClient, broker: int) -> str | None:
     voters = [each.node_id for each in (await quorum(cluster)).replicas if each.is_voter]
     if broker not in voters:
         return None
-    remove = f"`blumfeld quorum --remove {broker}`"
+    remove = advice(f"quorum --remove {broker}")
     if len(voters) == 1:
         step = (
             f"Node {broker} is the only controller, so the cluster is unavailable without it. Add another controller"
-            f" with `blumfeld quorum --add ID@HOST:PORT`, then run {remove}."
+            f" with {advice('quorum --add ID@HOST:PORT')}, then run {remove}."
         )
     else:
         step = f"Node {broker} is also a controller. Remove it from the quorum: {remove}."
     if not any(each.name == KRAFT_VERSION and each.level for each in await describe_features(cluster)):
         step += " The quorum is static (controller.quorum.voters), so first run"
-        step += " `blumfeld features --dynamic-quorum --execute`."
+        step += f" {advice('features --dynamic-quorum --execute')}."
     return step

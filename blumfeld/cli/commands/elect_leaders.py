@@ -7,6 +7,7 @@ from contextlib import suppress
 import click
 
 from blumfeld.cli.commands.completion import complete_topics as complete_topics
+from blumfeld.cli.common.advice import advice
 from blumfeld.cli.common.session import EMPTY_CELL, client_command, json_option, show
 from blumfeld.cli.servers.broker_options import Integer
 from blumfeld.client.admin.elections import ElectionResult, elect_leaders
@@ -121,6 +122,6 @@ def _explain(partition: TopicPartition, state: PartitionState, result: ElectionR
         return (
             f"No replica of {partition} is on a running broker. Start broker {' or '.join(map(str, state.replicas))},"
             " or accept the loss of the partition's records and run"
-            f" `blumfeld decommission {preferred} --unclean --execute`."
+            f" {advice(f'decommission {preferred} --unclean --execute')}."
         )
     return f"{partition}: {result.code.name}: {result.message}"

@@ -11,6 +11,7 @@ from click.core import ParameterSource
 
 from blumfeld.cli.admin.reassignment_plan import ReassignmentPlan, execution_options, format_ids
 from blumfeld.cli.commands.completion import complete_topics as complete_topics
+from blumfeld.cli.common.advice import advice
 from blumfeld.cli.common.session import client_command, json_option
 from blumfeld.cli.servers.broker_options import Integer
 from blumfeld.client.admin.placement import Assignment, NotEnoughBrokers, rebalance
@@ -132,7 +133,7 @@ async def command(
     elif execute:
         await plan.start(throttle)
         if no_wait:
-            report("Reassignment started. Run `blumfeld reassign --wait` to wait for it and then remove the throttle.")
+            report(f"Reassignment started. Run {advice('reassign --wait')} to wait for it and remove the throttle.")
         else:
             await plan.wait(timeout_s)
             report("Reassignment complete.")
@@ -143,7 +144,7 @@ async def command(
     if skipped:
         text = (
             f"Skipped {len(skipped)} offline partition(s), such as {skipped[0]}: they have no leader to copy from."
-            " `blumfeld doctor` shows how to bring them back."
+            f" {advice('doctor')} shows how to bring them back."
         )
         if execute:
             raise click.ClickException(text)

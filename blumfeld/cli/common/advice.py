@@ -10,7 +10,7 @@ from blumfeld.env.printable import quote
 _CONNECTION = {"bootstrap": "-b", "command_config": "--command-config"}
 
 
-def advice(command: str, name: str, options: str = "", connection: str | None = None) -> str:
+def advice(command: str, name: str | None = None, options: str = "", connection: str | None = None) -> str:
     """Return `blumfeld COMMAND NAME OPTIONS` in backticks. A name that starts with a hyphen comes last, after `--`.
 
     The caller quotes the values in `options`. `connection` selects the cluster, and defaults to the options with which
@@ -20,5 +20,6 @@ def advice(command: str, name: str, options: str = "", connection: str | None = 
         given = (name for name in _CONNECTION if context.get_parameter_source(name) is ParameterSource.COMMANDLINE)
         connection = " ".join(f"{_CONNECTION[name]} {quote(context.params[name])}" for name in given)
     options = " ".join(filter(None, (options, connection)))
-    words = (options, "--", quote(name)) if name.startswith("-") else (quote(name), options)
-    return f"`blumfeld {command} {' '.join(filter(None, words))}`"
+    quoted = "" if name is None else quote(name)
+    words = (options, "--", quoted) if name and name.startswith("-") else (quoted, options)
+    return f"`blumfeld {' '.join(filter(None, (command, *words)))}`"

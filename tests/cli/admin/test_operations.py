@@ -71,7 +71,8 @@ def test_a_throttled_reassignment_is_listed_cancelled_and_resumed(three: Shell) 
     create(three, "slow", "1")
     three("produce", "slow", stdin="".join(os.urandom(100_000).hex() + "\n" for _ in range(30)))
     move = ("reassign", "-t", "slow", "--brokers", "2", "--throttle", "1K", "--execute")
-    assert "`blumfeld reassign --wait` follows it" in three.fails(*move, "--timeout", "0.2")
+    timed_out = three.fails(*move, "--timeout", "0.2", "-b", three.servers)
+    assert f"`blumfeld reassign --cancel -b {three.servers}` reverts it" in timed_out
     assert [(item["replicas"], item["new_replicas"]) for item in three.json("reassign", "--list")] == [([1], [2])]
     assert len(throttles()) == 4
     three("reassign", "--cancel")
@@ -184,7 +185,7 @@ def test_the_commands_that_doctor_suggests_repair_a_cluster() -> None:
         assert "add --unclean" in shell.fails("decommission", "3", "-r", "2", "--execute")
         assert replicas(shell, "replicated") == [[3, 1]]
 
-        assert "`blumfeld quorum --remove 3`" in run_suggestion(found["dead-broker"])
+        assert "`blumfeld quorum --remove 3 -b " in run_suggestion(found["dead-broker"])
         wait_for_problems(shell)
         assert [item["broker"] for item in shell.json("brokers")] == [1, 2]
         assert consumed(shell, "replicated") == sorted(VALUES)
