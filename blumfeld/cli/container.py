@@ -10,13 +10,11 @@ import os
 import shlex
 import sys
 from collections.abc import Mapping, MutableMapping, Sequence
-from typing import TYPE_CHECKING
+from contextlib import ExitStack
 
+from blumfeld.cli.common.closed_pipes import ignoring_closed_pipe
 from blumfeld.env.printable import escape_terminal_output
 from blumfeld.launch.healthcheck import READY_FILE, READY_MESSAGE, REGISTRY_SUFFIX
-
-if TYPE_CHECKING:
-    from _typeshed import ReadableBuffer
 
 ENTRY_POINT = "usr/local/bin/container-entrypoint"
 REGISTRY_LISTENER = "http://0.0.0.0:8081"
@@ -141,28 +139,18 @@ def _exec(command: Sequence[str]) -> None:
         )
 
 
-class _ToolOutput(io.FileIO):
-    """A standard output stream that ignores broken pipes, as Java's `System.out` does.
-
-    This prevents a reader such as `grep -q` from interrupting a tool in the middle of a change.
-    """
-
-    def write(self, data: ReadableBuffer, /) -> int:
-        try:
-            return super().write(data)
-        except BrokenPipeError:
-            return memoryview(data).nbytes
-
-
 def run(tool: str) -> None:
     """Run the emulated Kafka tool named `tool` and exit with its exit code."""
     from blumfeld.cli.kafka_tools import run_tool
 
-    if tool not in ("kafka-console-consumer", "kafka-server-start"):
-        output = io.BufferedWriter(_ToolOutput(sys.stdout.fileno(), "w", closefd=False))
-        sys.stdout = io.TextIOWrapper(output, encoding="utf-8", errors="replace", line_buffering=True)
-    escape_terminal_output()
-    sys.exit(run_tool(tool, sys.argv[1:]))
+    with ExitStack() as streams:
+        if tool not in ("kafka-console-consumer", "kafka-server-start"):
+            if isinstance(sys.stdout, io.TextIOWrapper):
+                sys.stdout.reconfigure(encoding="utf-8", errors="replace", line_buffering=True)
+            streams.enter_context(ignoring_closed_pipe("stdout"))
+            streams.enter_context(ignoring_closed_pipe("stderr"))
+        escape_terminal_output()
+        sys.exit(run_tool(tool, sys.argv[1:]))
 
 
 def install(root: str) -> None:

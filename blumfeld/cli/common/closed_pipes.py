@@ -43,8 +43,11 @@ def ignoring_closed_pipe(name: str) -> Iterator[None]:
     if stream is None or stream.isatty():
         yield
         return
-    setattr(sys, name, _DiscardingStream(stream))
+    discarding = _DiscardingStream(stream)
+    setattr(sys, name, discarding)
     try:
         yield
     finally:
         setattr(sys, name, stream)
+        if not stream.closed:
+            discarding.flush()  # the flush at exit would fail on a closed pipe
