@@ -81,7 +81,7 @@ def command(
             "Missing the source cluster: give HOST:PORT, or set bootstrap.servers in the --command-config file."
         )
     if to_command_config is not None and to is None:
-        raise click.UsageError("--to-command-config requires --to. For the source cluster, use --command-config.")
+        click.echo("Warning: --to-command-config has no effect without --to.", err=True)
     if to is not None or save is not None:
         for option in _UP_OPTIONS:
             if context.get_parameter_source(str(option.name)) is ParameterSource.COMMANDLINE:

@@ -71,7 +71,10 @@ def control_command(function: Callable[..., None]) -> Callable[..., None]:
 def _find_control_ports(
     control: str | None, data: str | None, ready_files: tuple[str, ...], *, needs_all: bool
 ) -> Controls:
-    """Return clients for the control ports given by --control, --data or --ready-file, which must agree."""
+    """Return clients for the control ports given by the first of --control, --data and --ready-file.
+
+    The other options must include those ports, as when --control names one node of the cluster in --data.
+    """
     if not (control or data or ready_files):
         ready_files = tuple(filter(None, (os.environ.get(READY_FILE),)))
     found: dict[str, Controls] = {}
@@ -86,7 +89,8 @@ def _find_control_ports(
         found["--data"] = _read_ready_files(files, needs_all=False)
     if ready_files:
         found["--ready-file"] = _read_ready_files(map(Path, ready_files), needs_all=needs_all)
-    if len({frozenset(node.url for node in nodes.values()) for nodes in found.values()}) > 1:
+    urls = [{str(node.url).replace("localhost:", "127.0.0.1:") for node in nodes.values()} for nodes in found.values()]
+    if not all(urls[0] <= others for others in urls[1:]):
         raise click.UsageError(f"{' and '.join(found)} select different control ports. Give only one of them.")
     if nodes := next(iter(found.values()), None):
         return nodes

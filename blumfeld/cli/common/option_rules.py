@@ -32,7 +32,7 @@ _PLAIN_SETTINGS: Final = {
     "console": "--registry --registry-credentials",
     "registry": "--url-file",
     "produce": "--partitioner --delimiter --encoding --on-error --codec --acks",
-    "consume": "--count --format --null --delimiter --registry",
+    "consume": "--count --tail --format --null --delimiter --registry",
     "schemas": "--type --set",
     "token": "--expires",
     "crash-test": "--registry",
@@ -48,8 +48,18 @@ _LAST_VALUE_WINS: Final = {
     "console": "--host",
     "registry": "--host",
     "produce": "--registry --key-separator",
+    "fault": "--error",
 }
-"""The settings that can be repeated, but must not be empty."""
+"""The settings that can be repeated, but to which the rule for empty values applies."""
+
+_WARN_IF_EMPTY: Final = {
+    "run": "--chaos-exempt --audit-ignore",
+    "format": "--release-version",
+    "registry": "--allow-host",
+    "produce": "--registry",
+    "crash-test": "--reset",
+}
+"""The options for which an empty value means "none", which widens no selection and switches no check off."""
 
 _MAY_BE_EMPTY: Final = {
     "*": "--registry-ca --registry-cert WORDS",
@@ -84,7 +94,9 @@ def _check_values(context: click.Context, parameter: click.Parameter, values: Se
         context.fail(f"{name} needs a number.")  # NaN passes every range check
     if _is_listed(_PLAIN_SETTINGS, context, parameter):
         return
-    if "" in values and not _is_listed(_MAY_BE_EMPTY, context, parameter):
+    if "" in values and _is_listed(_WARN_IF_EMPTY, context, parameter):
+        click.echo(f"Warning: {name} is empty. If it comes from a shell variable, check that it is set.", err=True)
+    elif "" in values and not _is_listed(_MAY_BE_EMPTY, context, parameter):
         context.fail(f"{name} is empty. Give it a value. If it comes from a shell variable, check that it is set.")
     takes_one = not parameter.multiple and parameter.nargs == 1
     if takes_one and len(set(values)) > 1 and not _is_listed(_LAST_VALUE_WINS, context, parameter):
@@ -123,4 +135,4 @@ def parameter_name(parameter: click.Parameter) -> str:
 def _is_listed(table: Mapping[str, str], context: click.Context, parameter: click.Parameter) -> bool:
     while context.parent is not None and context.parent.parent is not None:
         context = context.parent
-    return parameter_name(parameter) in f"{table['*']} {table.get(context.command.name or '', '')}".split()
+    return parameter_name(parameter) in f"{table.get('*', '')} {table.get(context.command.name or '', '')}".split()

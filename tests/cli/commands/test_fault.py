@@ -57,3 +57,18 @@ def test_errors_suggest_a_fix(here: list[str], tmp_path: Path) -> None:
     assert "`blumfeld up --control-port`" in run_fault("list", "--data", str(tmp_path), fails=True)
     (tmp_path / "ready").write_text("nonsense")
     assert "Cannot read the ready file" in run_fault("list", "--ready-file", str(tmp_path / "ready"), fails=True)
+
+
+def test_a_snapshot_of_only_some_brokers_is_reported(tmp_path: Path) -> None:
+    with Cluster(brokers=2, data=tmp_path) as two:
+        CliRunner().invoke(cli, ["topics", "create", "orders", "-r", "2", "-b", two.bootstrap_servers])
+        data = ["--data", str(tmp_path)]
+        for options, exit_code in (
+            (["--ready-file", str(tmp_path / "1" / "ready.json")], 1),
+            ([*data, "--broker", "1"], 0),
+            ([*data, "--control", two.control(1).url.replace("127.0.0.1", "localhost")], 0),
+        ):
+            result = CliRunner().invoke(cli, ["snapshot", "save", "before", *options])
+            assert (result.exit_code, "not saved on broker 2" in result.stderr) == (exit_code, True), result.output
+        result = CliRunner().invoke(cli, ["snapshot", "save", "before", *data])
+        assert (result.exit_code, result.stderr) == (0, "")

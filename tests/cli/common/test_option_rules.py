@@ -7,6 +7,7 @@ import re
 import shlex
 import subprocess
 import sys
+from unittest.mock import patch
 
 import click
 import pytest
@@ -61,6 +62,14 @@ def test_a_new_command_follows_the_rules(line, code, text):
     result = CliRunner().invoke(group, shlex.split(line), catch_exceptions=False)
     assert result.exit_code == code
     assert text in result.output
+
+
+@pytest.mark.parametrize("line", ["consume orders --tail 1 --tail 2", "fault add --error 6 --error 7"])
+def test_the_last_value_of_a_plain_setting_wins(line):
+    with patch.object(click.Command, "invoke", autospec=True) as invoke:
+        assert CliRunner().invoke(cli, line.split()).exit_code == 0
+    *_, option, value = line.split()
+    assert str(invoke.call_args.args[1].params[option.removeprefix("--")]) == value
 
 
 def test_every_command_group_checks_its_subcommands():
@@ -123,12 +132,16 @@ def test_an_ambiguous_rate_is_refused(text):
         ("fault remove --control {control}", "No faults"),
         ("brokers describe --all --all-configs", "--all-configs has no effect"),
         ("config --list num.partitions --profile test", "--profile has no effect"),
+        ("format --data {empty} --release-version=", "--release-version is empty"),
+        ("produce {topic} tea --registry=", "--registry is empty"),
+        ("clone {servers} -t {topic} --save {empty}/seed.json --to-command-config {null}", "no effect without --to"),
         ("dump-log --verify {empty}", "no records to verify"),
         ("dump-log --verify {empty} --records", "--records has no effect"),
     ],
 )
 def test_a_command_reports_what_had_no_effect(kafka, kafka_broker, tmp_path, line, text):
     values = {"topic": kafka.topic(), "control": kafka_broker.control().url, "empty": tmp_path}
+    values |= {"servers": kafka_broker.bootstrap_servers, "null": os.devnull}
     runner = CliRunner(env={"KAFKA_BOOTSTRAP_SERVERS": kafka_broker.bootstrap_servers})
     result = runner.invoke(cli, [word.format(**values) for word in line.split()])
     assert result.exit_code == 0, result.output

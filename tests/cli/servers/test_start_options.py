@@ -39,10 +39,8 @@ def _in_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         ("registry --user ci", "--user needs a password"),
         ("up --seed password --seed ./password", "more than once"),
         ("up --as-version ''", "is empty"),
-        ("clone 127.0.0.1:1 --to-command-config password", "requires --to"),
         ("token ann --expires 6M", "minutes or months"),
         ("token ann --expires 60", "seconds or another unit"),
-        ("format --data data --release-version ''", "is empty"),
         ("format --data data --add-scram SCRAM-SHA-512=[name=ann,password=]", "empty password"),
     ],
 )
