@@ -303,12 +303,24 @@ def compatibility(client: RegistryClient, subject: str | None, level: str | None
     if level is not None:
         client.set_compatibility_level(subject, level)
     elif unset and subject is not None:
+        if not _has_own_level(client, subject):
+            click.echo(f"Nothing to unset: {subject} already uses the default level.", err=True)
         client.unset_compatibility_level(subject)
     level = client.compatibility_level(subject)
     if as_json:
         _print_json(subject=subject, compatibility=level)
     else:
         click.echo(level)
+
+
+def _has_own_level(client: RegistryClient, subject: str) -> bool:
+    try:
+        config = client.request("GET", "config", subject)
+    except RegistryError as error:
+        if error.is_not_found:
+            return False
+        raise
+    return isinstance(config, dict) and bool(config.get("compatibilityLevel"))
 
 
 def _read(

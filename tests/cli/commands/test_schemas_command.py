@@ -99,6 +99,8 @@ def test_unsetting_the_level_keeps_the_other_settings(schemas, registry: Registr
     registry.request("PUT", "config", "normalized", body={"compatibility": "FULL", "normalize": True})
     assert schemas("compatibility", "normalized", "--unset") == "BACKWARD\n"
     assert registry.request("GET", "config", "normalized")["normalize"] is True
+    for subject in ("normalized", "never-configured"):
+        assert "Nothing to unset" in schemas("compatibility", subject, "--unset")
 
 
 @pytest.mark.slow
