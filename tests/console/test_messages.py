@@ -23,6 +23,7 @@ from blumfeld.client.producing import Producer
 from blumfeld.client.record_json import from_line
 from blumfeld.console import search
 from blumfeld.console.schemas import MissingDependency
+from blumfeld.protocol.errors import ProtocolError
 from blumfeld.testing import Cluster, Consumed, Kafka
 from blumfeld.testing.simulation import World, simulated
 from tests.cli.shell import blumfeld, commit
@@ -245,6 +246,21 @@ async def test_full_download_fails_instead_of_skipping_a_partition(
     assert (refused.status, "Skipped partition 1 because no leader responded." in refused.main) == (400, True)
     assert "Skipped partition 1 because no leader responded." in (await surfer.get(url(name))).main
     assert len((await surfer.get(f"{everything}&partition=2")).html.splitlines()) == 1
+    one_page = f"/topics/{name}/messages/download?format=jsonl&low=0-0_1-0&high=0-1_1-1"
+    assert "it would be incomplete" in (await surfer.get(one_page)).main
+
+
+async def test_download_fails_instead_of_skipping_a_damaged_batch(
+    surfer: Surfer, kafka: Kafka, caplog: pytest.LogCaptureFixture
+) -> None:
+    name = kafka.topic()
+    kafka.produce(name, "tea")
+    with (
+        patch.object(scan, "read_records", side_effect=ProtocolError("damaged")),
+        pytest.raises(AssertionError),  # how httpx reports an ASGI response that does not end
+    ):
+        await surfer.get(f"/topics/{name}/messages/download?format=jsonl&all=1")
+    assert f"The download of {name} is incomplete" in caplog.text
 
 
 @pytest.mark.slow

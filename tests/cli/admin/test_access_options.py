@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
+from blumfeld.cli.kafka_tools import run_tool
 from blumfeld.cli.main import cli
 from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.testing import Kafka
-from tests.cli.kafka_tools.test_kafka_admin_tools import call
 from tests.cli.shell import TIMEOUT_S
 
 pytestmark = pytest.mark.slow
@@ -70,7 +70,8 @@ def test_only_the_new_password_works(run: Secured, name: str) -> None:
 
 def test_a_new_password_keeps_the_mechanisms_and_iterations(run: Secured) -> None:
     config = "SCRAM-SHA-256=[iterations=5000,password=old]"
-    call(f"kafka-configs --command-config {run.client_file()} --alter --user ben --add-config {config}")
+    options = f"--command-config {run.client_file()} --alter --user ben --add-config {config}"
+    assert run_tool("kafka-configs", options.split()) == 0
     run("users set ben --password new")
     assert run.credentials("ben") == {"SCRAM-SHA-256": 5000}
 
