@@ -3,23 +3,22 @@
 from __future__ import annotations
 
 import asyncio
-import codecs
 import os
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 import click
 
 from blumfeld.checks.crash.broker import Broker
-from blumfeld.checks.crash.inputs import MAX_INPUTS, MAX_PARTITIONS, PARTITIONS, Input
+from blumfeld.checks.crash.inputs import MAX_PARTITIONS, PARTITIONS, Input
 from blumfeld.cli.common.client_config import build_client_security, read_client_config
-from blumfeld.cli.records.input_lines import AmbiguousInputError, InputLines, InvalidLine
+from blumfeld.cli.servers.crash_test_formats import SCHEMA_ID_FIELDS, FileRecord, parse_records
 from blumfeld.cli.servers.temporary_broker import UpProcess, command_environment, open_control_port
 from blumfeld.client import record_json
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.record_json import InvalidRecordJson
+from blumfeld.client.producing import Message
 from blumfeld.config.kafka_config import load
 from blumfeld.config.topics import topic_name_error
 from blumfeld.config.values import ConfigError
@@ -30,17 +29,19 @@ from blumfeld.launch.processes.broker import StartFailed
 from blumfeld.launch.settings.inputs import read_inputs
 from blumfeld.launch.text_files import MAX_FILE_BYTES
 
+if TYPE_CHECKING:
+    from blumfeld.cli.records.record_encoding import RecordEncoder
+
 
 class InputLine(NamedTuple):
-    """A parsed line of an `--input` file. `source` is its file and line number."""
+    """A record of an `--input` file, with the topic that receives it."""
 
     topic: str
-    source: str
-    fields: dict[str, Any]
+    record: FileRecord
 
 
 def read_input_file(topic: str, path: str) -> list[InputLine]:
-    """Read a file in the format of `produce --json`. Raises ValueError."""
+    """Read the records of an `--input` file. Raises ValueError."""
     if problem := topic_name_error(topic):
         raise ValueError(problem)
     try:
@@ -48,51 +49,52 @@ def read_input_file(topic: str, path: str) -> list[InputLine]:
             data = file.read(MAX_FILE_BYTES + 1)
     except OSError as error:
         raise ValueError(f"cannot read {path}: {error.strerror}") from None
-    splitter, found = InputLines(), []
-    try:
-        lines = [*splitter.feed(data), *splitter.end()]
-    except AmbiguousInputError:
-        raise ValueError(f"cannot read the lines of {path}: save it as UTF-8 with one JSON object per line") from None
-    if len(data) > MAX_FILE_BYTES or len(lines) > MAX_INPUTS:
-        raise ValueError(
-            f"{path} has more than {MAX_INPUTS} lines or {MAX_FILE_BYTES >> 20} MiB; about 20 records are enough"
-        )
-    for number, line in enumerate(lines, 1):
-        try:
-            if isinstance(line, InvalidLine):
-                raise InvalidRecordJson(line.reason)
-            if plain := line.removeprefix(codecs.BOM_UTF8).strip():
-                found.append(InputLine(topic, f"{path}:{number}", record_json.parse_line(plain)))
-        except InvalidRecordJson as error:
-            raise ValueError(f"{path}:{number}: {error}") from None
-    if not found:
-        raise ValueError(f'{path} has no records; write one per line, such as {{"key": "a", "value": {{"id": "o-1"}}}}')
-    return found
+    if len(data) > MAX_FILE_BYTES:
+        raise ValueError(f"{path} is larger than {MAX_FILE_BYTES >> 20} MiB; about 20 records are enough")
+    return [InputLine(topic, record) for record in parse_records(path, data)]
 
 
 def partition_counts(lines: Sequence[InputLine]) -> dict[str, int]:
     """Return the number of partitions for each input topic. All get the same, so that they can be joined."""
-    named = [number for line in lines if isinstance(number := line.fields.get("partition"), int)]
+    named = [number for line in lines if isinstance(number := line.record.fields.get("partition"), int)]
     count = max([PARTITIONS, *(number + 1 for number in named if number < MAX_PARTITIONS)])
     return dict.fromkeys((line.topic for line in lines), count)
 
 
 def encode_inputs(lines: Sequence[InputLine], broker: Broker) -> list[Input]:
     """Convert the lines to records as `produce --json` does, with the broker's registry if it has one."""
-    inputs, converters = [], dict.fromkeys((line.topic for line in lines), record_json.from_fields)
-    if broker.serde is not None:
-        from blumfeld.cli.records.record_encoding import RecordEncoder
-
-        latest: Mapping[str, None] = {"key": None, "value": None}
-        for topic in converters:
-            converters[topic] = RecordEncoder(broker.serde.client, topic, latest, latest, uses_header=False).from_fields
-    for topic, source, fields in lines:
+    encoders = {topic: _encoder(topic, broker) for topic in dict.fromkeys(line.topic for line in lines)}
+    inputs = []
+    for topic, record in lines:
         try:
-            message = converters[topic](fields)
-        except InvalidRecordJson as error:
-            raise click.BadParameter(f"{source}: {error}", param_hint="--input") from None
-        inputs.append(Input(topic, source, message, broker.content_of(topic, message)))
+            message = _encode(record, encoders[topic])
+        except ValueError as error:
+            raise click.BadParameter(f"{record.source}: {error}", param_hint="--input") from None
+        inputs.append(Input(topic, record.source, message, broker.content_of(topic, message)))
     return inputs
+
+
+def _encoder(topic: str, broker: Broker) -> RecordEncoder | None:
+    if broker.serde is None:
+        return None
+    from blumfeld.cli.records.record_encoding import RecordEncoder
+    from blumfeld.schemas.registry_client import RegistryError
+
+    latest: Mapping[str, None] = {"key": None, "value": None}
+    try:
+        return RecordEncoder(broker.serde.client, topic, latest, latest, uses_header=False)
+    except ValueError as error:
+        # The encoder extends a registry's error with advice that applies only to `produce`.
+        cause = error.__context__ if isinstance(error.__context__, RegistryError) else error
+        raise click.ClickException(f"cannot load the schemas of the topic {topic}: {cause}") from None
+
+
+def _encode(record: FileRecord, encoder: RecordEncoder | None) -> Message:
+    if encoder is not None:
+        return encoder.from_fields(record.fields_to_encode(encoder.encoders))
+    if SCHEMA_ID_FIELDS & record.fields.keys():
+        raise ValueError("the record was exported with a schema; pass --registry, and a --seed that has the schema")
+    return record_json.from_fields(record.fields_to_encode(()))
 
 
 def refuse_data_directories(settings: Sequence[str]) -> None:
