@@ -2,8 +2,12 @@
 
 An instance is treated like a container: its first process gets SIGTERM, and its exit ends the others.
 
-Invariant: no process of an instance outlives `Instance.kill`. If this process is killed, a guard process kills the
-instance's process group.
+A process belongs to an instance if it is in the instance's session, has its `MARKER_VARIABLE`, or is the child of a
+process that belongs to it. No single rule is enough, because a child can start a session, clear its environment, or
+outlive its parent.
+
+Invariant: no process of an instance outlives `Instance.kill`. If this process gets SIGKILL, a guard process kills the
+first process's group, but processes in other groups survive.
 """
 
 from __future__ import annotations
@@ -15,17 +19,19 @@ import sys
 import tempfile
 import threading
 import time
+from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, suppress
-from pathlib import Path
 from typing import IO, Final
+
+import psutil
 
 from blumfeld.checks.crash import NotChecked
 
 assert sys.platform != "win32"
 
 MARKER_VARIABLE: Final = "BLUMFELD_CRASH_TEST_PROCESS"
-"""The variable that identifies the descendants of an instance on Linux, even if they have left its process group."""
+"""The variable that identifies the descendants of an instance, even if they have left its session."""
 MAX_LINE_BYTES: Final = 2_000
 MAX_OUTPUT_BYTES: Final = 16 << 20
 KILL_TIMEOUT_S: Final = 10.0
@@ -41,6 +47,7 @@ class Instance:
         self._marker = os.urandom(8).hex()
         self._others_due_s: float | None = None
         self._pid: int | None = None
+        self._known: list[psutil.Process] = []
         self._cleanup = ExitStack()
 
     def start(self, words: Sequence[str], environment: Mapping[str, str], on_line: Callable[[str], None]) -> None:
@@ -81,6 +88,7 @@ class Instance:
         A wrapper may not forward the signal. `has_stopped` therefore sends it to the other processes once the first has
         exited, or after `others_after_s`.
         """
+        self._scan()  # some children can be recognized only while their parent runs
         self._first.terminate()
         self._others_due_s = time.monotonic() + others_after_s
 
@@ -89,44 +97,64 @@ class Instance:
         has_exited = self.exit_code is not None
         if self._others_due_s is not None and (has_exited or time.monotonic() > self._others_due_s):
             self._others_due_s = None
-            _signal([pid for pid in self._processes() if pid != self._first.pid], signal.SIGTERM)
-        return has_exited and not self._processes()
+            _signal([process for process in self._scan() if process.pid != self._pid], signal.SIGTERM)
+        # Callers poll this method, so it scans the machine's processes only once the known ones have exited.
+        return has_exited and not any(map(_is_alive, self._known)) and not self._scan()
 
     def kill(self) -> None:
         """Kill all processes, and wait until they have exited."""
         deadline_s = time.monotonic() + KILL_TIMEOUT_S
-        while (found := self._processes()) and time.monotonic() < deadline_s:
+        while (found := self._scan()) and time.monotonic() < deadline_s:
             _signal(found, signal.SIGKILL)
             time.sleep(POLL_S)
         if self._pid is not None:
             self._first.poll()
         self._cleanup.close()
 
-    def _processes(self) -> list[int]:
-        """Return the IDs of the living processes or, without Linux's /proc, the negated ID of their process group."""
-        if self._pid is not None and not os.path.exists("/proc/self/stat"):
-            self._first.poll()
-            return _signal([-self._pid], 0)
-        found = []
-        for name in filter(str.isdecimal, os.listdir("/proc") if os.path.isdir("/proc") else ()):
-            with suppress(OSError, ValueError):
-                state, _, _, session, *rest = Path(f"/proc/{name}/stat").read_bytes().rpartition(b")")[2].split()
-                is_alive = state != b"Z" or int(rest[13]) > 1  # a zombie's other threads may still hold its sockets
-                if is_alive and (
-                    int(session) == self._pid or self._marker.encode() in Path(f"/proc/{name}/environ").read_bytes()
-                ):
-                    found.append(int(name))
-        return found
+    def _scan(self) -> list[psutil.Process]:
+        """Find, remember and return the instance's living processes."""
+        members = []
+        others_by_parent = defaultdict(list)
+        for pid in psutil.pids():
+            with suppress(psutil.Error):
+                process = psutil.Process(pid)
+                if process in self._known or self._is_in_session(process) or self._has_marker(process):
+                    members.append(process)
+                else:
+                    others_by_parent[process.ppid()].append(process)
+        parents = list(members)
+        while parents:
+            children = others_by_parent.pop(parents.pop().pid, [])
+            members += children
+            parents += children
+        self._known = [process for process in members if _is_alive(process)]
+        return self._known
+
+    def _is_in_session(self, process: psutil.Process) -> bool:
+        try:
+            return os.getsid(process.pid) == self._pid
+        except OSError:
+            return False
+
+    def _has_marker(self, process: psutil.Process) -> bool:
+        try:
+            return bool(process.environ().get(MARKER_VARIABLE) == self._marker)
+        except (psutil.Error, OSError):
+            return False
 
 
-def _signal(pids: Sequence[int], number: int) -> list[int]:
-    """Send a signal to processes, and return those that exist."""
-    reached = []
-    for pid in pids:
-        with suppress(ProcessLookupError, PermissionError):
-            os.kill(pid, number)
-            reached.append(pid)
-    return reached
+def _is_alive(process: psutil.Process) -> bool:
+    try:
+        # A zombie's other threads may still hold its sockets.
+        return bool(process.is_running() and (process.status() != psutil.STATUS_ZOMBIE or process.num_threads() > 1))
+    except psutil.Error:
+        return False
+
+
+def _signal(processes: Sequence[psutil.Process], number: int) -> None:
+    for process in processes:
+        with suppress(psutil.Error):
+            process.send_signal(number)
 
 
 def _copy_lines(output: IO[bytes], on_line: Callable[[str], None]) -> None:
@@ -162,7 +190,8 @@ def run_shell(option: str, command: str, environment: Mapping[str, str], timeout
                 time.sleep(POLL_S)
         finally:
             if shell.returncode is None:
-                _signal([-shell.pid], signal.SIGKILL)
+                with suppress(ProcessLookupError, PermissionError):
+                    os.killpg(shell.pid, signal.SIGKILL)
                 shell.wait()
         result = errors if code else output
         result.seek(0)

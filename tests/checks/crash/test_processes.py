@@ -1,15 +1,19 @@
 """Stopping a service behind a wrapper, and the limits of `--probe` and `--reset`."""
 
 import os
+import signal
 import subprocess
 import sys
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
+import psutil
 import pytest
 
 from blumfeld.checks.crash import NotChecked
 from blumfeld.checks.crash.processes import Instance, run_shell
 from tests.helpers.waiting import wait_until
+
+pytestmark = pytest.mark.slow
 
 SERVICE = "trap 'echo flushed; exit' TERM; echo ready; while :; do sleep 0.05; done"
 
@@ -37,7 +41,7 @@ def test_a_shell_command_is_bounded(command, timeout_s, reason):
         run_shell("--probe", command, os.environ, timeout_s)
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="only Linux finds processes by their environment")
+@pytest.mark.skipif(sys.platform != "linux", reason="other systems may hide the environment of sh")
 def test_a_start_that_ctrl_c_interrupts_leaves_no_process():
     started, popen, instance = [], subprocess.Popen, Instance()
 
@@ -51,3 +55,81 @@ def test_a_start_that_ctrl_c_interrupts_leaves_no_process():
         process.stdout.readline()
         instance.kill()
     assert process.returncode == -9
+
+
+@pytest.fixture
+def instance():
+    created = Instance()
+    yield created
+    created.kill()
+
+
+def start_python(instance, code):
+    """Start a script that prints a process ID, and return that process."""
+    lines = []
+    instance.start([sys.executable, "-uSc", f"import os, signal, subprocess, sys\n{code}"], os.environ, lines.append)
+    wait_until(lambda: lines)
+    return psutil.Process(int(lines[0]))
+
+
+def has_exited(process):
+    try:
+        return process.status() == psutil.STATUS_ZOMBIE
+    except psutil.NoSuchProcess:
+        return True
+
+
+@pytest.mark.parametrize("stop", ["kill", "terminate"])
+@pytest.mark.parametrize(
+    ("option", "is_orphan", "hides_environments"),
+    [
+        pytest.param("process_group=0", True, True, id="found by session"),
+        pytest.param("start_new_session=True", True, False, id="found by marker"),
+        pytest.param("start_new_session=True", False, True, id="found by parent"),
+    ],
+)
+def test_a_child_in_another_process_group_is_stopped(
+    instance, monkeypatch, stop, option, is_orphan, hides_environments
+):
+    if hides_environments:
+        monkeypatch.setattr(psutil.Process, "environ", Mock(side_effect=psutil.AccessDenied))
+    sleeper = "import os, time; print(os.getpid()); time.sleep(100)"
+    spawn = f"subprocess.Popen([sys.executable, '-uSc', {sleeper!r}], {option})"
+    child = start_python(instance, spawn if is_orphan else f"{spawn}.wait()")
+    if is_orphan:
+        wait_until(lambda: instance.exit_code == 0)
+    if stop == "kill":
+        instance.kill()
+    else:
+        instance.terminate(others_after_s=60)
+        wait_until(instance.has_stopped)
+    assert has_exited(child)
+
+
+def test_a_slow_service_gets_one_sigterm(instance):
+    service = start_python(
+        instance, "signal.signal(signal.SIGTERM, signal.SIG_IGN); print(os.getpid()); signal.pause()"
+    )
+    with patch("os.kill", wraps=os.kill) as kill:
+        instance.terminate(others_after_s=-1)
+        assert not instance.has_stopped()
+    assert [call.args for call in kill.call_args_list if call.args[1]] == [(service.pid, signal.SIGTERM)]
+
+
+def test_waiting_for_a_known_process_scans_no_others(instance):
+    start_python(instance, "if os.fork() == 0: print(os.getpid()); signal.pause()")
+    wait_until(lambda: instance.exit_code == 0)
+    with patch("psutil.pids", wraps=psutil.pids) as pids:
+        assert not instance.has_stopped()
+        pids.reset_mock()
+        assert not instance.has_stopped()
+    pids.assert_not_called()
+
+
+def test_a_kill_spares_another_instance(instance):
+    spared = start_python(instance, "print(os.getpid()); signal.pause()")
+    other = Instance()
+    other.start(["sleep", "100"], os.environ, print)
+    other.kill()
+    assert other.exit_code == -signal.SIGKILL
+    assert not has_exited(spared)
