@@ -16,6 +16,8 @@ ADMIN = "admin"
 SETTLE_S = 0.01
 """Simulated time that is enough for all work that waits for no timer."""
 PROPERTIES = {
+    "group.initial.rebalance.delay.ms": "0",
+    "group.streams.initial.rebalance.delay.ms": "0",
     "offsets.topic.num.partitions": "1",
     "transaction.state.log.num.partitions": "1",
     "share.coordinator.state.topic.num.partitions": "1",
@@ -100,7 +102,8 @@ class SimulatedBroker:
     def _build(self, struct_type, values, version):
         """Build a struct from nested dictionaries, without the fields of other versions. A topic ID may be a name."""
         struct, fields = struct_type(), {field.name: field for field in struct_type.fields}
-        for name, value in values.items():
+        defaults = {"timeout_ms": 30_000} if "timeout_ms" in fields else {}
+        for name, value in (defaults | values).items():
             field = fields[name]
             if version not in field.versions:
                 continue

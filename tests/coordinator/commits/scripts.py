@@ -193,7 +193,7 @@ def share_state(name):
 def _produce(transactional_id=None, **producer):
     records = build_batch([Record(offset, 0, None, b"") for offset in range(3)], **producer)
     data = [{"topic_id": TOPIC, "partition_data": [{"index": 0, "records": records}]}]
-    return {"transactional_id": transactional_id, "acks": -1, "timeout_ms": 30_000, "topic_data": data}
+    return {"transactional_id": transactional_id, "acks": -1, "topic_data": data}
 
 
 def acknowledgements(name):

@@ -22,8 +22,6 @@ from tests.helpers.simulated_broker import SETTLE_S, errors_in, simulated_broker
 LOGS = (GROUPS, TRANSACTIONS, SHARES)
 PRUNE_INTERVAL_S = 10
 PROPERTIES = {
-    "group.initial.rebalance.delay.ms": "0",
-    "group.streams.initial.rebalance.delay.ms": "0",
     "offsets.commit.timeout.ms": "500",
     "share.coordinator.write.timeout.ms": "500",
     "request.timeout.ms": "500",

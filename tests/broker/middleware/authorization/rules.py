@@ -119,7 +119,7 @@ def _topics(names):
         return {"topics": _entries(topics, "name", num_partitions=1, replication_factor=1), "validate_only": True}
 
     def delete(topics):
-        return {"topic_names": topics, "topics": _entries(topics, "name"), "timeout_ms": 1_000}
+        return {"topic_names": topics, "topics": _entries(topics, "name")}
 
     needs = "CREATE cluster or CREATE topic missing"
     yield Rule(A.CREATE_TOPICS, create(names("missing")), needs)
@@ -131,7 +131,7 @@ def _topics(names):
     describe, remove = "DESCRIBE topic old", "DELETE topic old"
     yield Rule(A.DELETE_TOPICS, delete(["old"]), f"{describe}, {remove}", before=state.create_old_topic)
     yield Rule(A.DELETE_TOPICS, delete(names("missing")), "DESCRIBE topic missing", "unknown")
-    by_id = {"topics": [{"name": None, "topic_id": "old"}], "timeout_ms": 1_000}
+    by_id = {"topics": [{"name": None, "topic_id": "old"}]}
     yield Rule(A.DELETE_TOPICS, by_id, remove, "ID", since=6, before=state.create_old_topic)
     yield Rule(A.DELETE_TOPICS, {"topics": [{"name": None, "topic_id": UNKNOWN_ID}]}, "", "unknown ID", since=6)
     grown = {"topics": _entries(names("t"), "name", count=2, assignments=None), "validate_only": True}

@@ -87,7 +87,7 @@ async def create_old_topic(broker, version):
 
 async def delete_new_topic(broker, version):
     if broker.topic("new"):
-        await broker.require(A.DELETE_TOPICS, {"topics": [{"name": "new"}], "timeout_ms": 1_000})
+        await broker.require(A.DELETE_TOPICS, {"topics": [{"name": "new"}]})
 
 
 async def open_fetch_session(broker, version):

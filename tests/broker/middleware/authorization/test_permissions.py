@@ -152,6 +152,7 @@ class Checker:
 
     async def _check_all(self, rule, listener, versions, all_acls):
         assert versions
+        await asyncio.sleep(SETTLE_S)  # Earlier tests may have started writes.
         await self._create_users(all_acls)
         for version, acls in product(versions, all_acls):
             try:
@@ -189,7 +190,7 @@ class Checker:
     def _check_denied(self, rule, unmet, response, stored):
         kind = "topic" if unmet == NEVER else unmet.split(" or ")[-1].split()[1]
         error = rule.error or DENIALS[kind]
-        assert denials_in(response) == {error}
+        assert denials_in(response) == {error}, response
         first, name, last = among_public(unmet.split()[-1])
         results = [errors_in(result) for result in results_for(self.broker, response, name)]
         if first in repr(rule.fields) and not rule.is_atomic:
