@@ -44,12 +44,13 @@ def measure(workspace: Workspace, cache: Path) -> dict[str, dict]:
 
 
 def select(mutant: Mutant, tests: dict[str, dict], budget_s: float) -> list[str]:
-    """Return the tests that run the mutated statement: those of its own directory first, and then the cheapest.
+    """Return the tests that run the mutated statement: its module's first, then its directory's, then the cheapest.
 
     A statement that runs on import, such as a constant, gets those of its directory and all that use its module.
     The second half of `budget_s` goes to the cheapest remaining tests, which slow nearer tests would displace.
     """
     nearest = f"{PurePosixPath('tests', *PurePosixPath(mutant.path).parts[1:-1])}/"
+    own = f"{nearest}test_{PurePosixPath(mutant.path).name}"
     if mutant.statement_line is None:
         names = [name for name, test in tests.items() if mutant.path in test["lines"] or name.startswith(nearest)]
     else:
@@ -60,5 +61,6 @@ def select(mutant: Mutant, tests: dict[str, dict], budget_s: float) -> list[str]
         return ordered[: bisect(list(accumulate(tests[name]["cpu_s"] for name in ordered)), budget_s / 2) + 1]
 
     names.sort(key=lambda name: tests[name]["cpu_s"])
-    first = dict.fromkeys(within_half(sorted(names, key=lambda name: not name.startswith(nearest))))
+    by_distance = sorted(names, key=lambda name: (not name.startswith(own), not name.startswith(nearest)))
+    first = dict.fromkeys(within_half(by_distance))
     return [*first, *within_half([name for name in names if name not in first])]
