@@ -25,9 +25,11 @@ from collections.abc import Mapping
 from contextlib import suppress
 from functools import cache
 from importlib import import_module
+from pathlib import Path
 from tempfile import TemporaryFile
 from typing import Any
 
+ROOT = Path(__file__).parents[2]
 INT32 = struct.Struct("<i")
 DESCRIPTORS = 5
 STARTUP_VARIABLE_PREFIXES = ("PYTHON", "LD_", "LANG", "LC_")
@@ -77,7 +79,7 @@ def _fork_server(owner: int) -> socket.socket:
     ours, theirs = socket.socketpair()
     with theirs:
         command = [sys.executable, "-m", "tests.cli.forked"]
-        process = subprocess.Popen(command, stdin=theirs, stdout=subprocess.DEVNULL, start_new_session=True)
+        process = subprocess.Popen(command, cwd=ROOT, stdin=theirs, stdout=subprocess.DEVNULL, start_new_session=True)
 
     def end() -> None:
         if os.getpid() == owner:
@@ -93,6 +95,8 @@ def _fork_server(owner: int) -> socket.socket:
 
 def main() -> None:
     """Import the CLI, then fork for each request until the control socket closes. Each child runs `blumfeld`."""
+    exit_codes: list[object] = []
+    atexit.register(_exit_without_teardown, exit_codes)  # registered first, so it runs last
     for package in PRELOADED_PACKAGES:
         for module in pkgutil.walk_packages(import_module(package).__path__, f"{package}."):
             import_module(module.name)
@@ -112,7 +116,19 @@ def main() -> None:
         for descriptor in descriptors:
             os.close(descriptor)
     _set_up_child(descriptors)
-    runpy.run_module("blumfeld", run_name="__main__", alter_sys=True)
+    try:
+        runpy.run_module("blumfeld", run_name="__main__", alter_sys=True)
+    except SystemExit as end:
+        exit_codes.append(end.code)
+        raise
+
+
+def _exit_without_teardown(exit_codes: list[object]) -> None:
+    """Skip freeing the preloaded modules, which takes longer than most commands."""
+    if exit_codes and isinstance(exit_codes[0], int):
+        sys.stdout.flush()
+        sys.stderr.flush()
+        os._exit(exit_codes[0])
 
 
 def _set_up_child(descriptors: list[int]) -> None:

@@ -17,6 +17,7 @@ from confluent_kafka import Consumer, ShareConsumer
 
 from blumfeld.protocol.messages.describe_configs import DescribeConfigsRequest
 from blumfeld.testing import Cluster
+from tests.cli import forked
 from tests.promise.requests import send
 
 TIMEOUT_S = 60.0
@@ -199,16 +200,15 @@ def _commands(cluster: Cluster, ready_file: Path) -> Iterator[str]:
     }
     environment.pop("KAFKA_BOOTSTRAP_SERVERS", None)
 
-    def run(command: str) -> subprocess.CompletedProcess[str]:
-        arguments = [sys.executable, "-m", "blumfeld", *shlex.split(command)]
-        return subprocess.run(arguments, env=environment, capture_output=True, text=True, timeout=TIMEOUT_S)
+    def run(command: str) -> subprocess.CompletedProcess[bytes]:
+        return forked.run(tuple(shlex.split(command)), None, environment, TIMEOUT_S)
 
     for command in (*SETUP_COMMANDS, *FAILING_COMMANDS):
         yield f"{command}: exit code {run(command).returncode}"
     for command in JSON_COMMANDS:
         done = run(f"{command} --json")
         yield f"{command} --json: exit code {done.returncode}"
-        for document in json_documents(done.stdout):
+        for document in json_documents(done.stdout.decode()):
             yield from (f"{command} --json: {key}" for key in json_keys(json.loads(document)))
 
 

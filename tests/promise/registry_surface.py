@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import json
-import subprocess
-import sys
 from collections.abc import Iterator
+from contextlib import chdir
 from pathlib import Path
 
 from blumfeld.testing import Cluster
+from tests.cli.shell import blumfeld
 from tests.promise.cluster_surface import TIMEOUT_S, json_documents, json_keys
 from tests.promise.requests import call_registry
 
@@ -114,8 +114,8 @@ def _commands(url: str, scratch: str) -> Iterator[str]:
     Path(scratch, "money.avsc").write_text(json.dumps(MONEY))
     Path(scratch, "string.avsc").write_text('"string"')
     for command in COMMANDS:
-        arguments = [sys.executable, "-m", "blumfeld", "schemas", *command.split(), "--registry", url, "--json"]
-        done = subprocess.run(arguments, cwd=scratch, capture_output=True, text=True, timeout=TIMEOUT_S)
+        with chdir(scratch):
+            done = blumfeld("schemas", *command.split(), "--registry", url, "--json")
         yield f"schemas {command} --json: exit code {done.returncode}"
         for document in json_documents(done.stdout):
             yield from (f"schemas {command} --json: {key}" for key in json_keys(json.loads(document)))

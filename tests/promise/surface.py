@@ -31,6 +31,7 @@ from blumfeld.config.kafka_config import environment_properties
 from blumfeld.config.options import BROKER_OPTIONS, TOPIC_OPTIONS
 from blumfeld.config.profiles import PROFILES
 from blumfeld.config.values import Members, OneOf
+from tests.cli.shell import blumfeld
 from tests.promise.cluster_surface import cluster_surface, json_documents, json_keys
 from tests.promise.registry_surface import registry_surface
 
@@ -323,9 +324,7 @@ def _commit(servers: str) -> None:
 
 
 def _blumfeld(cluster: testing.Cluster, *arguments: str) -> tuple[int, str]:
-    environment = {**os.environ, "KAFKA_BOOTSTRAP_SERVERS": cluster.bootstrap_servers}
-    command = [sys.executable, "-m", "blumfeld", *arguments]
-    done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=TIMEOUT_S)
+    done = blumfeld(*arguments, bootstrap=cluster.bootstrap_servers)
     return done.returncode, done.stdout
 
 
