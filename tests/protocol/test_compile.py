@@ -22,34 +22,20 @@ MANY = settings(
 
 @pytest.mark.slow
 @MANY
-@given(messages())
-def test_any_message_matches_the_reference_encoder_and_round_trips(made: tuple[Message, int]) -> None:
+@given(messages(), st.data())
+def test_any_message_matches_the_reference_encoder_and_decodes_only_whole(made, data) -> None:
     message, version = made
     encoded = message.encode(version)
     assert encoded == reference.encode(message, version)
     decoded = type(message).decode(encoded, version)
     assert decoded == message
     assert decoded.encode(version) == encoded
-
-
-@pytest.mark.slow
-@MANY
-@given(messages(), st.sampled_from([bytes, bytearray, memoryview]))
-def test_every_buffer_type_decodes_the_same(made: tuple[Message, int], kind: type) -> None:
-    message, version = made
-    assert type(message).decode(kind(message.encode(version)), version) == message
-
-
-@pytest.mark.slow
-@MANY
-@given(messages(), st.data())
-def test_truncated_or_padded_message_raises_protocol_error(made: tuple[Message, int], data: st.DataObject) -> None:
-    message, version = made
-    encoded = message.encode(version)
-    cut = data.draw(st.integers(0, max(0, len(encoded) - 1)))
+    for kind in (bytearray, memoryview):
+        assert type(message).decode(kind(encoded), version) == message
     if encoded:
+        truncated = encoded[: data.draw(st.integers(0, len(encoded) - 1))]
         with pytest.raises(ProtocolError):
-            type(message).decode(encoded[:cut], version)
+            type(message).decode(truncated, version)
     with pytest.raises(ProtocolError):
         type(message).decode(encoded + b"\0", version)
 

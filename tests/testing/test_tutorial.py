@@ -18,6 +18,7 @@ from tests.testing.examples import Step, run_shell_examples, shell_steps
 ROOT = Path(__file__).parents[2]
 PROJECTS = sorted(path.parent for path in ROOT.glob("examples/*/README.md") if path.parent.name != "crash_test")
 """The projects with pytest tests. test_crash_test.py runs the other one."""
+UNTESTED_PROJECTS = [project for project in PROJECTS if project.name != "avro_service"]  # see test_avro_example.py
 PAGES = [
     ROOT / "README.md",
     ROOT / "docs" / "tutorial.md",
@@ -74,7 +75,7 @@ def test_shell_examples_run_as_printed(page: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("project", PROJECTS, ids=lambda project: project.name)
+@pytest.mark.parametrize("project", UNTESTED_PROJECTS, ids=lambda project: project.name)
 def test_example_project_passes_its_tests(project: Path, tmp_path: Path) -> None:
     shutil.copytree(project, tmp_path, dirs_exist_ok=True)
     command = [sys.executable, "-m", "pytest", "-q"]
