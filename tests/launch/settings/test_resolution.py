@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 import pytest
@@ -94,7 +95,8 @@ def test_log_dir_overrides_image_data_directory_unless_that_has_data(tmp_path: P
 
 
 @pytest.mark.parametrize("kept", ["meta.properties", PLAN_FILE])
-def test_existing_data_is_found_in_any_image_data_directory(kept: str, tmp_path: Path) -> None:
+def test_existing_data_is_found_in_any_image_data_directory(kept: str, tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr("blumfeld.launch.container.mounted.MOUNTS", os.devnull)  # tmp_path may be on a volume
     places = {"BLUMFELD_MOUNTED_DATA": f"{tmp_path}/other:{tmp_path}/old:{tmp_path}/last"}
     assert found(places).config.log_dirs == [f"{tmp_path}/last"]
     (tmp_path / "old").mkdir()
