@@ -288,7 +288,6 @@ def test_an_unknown_property_is_a_warning(shell: Shell) -> None:
     )
 
 
-@pytest.mark.readme
 @pytest.mark.slow
 def test_up_serves_until_interrupted(tmp_path: Path) -> None:
     ready = tmp_path / "ready.json"

@@ -28,7 +28,7 @@ blumfeld() {
 @pytest.mark.timeout(SHELL_TIMEOUT_S + 30)
 @pytest.mark.parametrize(
     "page",
-    [pytest.param("command-line.md", marks=pytest.mark.readme), "security.md", "schema-records.md", "dead-letters.md"],
+    ["command-line.md", "security.md", "schema-records.md", "dead-letters.md"],
 )
 def test_shell_examples_run_as_printed(page: str, tmp_path: Path) -> None:
     steps = list(shell_steps((GUIDES / page).read_text()))

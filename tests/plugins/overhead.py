@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-GC_THRESHOLD = 50_000
+GC_THRESHOLD = 20_000
 """The number of new objects between two garbage collections. Python 3.11's default is 700."""
 
 

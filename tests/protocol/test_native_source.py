@@ -19,6 +19,9 @@ from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.primitives import MAX_ELEMENTS, encode_unsigned_varint
 from blumfeld.protocol.schema import Struct, UnsupportedFieldError
 
+pytestmark = pytest.mark.slow
+
+
 DECLARED = {
     message.__name__: (module, message)
     for module in native_source.MODULES

@@ -139,6 +139,7 @@ def test_a_permanent_stray_is_preferred_and_each_cause_is_shown(data: Path, tmp_
         assert values(broker.kafka) == VALUES
 
 
+@pytest.mark.slow
 def test_the_schemas_topic_is_restored_as_a_compacted_topic(data: Path, tmp_path: Path) -> None:
     stray = shutil.copytree(data / "1" / "orders-0", data / "1" / f"_schemas-0.{'0' * 32}-stray")
     (stray / "partition.metadata").unlink()
@@ -154,6 +155,7 @@ def test_directory_without_data_is_rejected(tmp_path: Path) -> None:
     assert "--data" in recover("strays", exit_code=2)
 
 
+@pytest.mark.slow
 def test_copy_that_links_to_its_original_is_rejected(data: Path, tmp_path: Path) -> None:
     copy = tmp_path / "copy"
     copy.mkdir()
@@ -164,6 +166,7 @@ def test_copy_that_links_to_its_original_is_rejected(data: Path, tmp_path: Path)
     assert contents(data) == before
 
 
+@pytest.mark.slow
 def test_the_only_voter_cannot_rejoin(data: Path) -> None:
     assert "is the only voter" in recover("rejoin", "--data", data, "--execute", exit_code=1)
 
@@ -227,6 +230,7 @@ def test_a_copy_keeps_its_security_and_never_contacts_its_original(tmp_path: Pat
     assert contents(original) == before
 
 
+@pytest.mark.slow
 def test_a_dry_run_creates_no_file(data: Path) -> None:
     (data / "1" / ".lock").unlink()
     (data / "1" / "orders-0").rename(data / "1" / f"lost-0.{'0' * 32}-stray")
@@ -236,6 +240,7 @@ def test_a_dry_run_creates_no_file(data: Path) -> None:
     assert contents(data, exclude=()) == before
 
 
+@pytest.mark.slow
 def test_a_copy_gets_the_new_cluster_id_in_a_separate_metadata_directory(data: Path) -> None:
     (data / "metadata").mkdir()
     shutil.move(data / "1" / METADATA, data / "metadata")

@@ -165,6 +165,7 @@ async def test_truncation_during_a_send_closes_the_connection_without_wrong_byte
     assert start < 0 or expected.startswith(found[start:])
 
 
+@pytest.mark.slow
 async def test_disconnect_during_a_send_leaks_no_file_descriptors(scene: NodeHarness) -> None:
     peer = await scene.connect()
     before = len(list(Path("/proc/self/fd").iterdir())) if Path("/proc/self/fd").exists() else 0
@@ -188,6 +189,7 @@ async def test_broker_can_close_the_connection_after_a_large_response(scene: Nod
     assert await scene.read(peer, 1) == b""
 
 
+@pytest.mark.slow
 async def test_many_concurrent_large_fetches_all_complete(scene: NodeHarness) -> None:
     peers = [await scene.connect() for _ in range(20)]
     for peer in peers:

@@ -30,7 +30,6 @@ sys.exit(7)
 """
 
 
-@pytest.mark.readme
 @pytest.mark.slow
 def test_command_gets_a_broker_that_stops_when_it_exits() -> None:
     done = blumfeld("run", "--", sys.executable, "-c", SERVICE, "--port", "--", "x", stdin="two coffees")

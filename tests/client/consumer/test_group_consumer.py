@@ -46,6 +46,7 @@ async def until_commits_complete(*members: Worker) -> None:
     await until(lambda: not any(member.is_committing for member in members), "the commits have completed")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("assignor", ASSIGNORS.values(), ids=ASSIGNORS)
 @simulated(config={"min.insync.replicas": "2"})
 async def test_every_record_is_consumed_once_as_members_join_and_leave(world: World, assignor: Assignor) -> None:

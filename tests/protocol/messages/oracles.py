@@ -17,7 +17,6 @@ from typing import Any, NamedTuple, Protocol
 
 from kafka.protocol.schemas import StructField, load_json
 from kio.schema.index import schema_name_map
-from kio.serial import entity_reader, entity_writer
 
 from blumfeld.protocol.compile import default_of
 from blumfeld.protocol.fields import Field
@@ -59,6 +58,8 @@ class Kio:
         return (subject.message.__name__, subject.version) in self._paths
 
     def read_and_write(self, subject: Versioned, data: bytes) -> bytes:
+        from kio.serial import entity_reader, entity_writer  # takes seconds with a cold Hypothesis cache
+
         entity_type = resolve_name(self._paths[subject.message.__name__, subject.version])
         entity, end = entity_reader(entity_type)(data, 0)
         assert end == len(data), f"kio reads {end} of {len(data)} bytes"

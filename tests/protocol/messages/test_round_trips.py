@@ -38,6 +38,7 @@ def kafka() -> Iterator[Kafka]:
     kafka.close()
 
 
+@pytest.mark.slow
 def test_message_round_trips_and_matches_the_python_codecs(samples) -> None:
     for subject, message in samples:
         print(subject)

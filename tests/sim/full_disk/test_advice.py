@@ -23,7 +23,7 @@ from tests.sim.universe.world import contents
 RECORDS, RECORD_BYTES = 20, 100_000
 SEGMENT = f"/data/orders-0/{0:020}.log"
 METADATA = "/data/__cluster_metadata-0"
-ADVICE = pytest.mark.parametrize("advice", ["room", "consent"])
+ADVICE = pytest.mark.parametrize("advice", [pytest.param("room", marks=pytest.mark.slow), "consent"])
 
 
 class Scene:
