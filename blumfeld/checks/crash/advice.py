@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from blumfeld.checks.crash.inputs import ODD_INPUT, ODDITIES
 
 if TYPE_CHECKING:
-    from blumfeld.checks.crash.verdict import Kind
+    from blumfeld.checks.crash.waiting import Kind
 
 _COMMIT_LAST: Final = (
     "Commit an offset only after the effects of its record are complete. Turn off automatic commits, wait until the "

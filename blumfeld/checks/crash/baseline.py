@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from blumfeld.checks.crash.broker import Partition
-    from blumfeld.checks.crash.effects import Effect, Expectation
     from blumfeld.checks.crash.inputs import Input
+    from blumfeld.checks.crash.verdict.expectation import Effect, Expectation
 
 
 @dataclass(frozen=True, slots=True)

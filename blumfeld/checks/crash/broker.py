@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.checks.crash import NotChecked
-from blumfeld.checks.crash.content import Content
+from blumfeld.checks.crash.verdict.content import Content
 from blumfeld.checks.events import in_order
 from blumfeld.client import exact_json, record_json
 from blumfeld.client.admin import group_members

@@ -14,15 +14,15 @@ from blumfeld.checks.crash import NotChecked, clean_runs
 from blumfeld.checks.crash.advice import usual_fix
 from blumfeld.checks.crash.baseline import Baseline, Service
 from blumfeld.checks.crash.broker import Broker
-from blumfeld.checks.crash.content import PROBE
-from blumfeld.checks.crash.effects import Expectation
 from blumfeld.checks.crash.inputs import ODD_INPUT, ODDITIES, Input, with_partitions
 from blumfeld.checks.crash.processes import run_shell
 from blumfeld.checks.crash.report import AffectedInput, Finding, Report, shorten
 from blumfeld.checks.crash.run import Run
 from blumfeld.checks.crash.scenarios import SCENARIOS, obstacle, odd_input
 from blumfeld.checks.crash.timeline import timeline
-from blumfeld.checks.crash.verdict import Judge
+from blumfeld.checks.crash.verdict.content import PROBE
+from blumfeld.checks.crash.verdict.expectation import Expectation
+from blumfeld.checks.crash.waiting import Judge
 from blumfeld.client.errors import ClientError
 from blumfeld.rpc.node_client import NodeConnectionError
 

@@ -7,11 +7,11 @@ from collections import Counter
 from typing import Final
 
 from blumfeld.checks.crash import NotChecked
-from blumfeld.checks.crash.content import PROBE, Content
-from blumfeld.checks.crash.effects import Expectation
 from blumfeld.checks.crash.run import Run
 from blumfeld.checks.crash.scenarios import HOLD_S, begin
-from blumfeld.checks.crash.verdict import Judge
+from blumfeld.checks.crash.verdict.content import PROBE, Content
+from blumfeld.checks.crash.verdict.expectation import Expectation
+from blumfeld.checks.crash.waiting import Judge
 from blumfeld.control.evidence.events import End
 
 QUIET_S: Final = 0.7

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from blumfeld.checks.crash.content import Content
+from blumfeld.checks.crash.verdict.content import Content
 from blumfeld.client.producer.partitioner import partition_for
 from blumfeld.client.producing import Message
 from blumfeld.schemas.wire_format import HEADER_NAMES, read_frame, write_schema_id

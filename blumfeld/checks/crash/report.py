@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 from blumfeld.checks.events import printable
 
 if TYPE_CHECKING:
-    from blumfeld.checks.crash.verdict import Kind
+    from blumfeld.checks.crash.waiting import Kind
 
 FINDINGS_EXIT_CODE: Final = 3
 MAX_LISTED: Final = 3

@@ -18,10 +18,10 @@ from typing import Any, Final
 from blumfeld.checks.crash import NotChecked
 from blumfeld.checks.crash.baseline import Baseline, Service
 from blumfeld.checks.crash.broker import Broker, Partition
-from blumfeld.checks.crash.content import Content, probe_lines
 from blumfeld.checks.crash.inputs import Input
 from blumfeld.checks.crash.output import ServiceOutput
 from blumfeld.checks.crash.processes import Instance, run_shell
+from blumfeld.checks.crash.verdict.content import Content, probe_lines
 from blumfeld.control.evidence.events import Begin, Closed, Commit, Committed, End, Event, Member, Position
 
 INSTANCE_VARIABLE: Final = "BLUMFELD_INSTANCE"

@@ -11,11 +11,11 @@ from typing import Any, Final
 
 from blumfeld.checks.crash import NotChecked
 from blumfeld.checks.crash.baseline import Baseline
-from blumfeld.checks.crash.content import PROBE
-from blumfeld.checks.crash.effects import Effect
 from blumfeld.checks.crash.inputs import ODDITIES, Input
 from blumfeld.checks.crash.run import INSTANCE_VARIABLE
-from blumfeld.checks.crash.verdict import BRIEF_STOP_S, Judge
+from blumfeld.checks.crash.verdict.content import PROBE
+from blumfeld.checks.crash.verdict.expectation import Effect
+from blumfeld.checks.crash.waiting import BRIEF_STOP_S, Judge
 from blumfeld.control.evidence.events import End, Member, Read
 
 HOLD_S: Final = 6.0

@@ -183,7 +183,7 @@ def _parse_scenarios(texts: Sequence[str], option: str) -> list[str]:
 
 
 def _parse_accepted(texts: Sequence[str]) -> set[tuple[str, str]]:
-    from blumfeld.checks.crash.verdict import KINDS
+    from blumfeld.checks.crash.waiting import KINDS
 
     accepted: set[tuple[str, str]] = set()
     for text in texts:

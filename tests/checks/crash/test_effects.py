@@ -6,8 +6,8 @@ import uuid
 
 import pytest
 
-from blumfeld.checks.crash.content import PROBE, Content, probe_lines
-from blumfeld.checks.crash.effects import Expectation
+from blumfeld.checks.crash.verdict.content import PROBE, Content, probe_lines
+from blumfeld.checks.crash.verdict.expectation import Expectation
 
 NOW_S = 1_800_000_000
 CUSTOMERS = ["ana", "ben", "chi"]

@@ -11,7 +11,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
-from blumfeld.checks.crash.content import Content, number, phrases
+from blumfeld.checks.crash.verdict.content import Content, number, phrases
 
 MANY_IDS: Final = 3
 """The number of matching values from which even short ones are taken for IDs rather than for a coincidence."""

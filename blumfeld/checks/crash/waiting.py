@@ -13,9 +13,9 @@ from dataclasses import dataclass, field
 from typing import Final, Literal, get_args
 
 from blumfeld.checks.crash import NotChecked
-from blumfeld.checks.crash.content import PROBE, Content
-from blumfeld.checks.crash.effects import Difference, Effect
 from blumfeld.checks.crash.run import Fed, Run
+from blumfeld.checks.crash.verdict.content import PROBE, Content
+from blumfeld.checks.crash.verdict.expectation import Difference, Effect
 from blumfeld.control.evidence.events import Read
 
 Kind = Literal["lost", "stuck", "no-exit", "duplicated"]

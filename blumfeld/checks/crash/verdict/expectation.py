@@ -14,8 +14,8 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
-from blumfeld.checks.crash.content import PROBE, Content, number
-from blumfeld.checks.crash.ownership import Owner, Ownership
+from blumfeld.checks.crash.verdict.content import PROBE, Content, number
+from blumfeld.checks.crash.verdict.ownership import Owner, Ownership
 
 DAY_S: Final = 86_400
 MIN_ROW_NUMBERS: Final = 3
