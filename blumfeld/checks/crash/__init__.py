@@ -1,5 +1,16 @@
 """`blumfeld crash-test`: run a service under faults, and compare its effects with those of clean runs."""
 
+from collections.abc import Sequence
+
 
 class NotChecked(Exception):
-    """A run cannot say whether the service is correct. The message gives the reason."""
+    """A run cannot say whether the service is correct.
+
+    Args:
+        applies: False if the scenario does not concern this service, so that `--strict` accepts it.
+        output: The last lines that the service printed.
+    """
+
+    def __init__(self, reason: str, *, applies: bool = True, output: Sequence[str] = ()) -> None:
+        super().__init__(reason)
+        self.applies, self.output = applies, output

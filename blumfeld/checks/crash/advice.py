@@ -1,77 +1,128 @@
-"""The usual fix for each kind of finding in each scenario."""
+"""Name the cause of a finding from the record of its run, and give the fix. This module does no I/O."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from collections.abc import Sequence
+from typing import Final
 
-from blumfeld.checks.crash.inputs import ODD_INPUT, ODDITIES
+from blumfeld.checks.crash.inputs import ODDITIES
+from blumfeld.checks.crash.verdict.content import has_rows
+from blumfeld.checks.crash.verdict.expectation import Expectation
+from blumfeld.checks.crash.verdict.outcome import Kind, Outcome
+from blumfeld.checks.crash.verdict.record import RunRecord
+from blumfeld.checks.crash.verdict.values import FORGOTTEN
 
-if TYPE_CHECKING:
-    from blumfeld.checks.crash.waiting import Kind
-
-_COMMIT_LAST: Final = (
-    "Commit an offset only after the effects of its record are complete. Turn off automatic commits, wait until the "
-    "broker has acknowledged the output and the database has committed, and then commit."
-)
-_FIXES: Final[dict[tuple[Kind, str], str]] = {
-    ("lost", ""): _COMMIT_LAST,
-    ("lost", "hold-output"): f"{_COMMIT_LAST} If the service skips IDs that it has seen, record an ID last too.",
-    ("lost", "sigterm"): (
+EARLY_COMMIT: Final = "early-commit"
+FIXES: Final = {
+    EARLY_COMMIT: (
+        "Commit an offset only after the effects of its record are complete. Turn off automatic commits, wait until "
+        "the broker has acknowledged the output and the database has committed, and then commit."
+    ),
+    "skipped-input": (
+        "Use the same group.id at every start, and begin at its committed offsets instead of seeking to the end."
+    ),
+    "skipped-redelivery": (
+        "The commit is in the right place, but the service takes a half-finished input for a duplicate. Write the "
+        "remaining effects also when the row or ID exists, or store all of them in one transaction, with an outbox for "
+        "the output records."
+    ),
+    "unfinished-shutdown": (
         "At SIGTERM, stop polling, finish the records in progress, flush the producer and check the results. Only then "
         "commit and close the consumer, which may commit automatically."
     ),
-    ("lost", "retry-output"): (
+    "commit-out-of-order": (
         "Commit an offset only when all earlier records of its partition are complete too. If records are handled "
         "concurrently, a later one can finish first. Check the result of a write that has run out of retries."
     ),
-    ("lost", "reject-output"): (
-        "Check the result of every write: a flush also returns after a failure. If a write failed, send the input to a "
-        "dead letter topic, or stop without committing it or any later offset, which blocks the partition until the "
-        "cause is removed. Closing a consumer can commit too."
+    "ignored-error": (
+        "Check the result of every write: a flush also returns after a failure. If a write failed, retry it, send the "
+        "input to a dead letter topic, or stop without committing it or any later offset. Closing a consumer can "
+        "commit too."
     ),
-    ("lost", "outage"): (
-        "Let the producer retry for longer than a broker restart takes, and check the result of every write. If a "
-        "write failed, do not commit its input or any later offset."
-    ),
-    ("lost", "second-instance"): (
+    "unfinished-rebalance": (
         "When partitions are revoked, finish their records, flush the producer, commit only the finished records, and "
         "discard their cached state. Do the same at SIGTERM."
     ),
-    ("lost", ODD_INPUT): (
+    "dropped-batch": (
         "Handle errors for each record, not for the whole batch. Skip the odd record or send it to a dead letter "
         "topic, and go on with the others."
     ),
-    ("stuck", ""): (
+    "forgotten-state": (
+        "Store the state before the commit, in a database or a compacted topic, and load it whenever partitions are "
+        "assigned. If the field is meant to start again with each process, pass --ignore-field."
+    ),
+    "no-recovery": (
         "The service must resume from its committed offsets after a restart. Look for a lock or a half-written file "
         "that survives a kill, and for a redelivered record that fails, for example on a unique key."
     ),
-    ("stuck", "outage"): (
-        "Keep polling after a connection error or a failed commit. If the consumer's loop or thread ends, exit the "
-        "process, so that it is restarted."
+    "stopped-polling": (
+        "Keep polling after a connection error, a failed commit or a rebalance, and check the callbacks for assigned "
+        "and revoked partitions. If the consumer's loop or thread ends, exit the process, so that it is restarted."
     ),
-    ("stuck", "second-instance"): (
-        "Keep polling after a rebalance has rejected a commit, and check the callbacks for assigned and revoked "
-        "partitions. If the consumer's loop or thread ends, exit the process, so that it is restarted."
-    ),
-    ("stuck", ODD_INPUT): (
+    "blocking-record": (
         "Catch the error for this record, including one from the deserializer. Skip the record or send it to a dead "
         "letter topic, and commit its offset. If stopping is intended, pass --accept {scenario}:stuck."
     ),
-    ("no-exit", ""): (
+    "ignored-sigterm": (
         "At SIGTERM, end the poll loop, close the clients, and stop the other threads and child processes. An "
         "orchestrator kills a process that outlives its grace period."
     ),
-    ("duplicated", ""): (
+    "no-deduplication": (
         "A record whose offset is not committed is delivered again. For a database, store an ID from the input under a "
         "unique key, in the same transaction as the effect; an ID that is generated or kept in memory does not survive "
-        "a restart. For topics, write the output and the offsets in one Kafka transaction."
+        "a restart. For topics, write the output and the offsets in one Kafka transaction. If the field counts "
+        "attempts, pass --ignore-field."
     ),
 }
-"""The fixes by kind and scenario. The empty name stands for all other scenarios."""
+"""The fix for each cause."""
+COMMIT_CAUSES: Final = {
+    "sigterm": "unfinished-shutdown",
+    "retry-output": "commit-out-of-order",
+    "reject-output": "ignored-error",
+    "outage": "ignored-error",
+    "second-instance": "unfinished-rebalance",
+}
+"""Why a service that usually commits last commits too early in a scenario."""
 
 
-def usual_fix(kind: Kind, scenario: str) -> str:
-    """Return the advice for a finding."""
-    return _FIXES.get((kind, ODD_INPUT if scenario in ODDITIES else scenario), _FIXES[kind, ""]).format(
-        scenario=scenario
-    )
+def find_cause(
+    kind: Kind, scenario: str, outcomes: Sequence[Outcome], record: RunRecord, expectation: Expectation
+) -> tuple[str, str]:
+    """Return the name of a finding's cause, and a sentence with the evidence for it or an empty string."""
+    match kind:
+        case "lost":
+            return _cause_of_loss(scenario, outcomes, record, expectation)
+        case "wrong":
+            is_forgotten = any(outcome.reason == FORGOTTEN for outcome in outcomes)
+            cause = "forgotten-state" if is_forgotten else COMMIT_CAUSES.get(scenario, EARLY_COMMIT)
+            return cause, FORGOTTEN if is_forgotten else outcomes[0].reason
+        case "stuck" if scenario in ODDITIES:
+            return "blocking-record", ""
+        case "stuck":
+            return "no-recovery" if "stop" in record.faults else "stopped-polling", ""
+        case "no-exit":
+            return "ignored-sigterm", ""
+        case "duplicated":
+            return "no-deduplication", ""
+
+
+def _cause_of_loss(
+    scenario: str, outcomes: Sequence[Outcome], record: RunRecord, expectation: Expectation
+) -> tuple[str, str]:
+    inputs = {index for outcome in outcomes for index in outcome.inputs} or set(record.fed)
+    if any(not record.fetches[index] for index in inputs):
+        return "skipped-input", "The service skips the records that arrive while it is stopped."
+    if scenario in ODDITIES:
+        return "dropped-batch", ""
+    cells = [cell for cell in expectation.cells(record.effects) if cell.owner and inputs & {*cell.owner.inputs}]
+    # An input that a stop left uncommitted had a second chance, so an early commit is not what lost it.
+    pending = {index for stop in record.snapshots for index in stop.fed - stop.committed if record.fetches[index] > 1}
+    is_missing_at_redelivery = all(outcome.inputs and min(outcome.inputs) in pending for outcome in outcomes)
+    has_row = any(has_rows(cell.place) and cell not in expectation.idle and not cell.is_shared for cell in cells)
+    if stages := sorted({cell.place for cell in cells} & record.consumed):
+        return COMMIT_CAUSES.get(scenario, EARLY_COMMIT), f"The input reached {stages[0]}, which the service consumes."
+    if is_missing_at_redelivery:
+        evidence = "The input was delivered again, and then had no such effect"
+        return "skipped-redelivery", f"{evidence}{', although its row exists' * has_row}."
+    outbox = "The input has a row; if that is an outbox, mark it as sent only after the acknowledgement."
+    return COMMIT_CAUSES.get(scenario, EARLY_COMMIT), outbox * (has_row and not has_rows(outcomes[0].place))

@@ -19,18 +19,19 @@ from blumfeld.client.consumer.consumer import LATEST, Consumed, Consumer
 from blumfeld.client.errors import RequestFailed
 from blumfeld.client.groups import Groups
 from blumfeld.client.producing import Message, Producer
+from blumfeld.control.evidence.events import End, Event, Write
 
 if TYPE_CHECKING:
+    from blumfeld.checks.crash.verdict.record import Partition
     from blumfeld.client.cluster import ClusterClient
     from blumfeld.control.client import Control
-    from blumfeld.control.evidence.events import Event
     from blumfeld.schemas.serde import Serde
-
-Partition = tuple[str, int]
 
 MAX_OUTPUT_RECORDS: Final = 20_000
 MAX_OUTPUT_BYTES: Final = 64 << 20
 MAX_BATCH_BYTES: Final = 512 << 10
+READ_INTERVAL_S: Final = 0.25
+"""How often the output is read although no write was seen. A transaction becomes visible after its last request."""
 _INTERNAL_TOPIC: Final = re.compile(r"__.*|_schemas|.*-(changelog|repartition)|(changelog|repartition)__.*")
 """The topics of the broker, the registry and the state stores of stream processors, which are not effects."""
 
@@ -57,21 +58,33 @@ class Broker:
         self._consumer = Consumer(cluster, read_committed=True)
         self.partition_counts: dict[str, int] = {}
         """The number of partitions of each input topic."""
+        self.ends: dict[Partition, int] = {}
+        """The offset after the last record that was fed to a partition, or that `output` has read from it."""
+        self._ignored: Collection[str] = ()
+        self._filled_by_seed: list[str] = []
         self._cursor: list[int] | None = None
         self._positions: dict[str, dict[int, int]] = {}
         self._output: list[Content] = []
         self._output_bytes = 0
+        self._next_read_s = 0.0
 
-    def prepare(self, partitions: Mapping[str, int]) -> None:
+    def prepare(self, partitions: Mapping[str, int], ignored: Collection[str]) -> None:
         """Create the input topics that the seed lacks, with these numbers of partitions, and start observing."""
         seeded = self._topics()
         for topic in seeded:
             self._positions[topic] = self._await(self._consumer.offsets(topic, None, LATEST))
         for topic in partitions.keys() - seeded:
             self._await(self._cluster.create_topic(topic, partitions[topic]))
-        self.control.call("crash-test/start", topics=list(partitions))
         self.control.call("evidence/start")
         self.partition_counts = {topic: seeded.get(topic, count) for topic, count in partitions.items()}
+        self._ignored = ignored
+        self._filled_by_seed = [topic for topic, ends in self._positions.items() if any(ends.values())]
+        self.assume_earlier_runs(None)
+
+    def assume_earlier_runs(self, groups: Sequence[str] | None) -> None:
+        """Let these groups, or all groups, begin at offset 0 wherever they have no committed offset."""
+        topics = list(self.partition_counts)
+        self.control.call("crash-test/start", topics=topics, all_topics_except=self._filled_by_seed, groups=groups)
 
     def seeded_end(self, partition: Partition) -> int:
         """Return the offset that the first input of a partition gets."""
@@ -82,13 +95,18 @@ class Broker:
         size = sum(len(message.value or b"") + len(message.key or b"") for message in messages)
         batches = [messages] if size <= MAX_BATCH_BYTES else [[message] for message in messages]
         producer, now_ms = Producer(self._cluster), time.time_ns() // 1_000_000
-        return min(self._await(producer.append(*partition, batch, now_ms=now_ms)) for batch in batches)
+        first = min(self._await(producer.append(*partition, batch, now_ms=now_ms)) for batch in batches)
+        self.ends[partition] = first + len(messages)
+        return first
 
     def new_events(self) -> list[Event]:
         """Return what the service's clients have done since the last call."""
         log = self.control.call("evidence", cursor=self._cursor)
         self._cursor = log["cursor"]
-        return [event for event in in_order([log]) if not event.own]
+        events = [event for event in in_order([log]) if not event.own]
+        if any(isinstance(event, Write | End) for event in events):
+            self._next_read_s = 0.0
+        return events
 
     def committed(self, group: str) -> dict[Partition, int]:
         """Return the committed offsets of a group."""
@@ -112,10 +130,13 @@ class Broker:
                 self._await(transactions.abort(found))
                 self._await(transactions.wait_until_complete(found.name))
 
-    def output(self) -> list[Content]:
+    def output(self, *, is_exact: bool) -> list[Content]:
         """Return the committed records that the service has written to other topics than its input."""
+        if not is_exact and time.monotonic() < self._next_read_s:
+            return list(self._output)
+        self._next_read_s = time.monotonic() + READ_INTERVAL_S
         for topic in sorted(self._topics().keys() - self.partition_counts.keys()):
-            if not _INTERNAL_TOPIC.fullmatch(topic):
+            if not _INTERNAL_TOPIC.fullmatch(topic) and topic not in self._ignored:
                 self._await(self._read(topic))
         return list(self._output)
 
@@ -139,6 +160,7 @@ class Broker:
         positions = self._positions[topic] = dict.fromkeys(ends, 0) | self._positions.get(topic, {})
         async for record in self._consumer.records(topic, positions, stop_at=ends):
             self._output.append(self.content_of(topic, record))
+            self.ends[topic, record.partition] = record.offset + 1
             self._output_bytes += len(self._output[-1].data)
             if len(self._output) > MAX_OUTPUT_RECORDS or self._output_bytes > MAX_OUTPUT_BYTES:
                 limit = f"{MAX_OUTPUT_RECORDS} records or {MAX_OUTPUT_BYTES >> 20} MiB"

@@ -4,29 +4,30 @@ from __future__ import annotations
 
 import shlex
 import time
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, closing, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final
 
-from blumfeld.checks.crash import NotChecked, clean_runs
-from blumfeld.checks.crash.advice import usual_fix
+from blumfeld.checks.crash import NotChecked, clean_runs, findings
 from blumfeld.checks.crash.baseline import Baseline, Service
 from blumfeld.checks.crash.broker import Broker
 from blumfeld.checks.crash.inputs import ODD_INPUT, ODDITIES, Input, with_partitions
+from blumfeld.checks.crash.odd_input import odd_input
 from blumfeld.checks.crash.processes import run_shell
-from blumfeld.checks.crash.report import AffectedInput, Finding, Report, shorten
+from blumfeld.checks.crash.report import CLEAN, Report, shorten
 from blumfeld.checks.crash.run import Run
-from blumfeld.checks.crash.scenarios import SCENARIOS, obstacle, odd_input
-from blumfeld.checks.crash.timeline import timeline
-from blumfeld.checks.crash.verdict.content import PROBE
-from blumfeld.checks.crash.verdict.expectation import Expectation
-from blumfeld.checks.crash.waiting import Judge
+from blumfeld.checks.crash.scenarios import SCENARIOS, Scenario
+from blumfeld.checks.crash.verdict.judge import judge
+from blumfeld.checks.crash.verdict.outcome import KINDS, Evidence, Experiment, Outcome
 from blumfeld.client.errors import ClientError
+from blumfeld.control.evidence.events import Write
 from blumfeld.rpc.node_client import NodeConnectionError
 
-CLEAN: Final = "clean"
+MAX_TOPICS: Final = 8
+"""The number of topics that meet the fault of one scenario."""
+_Drive = Callable[[Run], None]
 
 
 @dataclass(slots=True)
@@ -41,6 +42,8 @@ class Check:
         accepted: The pairs of a scenario and a kind of finding that are not reported.
         options: The words of the command line before the service's command, without any selection of scenarios.
         show: Prints text about the progress. A run's name has no line end, and its result follows.
+        keep: Receives each run that has ended, with its name.
+        report: The results so far.
     """
 
     service: Service
@@ -51,117 +54,180 @@ class Check:
     accepted: Collection[tuple[str, str]]
     options: Sequence[str]
     show: Callable[[str], None]
-    _report: Report = field(default_factory=Report)
-    _baseline: Baseline = field(default_factory=lambda: Baseline((), Expectation((), (), ())))
+    keep: Callable[[str, Run], None]
+    report: Report = field(default_factory=Report)
+    _baseline: Baseline = field(init=False)
+    _tried: set[Experiment] = field(default_factory=set)
+    _began_s: float = 0.0
 
-    def run(self) -> Report:
-        """Check the service."""
+    def run(self) -> None:
+        """Check the service, and fill in `report`."""
+        service = self.service
+        self._baseline = baseline = Baseline((), Evidence((), service.is_exactly_once, service.ignored_fields))
         try:
-            first = self._attempt(f"{CLEAN} 1", clean_runs.first)
-            self._attempt(f"{CLEAN} 2", clean_runs.second)
+            first = self._run_clean(f"{CLEAN} 1", clean_runs.first)
+            self._run_clean(f"{CLEAN} 2", clean_runs.second)
         except NotChecked as reason:
-            self._report.not_checked += ((name, str(reason)) for name in self.scenarios)
-            return self._report
-        self._describe_effects()
+            self.report.abandon(self.scenarios, str(reason))
+            return
+        for line in findings.describe_effects(baseline.expectation):
+            self.show(f"  Effects: {line}\n")
+        written = {event.topic for event in first.events if isinstance(event, Write)}
+        self._add_notes(CLEAN, findings.clean_notes(service, baseline, written))
+        self._add_clean_gaps()
         for name in self.scenarios:
-            if name == "sigterm" and self._baseline.ignores_sigterm:
-                self._add(name, first)
+            if name == "sigterm" and baseline.ignores_sigterm:
+                self._begin(name)
+                self._add(name, first, [Outcome("no-exit")])
             elif name not in ODDITIES:
                 self._check(name)
-        self._check_odd_input([name for name in self.scenarios if name in ODDITIES])
-        return self._report
+        self._check_odd_input([name for name in self.scenarios if name in ODDITIES and self._topics(name)])
+
+    # --- Scenarios ---
+
+    def _topics(self, name: str) -> Sequence[str | None]:
+        """Return the topics for which a scenario runs. There are none if it does not apply."""
+        try:
+            topics = SCENARIOS[name].topics(self._baseline)
+        except NotChecked as reason:
+            self.report.add_gap(name, str(reason), applies=reason.applies)
+            return []
+        if len(topics) > MAX_TOPICS:
+            self.report.add_gap(name, f"only the first {MAX_TOPICS} of {len(topics)} topics met the fault")
+        return topics[:MAX_TOPICS]
 
     def _check(self, name: str) -> None:
-        try:
-            if found := obstacle(name, self._baseline):
-                raise NotChecked(found)
-            self._add(name, self._attempt(name, SCENARIOS[name]))
-        except NotChecked as reason:
-            self._report.not_checked.append((name, str(reason)))
+        topics = self._topics(name)
+        for topic in topics:
+            try:
+                label = f"{name} {topic}" if len(topics) > 1 else name
+                self._add(name, *self._judge(label, partial(SCENARIOS[name].perform, topic=topic)))
+            except NotChecked as reason:
+                self._end("not checked")
+                self.report.add_gap(name, f"for {topic}, " * (len(topics) > 1) + str(reason), applies=reason.applies)
 
     def _check_odd_input(self, names: Sequence[str]) -> None:
         """Try all odd records in one run. If that does not pass, try them one by one up to the first finding."""
         together = [name for name in names if all(name != scenario for scenario, _ in self.accepted)]
         has_failed = False
-        with suppress(NotChecked):  # the single runs give their own reasons
-            if len(together) > 1:
-                has_failed = bool(self._attempt(ODD_INPUT, partial(odd_input, names=together)).facts)
-                if not has_failed:
-                    self._report.checked += together
-                    self.show(f"  Together: {', '.join(together)}\n")
-        known = len(self._report.findings)
-        for name in (name for name in names if name not in self._report.checked):
-            if len(self._report.findings) > known:
-                reason = f"fix or accept the finding in {self._report.findings[-1].scenario} first"
-                self._report.not_checked.append((name, reason))
+        if len(together) > 1:
+            outcomes = [Outcome("undecided")]
+            with suppress(NotChecked):  # the single runs give their own reasons
+                run, outcomes = self._judge(ODD_INPUT, Scenario(partial(odd_input, names=together)).perform)
+            has_failed = any(outcome.result in KINDS for outcome in outcomes)
+            if has_failed or any(outcome.result == "undecided" for outcome in outcomes):
+                self._end("one by one")
+            else:
+                self._add(ODD_INPUT, run, outcomes, covers=together)
+                self.show(f"  Together: {', '.join(together)}\n")
+        known = len(self.report.findings)
+        for name in (name for name in names if name not in self.report.checked):
+            if len(self.report.findings) > known:
+                self.report.add_gap(name, f"fix or accept the finding in {self.report.findings[-1].scenario} first")
             else:
                 self._check(name)
-        if has_failed and len(self._report.findings) == known:
-            self._report.not_checked.append((ODD_INPUT, "the odd records passed one by one, but not together"))
+        if has_failed and len(self.report.findings) == known:
+            self.report.add_gap(ODD_INPUT, "the odd records passed one by one, but not together")
 
-    def _attempt(self, name: str, scenario: Callable[[Judge], None]) -> Judge:
-        """Run a scenario on a new broker. Raises `NotChecked`."""
-        self.show(f"{name:<21}")
-        began_s, run = time.monotonic(), None
+    def _judge(self, label: str, drive: _Drive) -> tuple[Run, list[Outcome]]:
+        """Run a scenario, and then each experiment that its verdict needs. Raises `NotChecked`."""
+        self._begin(label)
+        run, repeat, baseline = self._run(label, drive), None, self._baseline
+        self._tried.discard("repeat")
+        while True:
+            outcomes = judge(baseline.evidence, run.result, repeat)
+            needed = next((o.needs for o in outcomes if o.needs and o.needs not in self._tried), None)
+            if needed is None:
+                return run, outcomes
+            self._tried.add(needed)
+            with suppress(NotChecked):  # the outcome then stays unknown, and says which run it lacks
+                if needed == "repeat":
+                    repeat = self._run(f"{label} again", drive).result
+                elif needed == "restart":
+                    record = self._run(f"{CLEAN} restart", partial(clean_runs.stepwise, has_restart=True)).result
+                    baseline.evidence = replace(baseline.evidence, restart=record)
+                else:
+                    record = self._run(f"{CLEAN} stepwise", clean_runs.stepwise).result
+                    baseline.evidence = replace(baseline.evidence, stepwise=record)
+                    self._add_clean_gaps()
+
+    # --- Runs ---
+
+    def _run_clean(self, label: str, drive: _Drive) -> Run:
+        self._begin(label)
+        try:
+            run = self._run(label, drive)
+        except NotChecked as reason:
+            self._end("not checked")
+            for line in reason.output:
+                self.show(f"  | {line}\n")
+            raise
+        self._end("ok")
+        return run
+
+    def _run(self, label: str, drive: _Drive) -> Run:
+        """Run the service on a new broker. Raises `NotChecked`."""
+        run = None
         try:
             with self.start_broker() as broker:
-                broker.prepare(self.partitions)
+                broker.prepare(self.partitions, self.service.ignored_topics)
                 if not self._baseline.inputs:
                     self._baseline.inputs = with_partitions(self.read_inputs(broker), broker.partition_counts)
                 if self.service.reset is not None:
                     run_shell("--reset", self.service.reset, broker.environment, self.service.timeout_s)
                 with closing(Run(self.service, self._baseline, broker)) as run:
-                    scenario(judge := Judge(run))
+                    drive(run)
+                    run.record(is_final=True)
         except (NotChecked, ClientError, NodeConnectionError) as error:
-            self.show("not checked\n")
-            for line in run.output.excerpt() if run is not None and name.startswith(CLEAN) else ():
-                self.show(f"  | {line}\n")
-            raise NotChecked(str(error).rstrip(".")) from error
-        kinds = (fact.kind + " (accepted)" * ((name, fact.kind) in self.accepted) for fact in judge.facts)
-        result = "one by one" if name == ODD_INPUT and judge.facts else ", ".join(dict.fromkeys(kinds))
-        self.show(f"{result or 'ok':<11} {time.monotonic() - began_s:5.1f} s\n")
-        for note in () if judge.facts and name == ODD_INPUT else judge.notes:
-            self.show(f"  Note: {shorten(note)}\n")
-        return judge
+            applies, output = getattr(error, "applies", True), run.output.excerpt() if run else ()
+            raise NotChecked(str(error).rstrip("."), applies=applies, output=output) from error
+        finally:
+            if run is not None:
+                self.keep(label, run)
+        return run
 
-    def _describe_effects(self) -> None:
-        expectation = self._baseline.expectation
-        places = [effect.content.place for effect in expectation.caused]
-        for place in dict.fromkeys(places):
-            what = "line(s) of --probe" if place == PROBE else f"record(s) in {place}"
-            masks = ", ".join(sorted(path for masked, path in expectation.masks if masked == place))
-            what += ", the last of each key" * any(table == place for table, _ in expectation.tables)
-            self.show(
-                f"  Effects: {places.count(place)} {what}{f'; masked because they vary: {masks}' if masks else ''}\n"
-            )
-        for place, is_owned in sorted(expectation.unstable):
-            if is_owned or place not in places:
-                reason = f"the effects in {place} differ between runs without faults, and are not compared"
-                self._report.not_checked.append((CLEAN, reason))
-        if places == [PROBE] and len(self._baseline.inputs) > 1 and not expectation.caused[0].owner:
-            self._report.not_checked.append((CLEAN, "one line of --probe cannot show a loss; print one for each row"))
-        if self.service.probe is not None and PROBE not in (*places, *(place for place, _ in expectation.unstable)):
-            self._report.not_checked.append((CLEAN, "--probe showed no change, so only topics are compared"))
+    # --- The report ---
 
-    def _add(self, name: str, judge: Judge) -> None:
-        run = judge.run
-        self._report.checked.append(name)
-        for fact in {fact.kind: fact for fact in judge.facts if (name, fact.kind) not in self.accepted}.values():
-            inputs = [
-                AffectedInput(
-                    record.input.source, *record.input.partition, record.offset, shorten(record.input.content.text)
-                )
-                for record in fact.records
-            ]
-            finding = Finding(
-                kind=fact.kind,
-                scenario=name,
-                summary=fact.summary,
-                inputs=inputs,
-                effects=[shorten(effect) for effect in fact.effects],
-                timeline=timeline(run.notes, run.events, run.topics, is_stuck=fact.kind == "stuck"),
-                output=run.output.excerpt(),
-                fix=usual_fix(fact.kind, name),
-                command=shlex.join([*self.options, "--scenario", name, "--", *self.service.command]),
+    def _begin(self, label: str) -> None:
+        self._began_s = time.monotonic()
+        self.show(f"{label:<29} ")
+
+    def _end(self, result: str) -> None:
+        self.show(f"{result:<14} {time.monotonic() - self._began_s:5.1f} s\n")
+
+    def _add(self, name: str, run: Run, outcomes: Sequence[Outcome], covers: Sequence[str] = ()) -> None:
+        """Add the outcomes of a run to the report. `covers` names the scenarios of a run that combines several."""
+        results = {outcome.result for outcome in outcomes}
+        kinds = [kind for kind in KINDS if kind in results]
+        self._baseline.has_lost |= "lost" in kinds and (name, "lost") not in self.accepted
+        command = shlex.join([*self.options, "--scenario", name, "--", *self.service.command])
+        for kind in (kind for kind in kinds if (name, kind) not in self.accepted):
+            self.report.add_finding(
+                findings.finding(kind, name, [o for o in outcomes if o.result == kind], run, command)
             )
-            self._report.findings.append(finding)
+        gaps = {o.reason: o for o in outcomes if o.result in ("unknown", "undecided", "counter")}
+        for reason, gap in gaps.items():
+            if gap.result == "counter":
+                self.report.add_gap(CLEAN, reason)
+            else:
+                self.report.add_gap(name, f"{reason} ({shorten(gap.effects[0])})")
+        if run.obstacle and not kinds:
+            self.report.add_gap(name, run.obstacle)
+        is_checked = bool(kinds) or not (run.obstacle or "undecided" in results)
+        self.report.checked.update(dict.fromkeys((covers or [name]) if is_checked else ()))
+        shown = ", ".join(kind + " (accepted)" * ((name, kind) in self.accepted) for kind in kinds)
+        self._end(shown or ("not checked" if not is_checked else "partly checked" if gaps else "ok"))
+        self._add_notes(name, (outcome.reason for outcome in outcomes if outcome.result == "explained"))
+        self._add_notes(name, run.remarks)
+        if run.exits and not kinds:
+            self._add_notes(name, [f"the service exited {run.exits} time(s) and was restarted"])
+
+    def _add_notes(self, name: str, notes: Iterable[str]) -> None:
+        for note in dict.fromkeys(notes):
+            self.report.notes[name, note] = None
+            self.show(f"  Note: {note}\n")
+
+    def _add_clean_gaps(self) -> None:
+        self.report.masks = findings.masks(self._baseline.expectation)
+        for reason in findings.clean_gaps(self.service, self._baseline):
+            self.report.add_gap(CLEAN, reason)

@@ -1,121 +1,204 @@
-"""The two runs without faults, which measure a service and learn its effects."""
+"""The runs without faults. Two measure a service and learn its effects, and two more run if a verdict needs them."""
 
 from __future__ import annotations
 
 import time
 from collections import Counter
+from dataclasses import replace
+from math import ceil
 from typing import Final
 
-from blumfeld.checks.crash import NotChecked
+from blumfeld.checks.crash import NotChecked, hints
 from blumfeld.checks.crash.run import Run
-from blumfeld.checks.crash.scenarios import HOLD_S, begin
-from blumfeld.checks.crash.verdict.content import PROBE, Content
-from blumfeld.checks.crash.verdict.expectation import Expectation
-from blumfeld.checks.crash.waiting import Judge
-from blumfeld.control.evidence.events import End
+from blumfeld.checks.crash.verdict.content import Content, has_rows
+from blumfeld.checks.crash.verdict.expectation import Cell
+from blumfeld.checks.crash.verdict.fields import is_now
+from blumfeld.checks.crash.waiting import HOLD_S, LATE_EFFECT_SHARE, is_settled, settle
+from blumfeld.control.evidence.events import End, GroupEvent, Write
 
 QUIET_S: Final = 0.7
-"""The shortest time without a new effect after which the first run ends."""
+"""The shortest time without a new effect after which a clean run ends."""
+STEP_QUIET_S: Final = 0.2
+MAX_STEP_S: Final = 3.0
+MAX_STEPS: Final = 50
 COMMIT_MARGIN_S: Final = 5.0
 """The time that is added to `--timeout` for the first commit, because Kafka Streams commits exactly every 30 s."""
-SLOW_COMMIT_S: Final = 15.0
-_SEED_HINT: Final = "If it needs topics that it does not create, list them in --seed"
-_RESET_HINT: Final = "If the service keeps state outside Kafka, clear it with --reset"
 
 
-def first(judge: Judge) -> None:
-    """Feed all inputs to a service that is already running, and fill in the baseline."""
-    run, baseline, began_s = judge.run, judge.run.baseline, time.monotonic()
+class _Activity:
+    """Notices new effects and updated rows, but not heartbeats."""
+
+    def __init__(self, run: Run) -> None:
+        self._run = run
+        self._busy_topics = {content.place for content in run.idle if not has_rows(content.place)}
+        self._seen = self._read()
+        self.changed_s = self.began_s = self.committed_s = time.monotonic()
+        self._uncommitted = run.uncommitted()
+        self.gap_s = 0.0
+
+    def _read(self) -> Counter[object]:
+        now_s = time.time()
+        effects = (content for content in self._run.effects() if content.place not in self._busy_topics)
+        return Counter(_without_times(content, now_s) for content in effects)
+
+    def quiet_s(self) -> float:
+        """Read the effects, and return the time since they last changed. It is endless if they never stop."""
+        effects, uncommitted, now_s = self._read(), self._run.uncommitted(), time.monotonic()
+        if uncommitted != self._uncommitted:
+            self._uncommitted, self.committed_s = uncommitted, now_s
+        if effects != self._seen:
+            if now_s > self.committed_s + self._run.service.timeout_s and self._run.has_committed_all():
+                return float("inf")
+            self._seen, self.gap_s, self.changed_s = effects, max(self.gap_s, now_s - self.changed_s), now_s
+            self._run.note_progress()
+        return now_s - self.changed_s
+
+    @property
+    def has_changed(self) -> bool:
+        return self.changed_s > self.began_s
+
+
+def _without_times(content: Content, now_s: float) -> object:
+    return content.place, tuple(value for value in content.fields.values() if not is_now(value, now_s))
+
+
+def _start(run: Run) -> None:
+    """Start the service, and wait until it fetches. It gets no input before that, because it might skip it."""
     run.start()
-    if not run.until(lambda: run.fetched, restarts=False):
-        what = f"did not fetch from {' or '.join(run.topics)} within {run.service.timeout_s:g} s (--timeout)"
-        what = what if run.instances else "exited before it fetched any input"
-        raise NotChecked(f"the service {what}. It must connect to $KAFKA_BOOTSTRAP_SERVERS, or to --port. {_SEED_HINT}")
-    start_s, idle = time.monotonic() - began_s, run.effects()
-    for topic in run.topics:
-        if run.fed:  # the records of a later topic may refer to those of an earlier one
-            run.until(run.has_committed_all, idle_s=HOLD_S)
-        run.feed(index for index, item in enumerate(baseline.inputs) if item.topic == topic)
-    baseline.gap_s, baseline.commit_s = _wait_until_done(run, idle)
-    has_commits = any(run.offsets.values())
-    judge.stop(1)
-    baseline.start_s, baseline.ignores_sigterm = start_s, bool(judge.facts)
-    baseline.groups = {group for group, offsets in run.offsets.items() if offsets}
-    baseline.has_transactions = any(isinstance(event, End) and event.committed for event in run.events)
-    effects = run.effects(is_final=True)
-    if not has_commits:
-        raise NotChecked(f"the service committed no offset within {run.service.timeout_s:g} s. {_SEED_HINT}")
-    baseline.expectation = Expectation([item.content for item in baseline.inputs], idle, effects)
-    if not baseline.expectation.caused and run.service.probe is None:
-        raise NotChecked(f"the service wrote no records for its input. Show its effects with --probe. {_SEED_HINT}")
-    if not baseline.expectation.caused:
-        raise NotChecked(f"the service wrote no records for its input, and --probe showed no change. {_RESET_HINT}")
-    baseline.divide_inputs()
-    if baseline.commit_s > SLOW_COMMIT_S:
-        judge.notes.append(f"the commit took {baseline.commit_s:.0f} s; a shorter commit interval speeds this test up")
+    if not run.until(lambda: run.is_fetching, restarts=False):
+        raise NotChecked(hints.no_fetch(run))
+    partitions = {item.partition for item in run.baseline.inputs}
+    run.until(lambda: partitions <= run.consumption.starts.keys(), idle_s=QUIET_S)
+    if not run.fed:
+        run.idle = run.effects()
 
 
-def _wait_until_done(run: Run, idle: list[Content]) -> tuple[float, float]:
-    """Wait until the input is committed and the effects are still, and return `gap_s` and `commit_s`."""
-    fed_s = changed_s = committed_s = time.monotonic()
-    busy_places = {content.place for content in idle} - {PROBE}  # such as a topic of heartbeats
-    seen, offsets, gap_s = [content for content in idle if content.place == PROBE], run.uncommitted(), 0.0
-
-    def is_done() -> bool:
-        nonlocal seen, offsets, changed_s, committed_s, gap_s
-        effects, now_s = [c for c in run.effects() if c.place not in busy_places], time.monotonic()
-        if offsets != (offsets := run.uncommitted()):
-            committed_s = now_s
-        if len(effects) != len(seen) or (effects != seen and not run.has_committed_all()):
-            seen, gap_s, changed_s = effects, max(gap_s, now_s - changed_s), now_s
-            run.note_progress()
-        is_endless = now_s > committed_s + run.service.timeout_s
-        quiet_s = max(QUIET_S, 2 * gap_s) if changed_s > fed_s else run.service.timeout_s / 3
-        if all(content.place == PROBE for content in effects):  # an outbox may still be relayed to a topic
-            quiet_s = max(quiet_s, HOLD_S)
-        return run.has_committed_all() and (now_s > changed_s + quiet_s or is_endless)
-
-    run.until(is_done, idle_s=run.service.timeout_s + COMMIT_MARGIN_S)
+def first(run: Run) -> None:
+    """Feed all inputs at once, and fill in the baseline."""
+    baseline, began_s = run.baseline, time.monotonic()
+    _start(run)
+    start_s = time.monotonic() - began_s
+    for topic in baseline.topics:
+        if run.fed:
+            settle(run)
+        activity = _Activity(run)
+        run.feed(baseline.inputs_of(topic))
+    run.until(lambda: _is_done(run, activity), idle_s=run.service.timeout_s + COMMIT_MARGIN_S)
     if not run.instances:
-        raise NotChecked(f"the service exited {run.exits} times without any fault, and did not finish. {_SEED_HINT}")
-    run.baseline.uncommitted = run.uncommitted()
-    return gap_s, committed_s - fed_s
+        raise NotChecked(f"the service exited {run.exits} times without any fault, and did not finish{hints.seen(run)}")
+    has_commits, uncommitted = any(topic in run.consumption.groups for topic in baseline.topics), run.uncommitted()
+    run.stop()
+    record = run.record(is_final=True)
+    if not has_commits:
+        raise NotChecked(hints.no_commit(run))
+    baseline.start_s, baseline.gap_s, baseline.commit_s = (
+        start_s,
+        activity.gap_s,
+        activity.committed_s - activity.began_s,
+    )
+    baseline.uncommitted = run.uncommitted()
+    baseline.waits_for_batches = sum(baseline.uncommitted.values()) < sum(uncommitted.values())
+    baseline.ignores_sigterm = run.has_outlived_sigterm
+    baseline.has_transactions = any(isinstance(event, End) and event.committed for event in run.events)
+    baseline.transactional_topics = frozenset(
+        e.topic for e in run.events if isinstance(e, Write) and e.transactional_id
+    )
+    baseline.first_groups = {topic: frozenset(groups) for topic, groups in run.consumption.groups.items()}
+    baseline.evidence = replace(baseline.evidence, clean=[record])
+    if not baseline.expectation.caused:
+        raise NotChecked(hints.no_effect(run))
 
 
-def second(judge: Judge) -> None:
+def _is_done(run: Run, activity: _Activity) -> bool:
+    """Return whether the first run's input is committed, and no more effects are likely to come."""
+    quiet_s, places = activity.quiet_s(), {content.place for content in run.effects()}
+    needed_s = max(QUIET_S, 2 * activity.gap_s)
+    if not activity.has_changed or places & run.consumption.topics:  # a retry topic delays its records
+        needed_s = max(needed_s, LATE_EFFECT_SHARE * run.service.timeout_s)
+    elif all(map(has_rows, places)):  # an outbox may still be relayed to a topic
+        needed_s = max(needed_s, HOLD_S)
+    return run.has_committed_all() and quiet_s > needed_s
+
+
+def second(run: Run) -> None:
     """Feed the inputs in parts and in another order of partitions, which changes row numbers and batches."""
-    run, baseline, expectation = judge.run, judge.run.baseline, judge.run.baseline.expectation
-    probed = {effect.content.text for effect in expectation.caused if effect.content.place == PROBE and effect.owner}
-    if probed and probed <= {content.text for content in run.effects()}:
-        raise NotChecked(f"--probe still shows the effects of the previous run. {_RESET_HINT}")
-    inputs, everything = baseline.inputs, range(len(baseline.inputs))
-    order = [inputs[effect.owner.inputs[0]].partition[1] for effect in expectation.caused if effect.owner]
-    early = [index for index in baseline.main if inputs[index].partition[1] != (order or [0])[0]]
-    wanted = Counter((effect.content.place, effect.owner) for effect in expectation.caused if effect.owner)
+    baseline, caused, inputs = run.baseline, run.baseline.expectation.caused, run.baseline.inputs
+    rows = {str(content) for content, owner in caused if owner and has_rows(content.place)}
+    rows -= set(map(str, baseline.evidence.clean[0].idle))
+    if rows and rows <= set(map(str, run.effects())):
+        raise NotChecked(f"--probe still shows the effects of the previous run{hints.reset(run)}")
+    _start(run)
+    leading = next((inputs[owner.inputs[0]].partition[1] for _, owner in caused if owner), 0)
+    for topic in baseline.topics:
+        burst = baseline.target(topic=topic).burst
+        early = [index for index in burst if inputs[index].partition[1] != leading]
+        parts = [early[: (len(early) + 1) // 2] or burst[:1], burst] if topic == baseline.topics[-1] else []
+        for part in (*parts, baseline.inputs_of(topic)):
+            run.feed(part)
+            _catch_up(run)
+            run.take_snapshot()
+    run.until(run.has_committed_all, idle_s=QUIET_S / 2)
+    run.stop()
+    baseline.evidence = replace(baseline.evidence, clean=[*baseline.evidence.clean, run.record(is_final=True)])
+    groups = {event.group for event in run.events if isinstance(event, GroupEvent)}
+    baseline.groups = {topic: earlier & groups for topic, earlier in baseline.first_groups.items()}
+    baseline.has_random_groups = baseline.groups != baseline.first_groups
+    if not baseline.expectation.caused:
+        raise NotChecked(f"two runs without faults had different effects{hints.reset(run)}")
 
-    lacking = 0
+
+def _catch_up(run: Run) -> None:
+    """Wait for the effects of the inputs so far. Only their numbers are compared, because masks may be missing."""
+    baseline, expectation, activity = run.baseline, run.baseline.expectation, _Activity(run)
+    cells = {Cell(content.place, owner) for content, owner in expectation.caused}
+    due = [cell for cell in cells if all(index in run.fed for index in expectation.inputs_of(cell))]
+    is_simple = bool(due) and not any(cell.is_shared or cell in expectation.idle for cell in cells)
+    is_last = len(run.fed) == len(baseline.inputs)
+    may_be_updated = is_last and any(has_rows(cell.place) for cell in cells)
 
     def has_caught_up() -> bool:
-        """Compare only the numbers of effects, because no field is masked yet."""
-        nonlocal lacking
-        found = Counter((e.content.place, e.owner) for e in expectation.select(run.effects()) if e.owner)
-        due = Counter({key: count for key, count in wanted.items() if all(i in run.fed for i in key[1].inputs)})
-        is_simple = all(len(owner.inputs) == 1 for _, owner in wanted) and wanted.total() == len(expectation.caused)
-        if len(due - found) < lacking:
-            run.note_progress()
-        lacking = len(due - found)
-        if due and not lacking and (is_simple or run.has_committed_all()):
-            return True
-        return run.has_committed_all() and run.idle_s > QUIET_S + 2 * baseline.gap_s
+        is_quiet, found = activity.quiet_s() > QUIET_S + 2 * baseline.gap_s, expectation.cells(run.effects())
+        is_complete = all(len(found.get(cell, ())) >= len(expectation.clean.get(cell, ())) for cell in due)
+        if is_simple and is_complete:
+            return is_quiet or not may_be_updated
+        if is_last and not is_complete and run.has_committed_all():
+            return run.idle_s > LATE_EFFECT_SHARE * run.service.timeout_s
+        return is_quiet and is_settled(run)
 
-    begin(judge, early[: (len(early) + 1) // 2] or baseline.main[:1])
-    for part in baseline.main, everything:
-        run.until(lambda: run.fetched and has_caught_up())
-        run.feed(part)
     run.until(has_caught_up)
-    run.until(run.has_committed_all, idle_s=QUIET_S / 2)
-    run.stop(1, run.service.timeout_s)
-    expectation.confirm(run.effects(is_final=True), time.time())
-    if not expectation.caused:
-        raise NotChecked(f"two runs without faults had different effects. {_RESET_HINT}")
-    baseline.divide_inputs()
+
+
+def stepwise(run: Run, *, has_restart: bool = False) -> None:
+    """Feed one input at a time, and take a snapshot after each. With `has_restart`, restart the service halfway.
+
+    A step waits for an effect rather than for the commit, which an automatic commit would delay by seconds.
+    """
+    baseline = run.baseline
+    _start(run)
+    for topic in baseline.topics:
+        indexes = baseline.inputs_of(topic)
+        size = ceil(len(indexes) / MAX_STEPS)
+        steps = [indexes[at : at + size] for at in range(0, len(indexes), size)]
+        for number, step in enumerate(steps):
+            if has_restart and topic == baseline.topics[-1] and number == len(steps) // 2:
+                _catch_up(run)
+                run.until(lambda: is_settled(run))
+                if not run.has_committed_all():
+                    run.stop()
+                run.kill()
+                _start(run)
+            _take_step(run, step)
+        _catch_up(run)
+    if not run.until(lambda: is_settled(run)):
+        raise NotChecked("the service did not commit its input")
+    run.stop()
+
+
+def _take_step(run: Run, indexes: list[int]) -> None:
+    activity = _Activity(run)
+    run.feed(indexes)
+    deadline_s = time.monotonic() + min(QUIET_S + 2 * run.baseline.gap_s, MAX_STEP_S)
+    run.until(lambda: (activity.quiet_s() > STEP_QUIET_S and activity.has_changed) or time.monotonic() > deadline_s)
+    # An input that waits for a full batch has no effect yet, and joins the next step.
+    if activity.has_changed or run.has_committed_all():
+        run.take_snapshot()

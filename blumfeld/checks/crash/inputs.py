@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Final
 
 from blumfeld.checks.crash.verdict.content import Content
+from blumfeld.client import exact_json
 from blumfeld.client.producer.partitioner import partition_for
 from blumfeld.client.producing import Message
 from blumfeld.schemas.wire_format import HEADER_NAMES, read_frame, write_schema_id
@@ -65,6 +67,14 @@ class Oddity:
     description: str
     apply: Callable[[Message], Message]
     keeps_value: bool = False
+    suits: Callable[[Message], bool] = lambda _: True
+
+
+def _is_json_object(message: Message) -> bool:
+    with suppress(ValueError, RecursionError):
+        has_schema = read_frame(message.value, "value", message.headers) is not None
+        return not has_schema and isinstance(exact_json.loads(message.value or b""), dict)
+    return False
 
 
 def _with_value(message: Message, value: bytes | None) -> Message:
@@ -86,4 +96,5 @@ ODDITIES: Final = {
     "invalid-json": Oddity("a value that is invalid JSON", lambda message: _with_value(message, b'{"id": ')),
     "invalid-utf8": Oddity("a value that is invalid UTF-8", lambda message: _with_value(message, b"\xff\xfe\xfd")),
     "unknown-schema": Oddity("a value with an unknown schema ID", _with_unknown_schema),
+    "empty-object": Oddity("the value {}", lambda message: _with_value(message, b"{}"), suits=_is_json_object),
 }

@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 KEPT_LINES: Final = 300
+LOG_LINES: Final = 20_000
 LAST_LINES: Final = 12
 EARLIER_LINES: Final = 5
 ERROR_LINES: Final = 2
@@ -20,11 +21,23 @@ class ServiceOutput:
 
     def __init__(self) -> None:
         self._instances: list[tuple[str, deque[str]]] = []
+        self._log: deque[str] = deque(maxlen=LOG_LINES)
 
     def begin(self, heading: str) -> Callable[[str], None]:
         """Return the function that receives the lines of a new instance."""
-        self._instances[1:] = [(heading, deque(maxlen=KEPT_LINES))]
-        return self._instances[-1][1].append
+        lines: deque[str] = deque(maxlen=KEPT_LINES)
+        self._instances[1:] = [(heading, lines)]
+        self._log.append(heading)
+
+        def add(line: str) -> None:
+            lines.append(line)
+            self._log.append(line)
+
+        return add
+
+    def log(self) -> str:
+        """Return the last `LOG_LINES` lines of all instances."""
+        return "".join(f"{line}\n" for line in list(self._log))
 
     def excerpt(self) -> list[str]:
         """Return the last lines of both instances."""

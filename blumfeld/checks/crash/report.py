@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import textwrap
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Final
 
+from blumfeld.checks.crash.advice import COMMIT_CAUSES, EARLY_COMMIT
 from blumfeld.checks.events import printable
 
 if TYPE_CHECKING:
-    from blumfeld.checks.crash.waiting import Kind
+    from blumfeld.checks.crash.verdict.outcome import Kind
 
+CLEAN: Final = "clean"
 FINDINGS_EXIT_CODE: Final = 3
 MAX_LISTED: Final = 3
 MAX_RECORD_LENGTH: Final = 200
@@ -43,57 +45,127 @@ class Finding:
     output: Sequence[str]
     fix: str
     command: str
+    cause: str
+    places: Sequence[str]
 
-    def lines(self) -> Iterator[str]:
-        """Yield the finding as text."""
+    def lines(self, scenarios: Sequence[str]) -> Iterator[str]:
+        """Yield the finding as text, as the example for all scenarios that show its cause."""
         inputs = [f"{i.source} at {i.topic}-{i.partition} offset {i.offset}: {i.record}" for i in self.inputs]
         sections = {
             "Input": _first(inputs),
-            "Extra" if self.kind == "duplicated" else "Missing": _first(self.effects),
+            {"duplicated": "Extra", "wrong": "Wrong"}.get(self.kind, "Missing"): _first(self.effects),
             "Timeline": self.timeline,
             "Output": self.output or ["(the service printed nothing)"],
             "Fix": textwrap.wrap(self.fix, WIDTH, break_on_hyphens=False),
             "Repeat": [self.command],
         }
-        yield f"{self.kind} in {self.scenario}: {printable(self.summary)}"
+        heading = f"{self.kind} in {', '.join(scenarios)}: {printable(self.summary)}"
+        yield from textwrap.wrap(heading, WIDTH + len(_INDENT), subsequent_indent="  ", break_on_hyphens=False)
         for label, lines in sections.items():
             for number, line in enumerate(lines):
                 yield (_INDENT if number else f"  {label}:".ljust(len(_INDENT))) + printable(line.expandtabs(4))
 
 
+@dataclass(frozen=True, slots=True)
+class Gap:
+    """Something that was not checked. The attributes are the keys of its JSON object."""
+
+    scenario: str
+    reason: str
+    applies: bool
+
+
 @dataclass(slots=True)
 class Report:
-    """The outcome of all scenarios. `not_checked` holds pairs of a scenario and a reason."""
+    """The outcome of all scenarios. A scenario that was partly checked is in both `checked` and `gaps`.
+
+    Attributes:
+        notes: Pairs of a scenario and a text.
+        masks: Pairs of a place and the path of a field.
+    """
 
     findings: list[Finding] = field(default_factory=list)
-    not_checked: list[tuple[str, str]] = field(default_factory=list)
-    checked: list[str] = field(default_factory=list)
+    gaps: list[Gap] = field(default_factory=list)
+    checked: dict[str, None] = field(default_factory=dict)
+    notes: dict[tuple[str, str], None] = field(default_factory=dict)
+    masks: Sequence[tuple[str, str]] = ()
 
-    @property
-    def exit_code(self) -> int:
-        return FINDINGS_EXIT_CODE if self.findings else 0 if self.checked else 1
+    def add_finding(self, new: Finding) -> None:
+        """Add a finding, or merge it into the one of its kind from the scenario's run for another topic."""
+        for position, old in enumerate(self.findings):
+            if (old.kind, old.scenario) == (new.kind, new.scenario):
+                further = [place for place in new.places if place not in old.places]
+                self.findings[position] = replace(
+                    old,
+                    summary=old.summary + f" The same happened in {', '.join(further)}." * bool(further),
+                    inputs=list(dict.fromkeys([*old.inputs, *new.inputs])),
+                    effects=list(dict.fromkeys([*old.effects, *new.effects])),
+                    places=[*old.places, *further],
+                )
+                return
+        self.findings.append(new)
+
+    def add_gap(self, scenario: str, reason: str, *, applies: bool = True) -> None:
+        """List something as not checked, once."""
+        if (gap := Gap(scenario, reason, applies)) not in self.gaps:
+            self.gaps.append(gap)
+
+    def abandon(self, scenarios: Sequence[str], reason: str) -> None:
+        """List the scenarios that have no result yet as not checked."""
+        done = {*self.checked, *(gap.scenario for gap in self.gaps)}
+        for name in [name for name in scenarios if name not in done] or scenarios[-1:]:
+            self.add_gap(name, reason)
+
+    def exit_code(self, *, is_strict: bool) -> int:
+        """Return the command's exit code."""
+        if self.findings:
+            return FINDINGS_EXIT_CODE
+        return 1 if not self.checked or (is_strict and any(gap.applies for gap in self.gaps)) else 0
 
     def to_json(self) -> dict[str, Any]:
         """Return the object that `--json` prints."""
         return {
             "findings": [asdict(finding) for finding in self.findings],
-            "not_checked": [{"scenario": scenario, "reason": reason} for scenario, reason in self.not_checked],
+            "not_checked": [asdict(gap) for gap in self.gaps],
+            "checked": list(self.checked),
+            "notes": [{"scenario": scenario, "note": note} for scenario, note in self.notes],
+            "masks": [{"place": place, "field": path} for place, path in self.masks],
         }
 
     def lines(self) -> Iterator[str]:
-        """Yield the findings, what was not checked, and the totals."""
-        for finding in self.findings:
-            yield from ("", *finding.lines())
+        """Yield one finding for each cause, what was not checked, and a summary."""
+        groups = self._by_cause()
+        for group in groups:
+            yield from ("", *group[0].lines([finding.scenario for finding in group]))
         yield ""
-        for reason in dict.fromkeys(reason for _, reason in self.not_checked):
-            names = [scenario for scenario, other in self.not_checked if other == reason]
-            is_all = len(names) == len(self.not_checked) > 1 and not self.checked
+        for reason in dict.fromkeys(gap.reason for gap in self.gaps):
+            names = [gap.scenario for gap in self.gaps if gap.reason == reason]
+            is_all = len(names) == len(self.gaps) > 1 and not self.checked
             yield f"Not checked ({'all scenarios' if is_all else ', '.join(names)}): {printable(reason)}."
-        if self.checked:
-            found, count = len(self.findings), len(self.checked)
-            yield f"{found or 'No'} finding{'s' * (found != 1)} in {count} checked scenario{'s' * (count != 1)}."
-        else:
-            yield "No scenario could be checked."
+        yield self._summary(len(groups)) if self.checked else "No scenario could be checked."
+
+    def _by_cause(self) -> list[list[Finding]]:
+        """Group the findings. A service that always commits too early also does so at errors, stops and rebalances."""
+        groups: list[list[Finding]] = []
+        for finding in self.findings:
+            causes = {finding.cause, EARLY_COMMIT} if finding.cause in COMMIT_CAUSES.values() else {finding.cause}
+            for group in groups:
+                first = group[0]
+                if first.kind == finding.kind and first.cause in causes and {*finding.places} <= {*first.places}:
+                    group.append(finding)
+                    break
+            else:
+                groups.append([finding])
+        return groups
+
+    def _summary(self, found: int) -> str:
+        count = len(self.checked)
+        text = f"{found or 'No'} finding{'s' * (found != 1)} in {count} checked scenario{'s' * (count != 1)}."
+        names = dict.fromkeys(gap.scenario for gap in self.gaps if gap.applies)
+        parts = [f"part of {name}" if name in (CLEAN, *self.checked) else name for name in names]
+        if others := sum(not gap.applies for gap in self.gaps):
+            parts.append(f"{others} that {'does' if others == 1 else 'do'} not apply")
+        return f"{text} Not checked: {', '.join(parts) or 'nothing'}."
 
 
 def shorten(text: str) -> str:

@@ -12,17 +12,18 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Any, Final
 
 from blumfeld.checks.crash import NotChecked
 from blumfeld.checks.crash.baseline import Baseline, Service
-from blumfeld.checks.crash.broker import Broker, Partition
+from blumfeld.checks.crash.broker import Broker
+from blumfeld.checks.crash.consumption import Consumption
 from blumfeld.checks.crash.inputs import Input
 from blumfeld.checks.crash.output import ServiceOutput
 from blumfeld.checks.crash.processes import Instance, run_shell
 from blumfeld.checks.crash.verdict.content import Content, probe_lines
-from blumfeld.control.evidence.events import Begin, Closed, Commit, Committed, End, Event, Member, Position
+from blumfeld.checks.crash.verdict.record import FaultKind, Fed, Partition, RunRecord, Snapshot
+from blumfeld.control.evidence.events import Begin, Closed, Commit, End, Event, Member
 
 INSTANCE_VARIABLE: Final = "BLUMFELD_INSTANCE"
 POLL_S: Final = 0.025
@@ -37,31 +38,33 @@ MAX_EVENTS: Final = 50_000
 MAX_PROBE_LINES: Final = 20_000
 
 
-@dataclass(frozen=True, slots=True)
-class Fed:
-    """A record in an input topic. `index` is its position among the inputs, or None for an extra odd record."""
-
-    input: Input
-    offset: int
-    index: int | None
-
-
 class Run:
     """A service and its broker. The methods raise `NotChecked`. Call `close` to end the service."""
 
     def __init__(self, service: Service, baseline: Baseline, broker: Broker) -> None:
         self.service, self.baseline, self.broker = service, baseline, broker
-        self.topics = dict.fromkeys(item.topic for item in baseline.inputs).keys()
         self.records: list[Fed] = []
         self.fed: dict[int, Fed] = {}
         self.events: list[Event] = []
         self.notes: list[tuple[int, str]] = []
         self.output = ServiceOutput()
         self.instances: dict[int, Instance] = {}
-        self.offsets: dict[str, dict[Partition, int]] = {}
-        """The committed offsets of each group that has committed any of an input topic."""
-        self.fetched: set[Partition] = set()
-        """The input partitions that were fetched since the service was last started."""
+        self.consumption = Consumption(baseline.groups, has_random_groups=baseline.has_random_groups)
+        self.fault_note: tuple[int, str] | None = None
+        """The note of the latest fault that has fired."""
+        self.remarks: list[str] = []
+        """What the report should say about the scenario."""
+        self.obstacle = ""
+        """The reason why the fault could not be carried out, if the run went on without it."""
+        self.result = RunRecord((), ())
+        """The latest record. `RunRecord` describes the attributes that follow."""
+        self.faults: set[FaultKind] = set()
+        self.idle: Sequence[Content] = ()
+        self.excused: set[int] = set()
+        self.behaviour = ""
+        self.has_outlived_sigterm = False
+        self._snapshots: list[Snapshot] = []
+        self._fed_at_stop: frozenset[int] | None = None
         self.exits = self.fired = self._exits_in_a_row = 0
         self._probed: list[Content] = []
         self._members: dict[str, set[str]] = defaultdict(set)
@@ -81,6 +84,11 @@ class Run:
     def idle_s(self) -> float:
         """The time since the last progress."""
         return time.monotonic() - self._progress_s
+
+    @property
+    def is_fetching(self) -> bool:
+        """Whether the service has fetched from an input topic since it was last started."""
+        return any(topic in self.broker.partition_counts for topic, _ in self.consumption.starts)
 
     def note(self, text: str) -> None:
         """Add a line to the timeline."""
@@ -104,7 +112,9 @@ class Run:
         for partition in dict.fromkeys(item.partition for item, _ in records):
             batch = [(item, index) for item, index in records if item.partition == partition]
             first = self.broker.feed(partition, [item.message for item, _ in batch])
-            self.records += (Fed(item, first + delta, index) for delta, (item, index) in enumerate(batch))
+            for offset, (item, index) in enumerate(batch, first):
+                is_odd = index is None or item is not self.baseline.inputs[index]
+                self.records.append(Fed(item.source, partition, offset, item.content, index, is_odd))
         self.fed = {record.index: record for record in self.records if record.index is not None}
 
     def add_fault(self, description: str, **fault: Any) -> None:
@@ -127,12 +137,26 @@ class Run:
 
     def start(self, number: int = 1) -> None:
         """Start an instance."""
-        if not self.instances:
-            self.fetched.clear()
+        if number > 1:
+            self.faults.add("second-instance")
+        elif self._fed_at_stop is not None and not self.instances:
+            self._prepare_restart()
         self.note(f"{_name(number)} starts")
         environment = {"PYTHONUNBUFFERED": "1", **self.broker.environment, INSTANCE_VARIABLE: str(number)}
         self.instances[number] = Instance()
         self.instances[number].start(self.service.command, environment, self.output.begin(f"[{_name(number)} starts]"))
+
+    def ensure_started(self) -> None:
+        """Start the service unless it runs."""
+        if not self.instances:
+            self.start()
+
+    def _prepare_restart(self) -> None:
+        self.faults.add("stop")
+        self.take_snapshot(self._fed_at_stop)
+        self.consumption.restart()
+        if self.baseline.has_random_groups:  # a group that is new after a restart cannot have run before
+            self.broker.assume_earlier_runs(sorted(frozenset().union(*self.baseline.groups.values())))
 
     def kill(self, number: int = 1, text: str = "is killed") -> None:
         """Kill an instance, and do at once what the session timeout and the transaction timeout would do."""
@@ -147,27 +171,32 @@ class Run:
             self.broker.abort_transactions(())
             self._poll()
             self._read_offsets()
+            self._fed_at_stop = frozenset(self.fed)
 
-    def stop(self, number: int, wait_s: float, is_kill_due: Callable[[], bool] = bool, why: str = "") -> bool:
-        """Send SIGTERM to an instance, and return False if it had to be killed after `wait_s`.
+    def stop(
+        self, number: int = 1, *, wait_s: float | None = None, is_kill_due: Callable[[], bool] = bool, why: str = ""
+    ) -> None:
+        """Send SIGTERM to an instance, and kill it if it does not exit.
 
-        `is_kill_due` is called repeatedly, and ends the wait with a kill if it returns true.
+        Args:
+            wait_s: The time until the kill, if the instance need not exit. Otherwise it must within `--timeout`.
+            is_kill_due: Is called repeatedly, and ends the wait with a kill if it returns true.
         """
-        instance = self.instances.get(number)
+        instance, grace_s = self.instances.get(number), wait_s or self.service.timeout_s
         if instance is None or self.baseline.ignores_sigterm:
             self.kill(number)
-            return True
+            return
         self.note(f"{_name(number)} gets SIGTERM{why}")
-        instance.terminate(others_after_s=wait_s / 2)
-        deadline_s = time.monotonic() + wait_s
+        instance.terminate(others_after_s=grace_s / 2)
+        deadline_s = time.monotonic() + grace_s
         while not (has_stopped := instance.has_stopped()) and time.monotonic() < deadline_s:
             self._poll()
             if is_kill_due():
                 self.kill(number, "is killed, as at the end of its grace period")
-                return True
+                return
             time.sleep(POLL_S)
-        self.kill(number, _exit_text(instance) if has_stopped else f"still runs after {wait_s:g} s, and is killed")
-        return has_stopped
+        self.kill(number, _exit_text(instance) if has_stopped else f"still runs after {grace_s:g} s, and is killed")
+        self.has_outlived_sigterm |= not has_stopped and wait_s is None
 
     def close(self) -> None:
         """Kill all instances."""
@@ -210,29 +239,26 @@ class Run:
     def _poll(self) -> None:
         events = self.broker.new_events()
         self.events += events[: max(MAX_EVENTS - len(self.events), 0)]
+        was_fetching = self.is_fetching
         for event in events:
+            self.consumption.observe(event)
             match event:
-                case Position() if event.topic in self.topics:
-                    if not self.fetched:
-                        self._progress_s = time.monotonic()
-                    self.fetched.add((event.topic, event.partition))
-                case Commit() if event.topic in self.topics:
-                    self.offsets.setdefault(event.group, {})
-                case Committed() if event.group in self.baseline.groups:
-                    self.offsets.setdefault(event.group, {})
                 case Member():
                     self._members[event.member].add(event.connection)
                 case Begin() | End():
                     self._producers[event.transactional_id].add(event.connection)
                 case Closed():
                     self._closed.add(event.connection)
+        if self.is_fetching and not was_fetching:
+            self._progress_s = time.monotonic()
         # A transaction's offsets become visible some time after its last request.
-        if self._producers or any(isinstance(event, Commit) for event in events):
+        if (self._producers and any(self.uncommitted().values())) or any(isinstance(e, Commit) for e in events):
             self._read_offsets()
         if self._fault_text:
             status = self.broker.control.call("crash-test/status")
             if status["fired"] and not self.fired:
-                self.notes.append((status["first_ms"], self._fault_text))
+                self.fault_note = status["first_ms"], self._fault_text
+                self.notes.append(self.fault_note)
             self.fired = status["fired"]
 
     def _expire_disconnected(self) -> None:
@@ -249,31 +275,71 @@ class Run:
     # --- Offsets and effects ---
 
     def _read_offsets(self) -> None:
-        for group, known in self.offsets.items():
-            for partition, offset in self.broker.committed(group).items():
-                if partition[0] in self.topics and offset > known.get(partition, 0):
-                    known[partition] = offset
-                    self.note_progress()
+        for group in sorted(set().union(*self.consumption.groups.values())):
+            advanced = self.consumption.update(group, self.broker.committed(group))
+            if any(self._is_followed(topic) for topic, _ in advanced):
+                self.note_progress()
 
-    def committed(self, partition: Partition) -> int:
-        """Return the highest offset that all groups of a partition's topic have committed."""
-        reading = [known for known in self.offsets.values() if any(topic == partition[0] for topic, _ in known)]
-        return min((known.get(partition, 0) for known in reading), default=0)
-
-    def has_passed(self, indexes: Iterable[int]) -> bool:
-        """Return whether the committed offsets have passed all these inputs."""
-        records = [self.fed.get(index) for index in indexes]
-        return all(record and self.committed(record.input.partition) > record.offset for record in records)
+    def _is_followed(self, topic: str) -> bool:
+        """Return whether the service must commit a topic. It may read its own output only to restore its state."""
+        if topic in self.broker.partition_counts:
+            return True
+        is_left = any(name == topic and count for (name, _), count in self.baseline.uncommitted.items())
+        idle = clean[0].idle if (clean := self.baseline.evidence.clean) else self.idle
+        is_noise = topic in self.service.ignored_topics or any(content.place == topic for content in idle)
+        return topic in self.consumption.topics and not is_left and not is_noise
 
     def uncommitted(self) -> dict[Partition, int]:
-        """Return the number of records that follow the committed offset of each partition."""
-        ends = {record.input.partition: record.offset + 1 for record in self.records}
-        return {partition: end - self.committed(partition) for partition, end in ends.items()}
+        """Return the number of records that the service has yet to commit in each partition."""
+        ends = ((partition, end) for partition, end in self.broker.ends.items() if self._is_followed(partition[0]))
+        return {partition: max(end - self.consumption.position(partition), 0) for partition, end in ends}
 
     def has_committed_all(self) -> bool:
         """Return whether the service has committed as much as it does in a clean run."""
         allowed: Mapping[Partition, int] = self.baseline.uncommitted
         return all(count <= allowed.get(partition, 0) for partition, count in self.uncommitted().items())
+
+    def has_fetched_all(self) -> bool:
+        """Return whether the running service has received all its records."""
+        return all(self.consumption.has_fetched(p, self.broker.ends[p]) for p in self.uncommitted())
+
+    def committed_inputs(self) -> frozenset[int]:
+        """Return the inputs that the service will not read again."""
+        return frozenset(i for i, fed in self.fed.items() if fed.offset < self.consumption.position(fed.partition))
+
+    def has_skipped(self) -> bool:
+        """Return whether the service is past an input that it never fetched."""
+        record = self.record()
+        return any(not record.fetches[index] for index in record.committed)
+
+    def take_snapshot(self, fed: frozenset[int] | None = None) -> None:
+        """Keep the current effects for the record."""
+        self._next_probe_s = 0.0
+        self.broker.output(is_exact=True)
+        self._snapshots.append(
+            Snapshot(self.effects(), frozenset(self.fed) if fed is None else fed, self.committed_inputs())
+        )
+
+    def record(self, *, is_final: bool = False) -> RunRecord:
+        """Read the effects, and return the record of the run so far."""
+        effects, inputs = self.effects(is_final=is_final), self.broker.partition_counts.keys()
+        self.result = RunRecord(
+            inputs=tuple(self.records),
+            effects=effects,
+            deliveries=tuple(self.consumption.deliveries),
+            commits={partition: self.consumption.position(partition) for partition in self.uncommitted()},
+            groups={topic: len(groups) for topic, groups in self.baseline.groups.items() if len(groups) > 1},
+            faults=frozenset(self.faults),
+            idle=self.idle,
+            snapshots=tuple(self._snapshots),
+            consumed=frozenset(self.consumption.topics - inputs),
+            backlog=frozenset({topic for (topic, _), count in self.uncommitted().items() if count} - inputs),
+            excused=frozenset(self.excused),
+            behaviour=self.behaviour,
+            grace_s=self.service.timeout_s if self.has_outlived_sigterm else None,
+            ended_s=time.time(),
+        )
+        return self.result
 
     def effects(self, *, is_final: bool = False) -> list[Content]:
         """Return the output records and the probe's lines.
@@ -288,7 +354,7 @@ class Run:
                     raise NotChecked(f"--probe printed more than {MAX_PROBE_LINES} lines")
                 self._probed = probe_lines(lines)
             self._next_probe_s = time.monotonic() + max(PROBE_INTERVAL_S, time.monotonic() - began_s)
-        return [*self.broker.output(), *self._probed]
+        return [*self.broker.output(is_exact=is_final), *self._probed]
 
 
 def _name(number: int) -> str:

@@ -11,15 +11,19 @@ from blumfeld.checks.events import offsets
 from blumfeld.control.evidence.events import NO_RESPONSE, Commit, End, Event, Read, Write
 
 MAX_LINES: Final = 16
-LAST_LINES_OF_A_LOOP: Final = 3
+LINES_BEFORE_FAULT: Final = 4
+LAST_LINES: Final = 3
 
 
 def timeline(
-    notes: Sequence[tuple[int, str]], events: Sequence[Event], input_topics: Collection[str], *, is_stuck: bool
+    notes: Sequence[tuple[int, str]],
+    events: Sequence[Event],
+    input_topics: Collection[str],
+    fault: tuple[int, str] | None,
 ) -> list[str]:
     """Return the lines, each with its time since the first. Each note is a time in milliseconds and a text.
 
-    A long timeline loses its first lines, or the repetitions if the service is stuck.
+    A long timeline keeps the lines around the note `fault`, and its end.
     """
     notes = sorted(notes, key=lambda note: note[0])
     times = [at_ms for at_ms, _ in notes]
@@ -35,9 +39,11 @@ def timeline(
     for index, note in enumerate(notes):
         entries += [note, *sorted(_summaries(between[index], input_topics), key=lambda entry: entry[0])]
     lines = [f"{(at_ms - times[0]) / 1000:5.1f} s  {text}" for at_ms, text in entries]
+    early = min(entries.index(fault) - LINES_BEFORE_FAULT, len(lines) - MAX_LINES) if fault else 0
+    if early > 1:
+        lines[:early] = [f"{'...':>7}  {early} more steps"]
     if (excess := len(lines) - MAX_LINES) > 1:
-        first = MAX_LINES - LAST_LINES_OF_A_LOOP if is_stuck else 0
-        lines[first : first + excess] = [f"{'...':>7}  {excess} more steps"]
+        lines[MAX_LINES - LAST_LINES : -LAST_LINES] = [f"{'...':>7}  {excess} more steps"]
     return lines
 
 

@@ -11,6 +11,7 @@ import sys
 import tempfile
 from collections.abc import Sequence
 from functools import partial
+from pathlib import Path
 from types import FrameType
 from typing import Any, Final
 
@@ -37,9 +38,9 @@ class _CrashTestCommand(click.Command):
             ctx.fail(f"crash-test never uses your data, so it has no {error.option_name}. Use --seed and --set.")
         words = given[: len(given) - len(ctx.params.get("words") or ())]
         pairs = zip(["", *words], words, strict=False)
-        skipped = ("--", "--json", "--scenario")
+        skipped = ("--", "--json", "--scenario", "--report")
         ctx.meta["options"] = [
-            w for before, w in pairs if w.partition("=")[0] not in skipped and before != "--scenario"
+            w for before, w in pairs if w.partition("=")[0] not in skipped and before not in ("--scenario", "--report")
         ]
         return rest
 
@@ -51,7 +52,8 @@ class _CrashTestCommand(click.Command):
     metavar="TOPIC=FILE",
     multiple=True,
     required=True,
-    help="Feed the records in FILE to TOPIC; repeatable. FILE has one JSON object per line, as for `produce --json`.",
+    help="Feed the records in FILE to TOPIC; repeatable. FILE has JSON values, or records as consume, kcat "
+    "or rpk write them in JSON.",
 )
 @click.option(
     "--probe",
@@ -60,6 +62,18 @@ class _CrashTestCommand(click.Command):
 )
 @click.option("--reset", metavar="COMMAND", help="Shell command that clears the state outside Kafka before each run.")
 @click.option("--exactly-once", is_flag=True, help="Also report duplicated effects.")
+@click.option(
+    "--ignore-topic",
+    metavar="TOPIC",
+    multiple=True,
+    help="Do not compare this output topic, such as a log; repeatable.",
+)
+@click.option(
+    "--ignore-field",
+    metavar="[TOPIC:]FIELD",
+    multiple=True,
+    help="Do not compare this field of the effects, such as value.attempts; repeatable.",
+)
 @click.option("--scenario", "scenarios", metavar="NAME,…", multiple=True, help="Run only these scenarios; repeatable.")
 @click.option(
     "--accept",
@@ -75,16 +89,28 @@ class _CrashTestCommand(click.Command):
     show_default=True,
     help="Time that the service may take to start, to make progress, or to exit after SIGTERM.",
 )
-@click.option("--json", "as_json", is_flag=True, help="Print the findings and what was not checked as JSON.")
+@click.option("--strict", is_flag=True, help="Exit with 1 if something that applies to the service was not checked.")
+@click.option(
+    "--report",
+    "report_path",
+    type=click.Path(file_okay=False, path_type=Path),
+    metavar="DIR",
+    help="Keep JUnit XML, the record of each run and the service's logs in DIR.",
+)
+@click.option("--json", "as_json", is_flag=True, help="Print the report as JSON.")
 @click.argument("words", nargs=-1, required=True, type=click.UNPROCESSED, metavar="-- CMD…")
 def command(
     inputs: Sequence[str],
     probe: str | None,
     reset: str | None,
     exactly_once: bool,
+    ignore_topic: Sequence[str],
+    ignore_field: Sequence[str],
     scenarios: Sequence[str],
     accept: Sequence[str],
     timeout: float,
+    strict: bool,
+    report_path: Path | None,
     as_json: bool,
     words: Sequence[str],
     **broker_options: Any,
@@ -96,7 +122,8 @@ def command(
     scenario then runs it on a new broker, with one fault. A small service takes under a minute.
 
     A line of FILE looks like {"key": "ana", "value": {"id": "o-1"}}. An input is lost if it is committed without its
-    effects. The service is stuck if it stops before them, and no-exit means that it outlives SIGTERM.
+    effects, and an effect is wrong if a fault changes its value. The service is stuck if it stops before its effects,
+    and no-exit means that it outlives SIGTERM.
 
     The exit code is 3 if there are findings, 0 if there are none, and 1 if no scenario could be checked.
 
@@ -113,7 +140,7 @@ def command(
       outage               Refuse connections for two seconds
       second-instance      Let a second instance join and leave
       odd-input            tombstone, null-key, no-headers, invalid-json,
-                           invalid-utf8 and unknown-schema
+                           invalid-utf8, unknown-schema and empty-object
 
     \b
     Examples:
@@ -124,6 +151,7 @@ def command(
         raise click.ClickException("crash-test needs POSIX signals and process groups. On Windows, run it under WSL.")
     from blumfeld.checks.crash.baseline import Service
     from blumfeld.checks.crash.check import Check
+    from blumfeld.checks.crash.report_directory import ReportDirectory
     from blumfeld.cli.common.session import parse_pair
     from blumfeld.cli.kafka_tools.scripts import install_client_tools
     from blumfeld.cli.servers import crash_test_setup as setup
@@ -134,14 +162,20 @@ def command(
         lines = [line for text in inputs for line in setup.read_input_file(*parse_pair(text))]
     except (ValueError, click.BadParameter) as error:
         raise click.BadParameter(str(error).replace("NAME=VALUE", "TOPIC=FILE"), param_hint="--input") from None
+    if both := sorted({line.topic for line in lines} & {*ignore_topic}):
+        raise click.BadParameter(f"{both[0]} is an input topic; name an output topic", param_hint="--ignore-topic")
+    try:
+        directory = ReportDirectory(report_path) if report_path else None
+    except OSError as error:
+        raise click.BadParameter(f"cannot write {error.filename}: {error.strerror}", param_hint="--report") from None
     for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
         signal.signal(number, _exit_once)
     with tempfile.TemporaryDirectory(prefix="blumfeld-") as temp_dir, asyncio.Runner() as runner:
         tools = install_client_tools(os.path.join(temp_dir, "bin"), os.environ)
         if shutil.which(words[0], path=tools["PATH"]) is None:
             raise click.ClickException(f"the command {words[0]!r} was not found or is not executable")
-        report = Check(
-            Service(words, probe, reset, exactly_once, timeout),
+        check = Check(
+            Service(words, probe, reset, exactly_once, timeout, ignore_topic, ignore_field),
             partitions=setup.partition_counts(lines),
             start_broker=partial(setup.start_broker, _up_options(broker_options), temp_dir, tools, runner),
             read_inputs=partial(setup.encode_inputs, lines),
@@ -149,9 +183,20 @@ def command(
             accepted=accepted,
             options=["blumfeld", "crash-test", *click.get_current_context().meta["options"]],
             show=partial(_show, err=as_json),
-        ).run()
+            keep=directory.add_run if directory else lambda label, ended: None,
+        )
+        report = check.report
+        try:
+            check.run()
+            code: object = report.exit_code(is_strict=strict)
+        except SystemExit as signalled:
+            check.show("interrupted\n")
+            report.abandon(selected, "the crash test was interrupted")
+            code = signalled.code
     click.echo(json.dumps(report.to_json(), indent=2) if as_json else "\n".join(report.lines()))
-    sys.exit(report.exit_code)
+    if directory:
+        directory.add_report(report, is_strict=strict)
+    raise SystemExit(code)
 
 
 command.params[-1:-1] = [option for option in run.command.params if option.name in _BROKER_OPTIONS]
@@ -183,7 +228,7 @@ def _parse_scenarios(texts: Sequence[str], option: str) -> list[str]:
 
 
 def _parse_accepted(texts: Sequence[str]) -> set[tuple[str, str]]:
-    from blumfeld.checks.crash.waiting import KINDS
+    from blumfeld.checks.crash.verdict.outcome import KINDS
 
     accepted: set[tuple[str, str]] = set()
     for text in texts:
@@ -192,7 +237,7 @@ def _parse_accepted(texts: Sequence[str]) -> set[tuple[str, str]]:
             message = f"expected SCENARIO:KIND, got {text!r}; the kinds are {', '.join(KINDS)}"
             raise click.BadParameter(message, param_hint="--accept")
         accepted.update((name, kind) for name in _parse_scenarios([names], "--accept"))
-    return accepted
+    return accepted | {("empty-object", kind) for name, kind in accepted if name == "invalid-json"}
 
 
 def _up_options(values: dict[str, Any]) -> list[str]:

@@ -47,6 +47,8 @@ class CrashTest(Middleware):
 
     def __init__(self, node: Node) -> None:
         self.input_topics: frozenset[str] = frozenset()
+        self.all_topics_except: list[str] | None = None
+        self.groups: list[str] | None = None
         self.fault: Fault | None = None
         self.first_fired_ms: int | None = None
 
@@ -55,7 +57,7 @@ class CrashTest(Middleware):
             if is_internal_client(context.client_id):
                 return handler(broker, context, request)
             if key is ApiKey.OFFSET_FETCH:
-                return self._with_initial_offsets(broker, handler(broker, context, request))
+                return self._with_initial_offsets(broker, request, handler(broker, context, request))
             if key is ApiKey.FETCH:
                 request.max_wait_ms = min(request.max_wait_ms, MAX_FETCH_WAIT_MS)
             elif "admin" not in context.client_id.lower():  # an admin client asks in order to create the topic itself
@@ -64,12 +66,15 @@ class CrashTest(Middleware):
 
         return handle if key in (ApiKey.FETCH, ApiKey.METADATA, ApiKey.OFFSET_FETCH) else handler
 
-    async def _with_initial_offsets(self, broker: Broker, pending: Any) -> Any:
-        """Let a new group start the input topics at offset 0, as if it had run before."""
+    async def _with_initial_offsets(self, broker: Broker, request: Any, pending: Any) -> Any:
+        """Let a new group start its topics at offset 0, as if it had run before."""
         response = await maybe_await(pending)
         for group in getattr(response, "groups", None) or [response]:
+            if self.groups is not None and getattr(group, "group_id", request.group_id) not in self.groups:
+                continue
             for topic in getattr(group, "topics", ()):
-                if _topic_name(broker, topic) in self.input_topics:
+                name, exceptions = _topic_name(broker, topic), self.all_topics_except
+                if name in self.input_topics or (exceptions is not None and name not in exceptions):
                     for partition in topic.partitions:
                         if partition.committed_offset < 0 and not partition.error_code:
                             partition.committed_offset = 0
@@ -91,12 +96,18 @@ def _has_text(records: Any, text: bytes) -> bool:
     return False
 
 
-def start(node: Node, *, topics: list[str]) -> None:
-    """Shorten fetches, create missing topics for every client, and let new groups read `topics` from offset 0."""
+def start(
+    node: Node, *, topics: list[str], all_topics_except: list[str] | None = None, groups: list[str] | None = None
+) -> None:
+    """Shorten fetches, create missing topics for every client, and let new groups read `topics` from offset 0.
+
+    With `all_topics_except`, they also begin all other topics at 0. With `groups`, only those groups do.
+    """
     if node.set_middleware is None:
         raise BadRequest(f"node {node.member.node_id} is a controller-only node and has no clients")
-    node.component(CrashTest).input_topics = frozenset(map(str, topics))
-    node.set_middleware(Layer.CRASH_TEST, node.component(CrashTest))
+    state = node.component(CrashTest)
+    state.input_topics, state.all_topics_except, state.groups = frozenset(map(str, topics)), all_topics_except, groups
+    node.set_middleware(Layer.CRASH_TEST, state)
 
 
 def add_fault(
@@ -112,7 +123,8 @@ def add_fault(
     """Hold or reject the requests that concern one record, until `crash-test/release` is called.
 
     A Produce request matches if it writes `text` to one of `topics`, and an EndTxn request if it commits after such a
-    write. An offset commit matches if it passes `offset` in `partition` of one. Without `topics`, all of them match.
+    write. An offset commit matches if it passes `offset` in `partition` of one, where -1 means any partition.
+    Without `topics`, all of them match.
     """
     if action not in (*_DROPS, *_ERRORS):
         raise BadRequest(f"action must be one of {', '.join([*_DROPS, *_ERRORS])}, got {action!r}")
@@ -136,7 +148,7 @@ def add_fault(
         commits = (
             item for found in request.topics if _topic_name(broker, found) in topics for item in found.partitions
         )
-        return any(item.partition_index == partition and item.committed_offset > offset for item in commits)
+        return any(partition in (item.partition_index, -1) and item.committed_offset > offset for item in commits)
 
     def condition(request: Any) -> bool:
         if not is_match(request):

@@ -41,7 +41,7 @@ def check(options, traits):
     done = crash_test("--json", *options, "--", *SERVICE, *traits.split())
     assert done.returncode in (0, 3), done.stderr + done.stdout
     report = json.loads(done.stdout)
-    assert report.keys() == {"findings", "not_checked"}
+    assert report.keys() == {"findings", "not_checked", "checked", "notes", "masks"}
     assert report["not_checked"] == [], done.stderr
     assert done.returncode == (3 if report["findings"] else 0)
     return [f"{finding['scenario']}:{finding['kind']}" for finding in report["findings"]]
@@ -63,13 +63,12 @@ def test_the_buggy_example_loses_orders_as_the_readme_shows():
 
 
 @pytest.mark.slow
-@pytest.mark.readme
 def test_the_fixed_example_passes_every_scenario():
-    done = crash_test(*ORDERS, "--", "python", "billing_fixed.py")
+    done = crash_test(*ORDERS, "--strict", "--", "python", "billing_fixed.py")
     assert done.returncode == 0, done.stderr + done.stdout
     assert done.stdout.splitlines()[-2:] == [
         "Not checked (kill-before-txn-end, kill-after-txn-end): the service uses no transactions.",
-        "No findings in 14 checked scenarios.",
+        "No findings in 15 checked scenarios. Not checked: 2 that do not apply.",
     ]
 
 
@@ -166,7 +165,7 @@ def test_a_service_that_ignores_sigterm():
 def test_what_cannot_be_checked_does_not_pass(options, traits, reason):
     done = crash_test("--json", *ORDERS, *options, "--", *SERVICE, *traits.split())
     report = json.loads(done.stdout)
-    assert (done.returncode, report["findings"], len(report["not_checked"])) == (1, [], 16)
+    assert (done.returncode, report["findings"], len(report["not_checked"])) == (1, [], 17)
     assert all(reason in entry["reason"] for entry in report["not_checked"]), report
 
 

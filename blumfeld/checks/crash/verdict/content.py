@@ -15,6 +15,8 @@ from blumfeld.client import exact_json
 
 PROBE: Final = "(probe)"
 """The place of the lines that the probe prints. It is not a valid topic name."""
+EMPTY: Final = ("", "null", "None", "NULL")
+"""The ways in which records and database clients print a field without a value."""
 MAX_FIELDS: Final = 2_000
 MAX_WORDS: Final = 2_000
 MAX_PHRASE_WORDS: Final = 6
@@ -53,6 +55,29 @@ class Content:
         """The phrases of all fields."""
         return phrases(self.text).union(*map(phrases, self.fields.values()))
 
+    @property
+    def key(self) -> frozenset[tuple[str, str]]:
+        """The fields of the record's key."""
+        return frozenset(item for item in self.fields.items() if item[0].startswith("key"))
+
+    def __str__(self) -> str:
+        return f"{place_name(self.place)}: {self.text}"
+
+
+def is_topic(place: str) -> bool:
+    """Return whether a place is a topic. The names of all other places are in parentheses."""
+    return not place.startswith("(")
+
+
+def has_rows(place: str) -> bool:
+    """Return whether the effects in a place can be updated and removed. Those in other places are only appended."""
+    return place == PROBE
+
+
+def place_name(place: str) -> str:
+    """Return the name of a place for reports."""
+    return place if is_topic(place) else place[1:-1]
+
 
 def probe_lines(text: str) -> list[Content]:
     """Return the effects that a probe has printed: its lines, or the items of one JSON array of objects."""
@@ -66,7 +91,12 @@ def probe_lines(text: str) -> list[Content]:
 def _fields(name: str, text: str) -> Iterator[tuple[str, str]]:
     with suppress(ValueError, RecursionError):
         return iter(list(islice(_leaves(name, exact_json.loads(text)), MAX_FIELDS)))
-    words = _SEPARATORS.split(text.strip()) if name == "value" else [text]
+    if name != "value":
+        words = [text]
+    elif "|" in text and text.isprintable():  # a row, whose columns keep their numbers even if one is empty
+        words = [column.strip() for column in text.split("|")]
+    else:
+        words = _SEPARATORS.split(text.strip())
     return iter([(name, text)]) if len(words) == 1 else ((f"{name}.{n}", word) for n, word in enumerate(words, 1))
 
 

@@ -1,216 +1,279 @@
-"""Learn a service's effects from clean runs, and compare the effects of other runs with them. This module does no I/O.
+"""Learn a service's effects from its clean runs, and list how the effects of another run differ from them.
 
-Invariants:
-- An effect is missing only if nothing took its place. An effect with other content is changed, and never lost.
-- Effects that differ in number between the clean runs are not compared, and are listed in `unstable`.
+A *cell* holds the effects of one owner in one place, such as the invoices of an order or the row of a customer. A
+*stream* is the cells of a place whose owners come from the same input field, or the place's effects without an owner.
+
+Invariant: whatever the clean runs disagree about is masked, or is listed in `not_checked`.
 """
 
 from __future__ import annotations
 
-import re
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
-from typing import Final, NamedTuple
+from functools import cached_property
+from typing import NamedTuple
 
-from blumfeld.checks.crash.verdict.content import PROBE, Content, number
-from blumfeld.checks.crash.verdict.ownership import Owner, Ownership
+from blumfeld.checks.crash.verdict.content import Content, has_rows, is_topic, place_name
+from blumfeld.checks.crash.verdict.fields import Effect, Fields
+from blumfeld.checks.crash.verdict.ownership import Column, Owner, Ownership
+from blumfeld.checks.crash.verdict.record import RunRecord
 
-DAY_S: Final = 86_400
-MIN_ROW_NUMBERS: Final = 3
-_DATE: Final = re.compile(r"\d{4}-\d\d-\d\d")
+Stream = tuple[str, Column | None]
 
 
-class Effect(NamedTuple):
-    """An effect with its owner."""
+class Cell(NamedTuple):
+    """A place, and the owner of some of its effects."""
 
-    content: Content
+    place: str
     owner: Owner | None
 
     @property
-    def stream(self) -> tuple[str, bool]:
-        """The place, and whether the effect has an owner. Heartbeats in a topic must not hide its other records."""
-        return self.content.place, self.owner is not None
+    def stream(self) -> Stream:
+        return self.place, self.owner.column if self.owner else None
+
+    @property
+    def is_shared(self) -> bool:
+        """Whether the effects may depend on several inputs."""
+        return self.owner is None or self.owner.is_shared
 
 
-_Identity = tuple[str, Owner | None, frozenset[tuple[str, str]]]
+Cells = dict[Cell, list[Content]]
 
 
 @dataclass(slots=True)
 class Difference:
-    """How the effects of a run differ from the clean ones. Each pair holds the clean effect and the actual one."""
+    """How one cell of a run differs from the clean runs.
 
-    missing: list[Effect] = field(default_factory=list)
-    repeated: list[Effect] = field(default_factory=list)
-    raised: list[tuple[Effect, Effect]] = field(default_factory=list)
-    """The effects in which only numbers differ, and all of those have grown."""
-    changed: list[tuple[Effect, Effect]] = field(default_factory=list)
-    new: list[Effect] = field(default_factory=list)
-    """The effects that have no counterpart in the clean runs, such as dead letters."""
+    Attributes:
+        absent: The clean effects that the run lacks.
+        unexpected: The run's effects that equal no clean effect.
+        repeated: The further copies of clean effects.
+    """
+
+    cell: Cell
+    clean: Sequence[Content]
+    actual: Sequence[Content]
+    absent: list[Content] = field(default_factory=list)
+    unexpected: list[Content] = field(default_factory=list)
+    repeated: list[Content] = field(default_factory=list)
+
+    @property
+    def shortage(self) -> int:
+        """The number of absent effects that nothing has replaced. It is negative if there are additional ones."""
+        return len(self.absent) - len(self.unexpected)
 
 
 class Expectation:
     """The effects of the service for all inputs.
 
     Args:
-        inputs: The input records.
-        idle: The effects that existed before the service had any input.
-        first: The effects at the end of the first clean run.
+        runs: The clean runs. The first one has `idle`.
+        ignored_fields: The values of `--ignore-field`.
+
+    Attributes:
+        batches: The streams of batch records, of which only the IDs are compared.
+        tables: The streams of which only the last record of each key is compared.
+        heartbeats: The streams of records that name no input, and began before any input.
+        not_checked: What cannot be compared, and why.
     """
 
-    def __init__(self, inputs: Sequence[Content], idle: Sequence[Content], first: Sequence[Content]) -> None:
-        self._input_count = len(inputs)
-        self._idle_lines = {content.text for content in idle if content.place == PROBE}
-        self._ownership = Ownership(inputs, [content for content in first if content.text not in self._idle_lines])
-        self.tables: set[tuple[str, bool]] = set()
-        """The streams of which only the last record for each key is compared."""
-        self.masks: set[tuple[str, str]] = set()
-        self.unstable: set[tuple[str, bool]] = set()
-        # A record that names no input may be a heartbeat or a notice of a start or a stop.
-        anonymous = Counter(c.place for c in first if c.place != PROBE and self._ownership.owner(c) is None)
-        self._ignored = {(place, False) for place, count in anonymous.items() if count == 1}
-        self._busy_places = {content.place for content in idle} - {PROBE}
-        self._ignored.update((place, False) for place in self._busy_places)
-        self._first = first
-        self._mentions = {(c.place, index) for c in first for index in self._ownership.mentioned(c)}
-        self.effects = self.select(first)
+    def __init__(self, runs: Sequence[RunRecord], ignored_fields: Sequence[str] = ()) -> None:
+        self.runs, self._ignored_fields, first = runs, ignored_fields, runs[0]
+        self.inputs = [first.fed[index].content for index in sorted(first.fed)]
+        idle_rows = [content for content in first.idle if has_rows(content.place)]
+        self._idle_texts, final_texts = set(map(str, idle_rows)), set(map(str, first.effects))
+        written = [content for content in first.effects if str(content) not in self._idle_texts]
+        self.ownership = Ownership(self.inputs, written + [row for row in idle_rows if str(row) not in final_texts])
+        self.heartbeats: set[Stream] = {(c.place, None) for c in first.idle if not has_rows(c.place)}
+        self.batches = {stream for run in runs for stream in self._batched(run.effects)}
+        self.tables: set[Stream] = set()
+        self._unstable: set[Stream] = set()
+        self.fields: dict[Stream, Fields] = {}
+        self.not_checked: list[str] = []
+        self.clean: Cells = {}
+        everything = [self.cells(run.effects) for run in runs]
+        for stream in dict.fromkeys(cell.stream for cells in everything for cell in cells):
+            self._learn(stream, [{c: found for c, found in run.items() if c.stream == stream} for run in everything])
+        self.idle = self.cells(idle_rows)
 
-    def confirm(self, second: Sequence[Content], now_s: float) -> None:
-        """Mask the fields that differ in a second clean run, and drop the streams whose effects differ in number."""
-        self._first, second = self._without_repeats(self._first, second), self._without_repeats(second, self._first)
-        for treatment in self.tables, self.unstable:
-            runs = [Counter((e.stream, e.owner) for e in self.select(run)) for run in (self._first, second)]
-            treatment.update(stream for stream, _ in (runs[0] - runs[1]) + (runs[1] - runs[0]))
-        self.effects, others = self.select(self._first), self.select(second)
-        columns: dict[tuple[str, str], tuple[list[tuple[Owner | None, str]], ...]] = defaultdict(lambda: ([], []))
-        for index, effects in enumerate((self.effects, others)):
-            for content, owner in effects:
-                for path, value in content.fields.items():
-                    columns[content.place, path][index].append((owner, value))
-        for column, (ones, twos) in columns.items():
-            values = [value for _, value in ones]
-            if Counter(ones) != Counter(twos) or any(_is_now(value, now_s) for value in values) or _is_serial(ones):
-                self.masks.add(column)
-        difference = self.compare(second, range(self._input_count))
-        self.unstable.update(clean.stream for clean, _ in (*difference.changed, *difference.raised))
-        self.unstable.update(effect.stream for effect in difference.missing)
-        for stream in {effect.stream for effect in self.effects if not effect.owner and effect.content.place != PROBE}:
-            alike = [self._identity(effect) for effect in self.effects if effect.stream == stream]
-            if len(set(alike)) == 1 and (len(alike) == 1 or any(effect.owner for effect in self.effects)):
-                self._ignored.add(stream)
-        self.effects = self.select(self._first)
+    # --- What the clean runs show ---
 
-    def _without_repeats(self, contents: Sequence[Content], others: Sequence[Content]) -> list[Content]:
-        """Drop the effects that a single input has more often than in another run, as after a rebalance."""
-        allowed, kept = Counter((c.place, self._ownership.owner(c)) for c in others), []
-        known = set(allowed)
-        for content in contents:
-            key = content.place, (owner := self._ownership.owner(content))
-            allowed[key] -= 1
-            if allowed[key] >= 0 or key not in known or owner is None or len(owner.inputs) > 1:
-                kept.append(content)
-        return kept
-
-    @property
+    @cached_property
     def caused(self) -> list[Effect]:
-        """The effects that the inputs cause, without the lines that the probe printed before."""
-        return [effect for effect in self.effects if effect.content.text not in self._idle_lines]
+        """The effects that the inputs cause, and the rows that they remove. Counters beside them are left out."""
+        effects: list[Effect] = []
+        for cell in self.clean | self.idle:
+            after, before = self.clean.get(cell, []), self.idle.get(cell, [])
+            changed = [content for content in after if str(content) not in self._idle_texts]
+            effects += (Effect(content, cell.owner) for content in changed or before[len(after) :])
+        return [effect for effect in effects if effect.owner] or effects
 
-    def inputs_of(self, effect: Effect) -> Sequence[int]:
-        """Return the inputs that an effect may depend on."""
-        return range(self._input_count) if effect.owner is None else effect.owner.inputs
+    @cached_property
+    def names_inputs(self) -> bool:
+        """Whether any effect names its input."""
+        return any(effect.owner for effect in self.caused)
 
-    def compare(self, contents: Sequence[Content], fed: Collection[int]) -> Difference:
-        """Compare a run's effects with the clean effects of the inputs in `fed`."""
-        result, actual = Difference(), self.select(contents)
-        clean = Counter(map(self._identity, self.effects))
-        unmatched, spare = Counter(clean), defaultdict[str, list[Effect]](list)
-        for effect in actual:
-            identity = self._identity(effect)
-            unmatched[identity] -= 1
-            if identity not in clean:
-                spare[effect.content.place].append(effect)
-            elif unmatched[identity] < 0 and (effect.owner is not None or clean[identity] == 1):
-                result.repeated.append(effect)
-        absent = []
-        for effect in self.effects:
-            if unmatched[identity := self._identity(effect)] > 0 and all(i in fed for i in self.inputs_of(effect)):
-                unmatched[identity] -= 1
-                absent.append(effect)
-        known = {(effect.content.place, effect.owner) for effect in self.effects if effect.owner is not None}
-        for effect in absent:
-            place, candidates = effect.content.place, spare[effect.content.place]
-            eligible = (e for e in candidates if e.owner == effect.owner or (place, e.owner) not in known)
-            other = min(eligible, key=lambda e: (e.owner != effect.owner, len(self.changes(effect, e))), default=None)
-            if other is None:
-                result.missing.append(effect)
+    @cached_property
+    def constants(self) -> set[tuple[Stream, str]]:
+        """The streams and paths of the fields to which the service always gives the same value."""
+        values: dict[tuple[Stream, str], set[str]] = defaultdict(set)
+        snapshots = (self.cells(snapshot.effects) for run in self.runs for snapshot in run.snapshots)
+        # Only a shared cell has earlier values. A snapshot of any other can show work in progress.
+        earlier = (item for cells in snapshots for item in cells.items() if item[0].is_shared)
+        for cell, contents in (*self.clean.items(), *earlier):
+            for content in (content for content in contents if not self.is_initial(cell, content)):
+                for path, value in self.compared(cell, content).items():
+                    values[cell.stream, path].add(value)
+        return {key for key, found in values.items() if len(found) == 1}
+
+    def inputs_of(self, cell: Cell) -> Sequence[int]:
+        """Return the inputs that a cell belongs to."""
+        return range(len(self.inputs)) if cell.owner is None else cell.owner.inputs
+
+    def compared(self, cell: Cell, content: Content) -> dict[str, str]:
+        """Return the fields of an effect that are compared."""
+        return self.fields[cell.stream].compared(content) if cell.stream in self.fields else dict(content.fields)
+
+    def changes(self, cell: Cell, one: Content, other: Content) -> set[str]:
+        """Return the paths of the compared fields in which two effects differ."""
+        return {path for path, _ in self.compared(cell, one).items() ^ self.compared(cell, other).items()}
+
+    def nearest(self, cell: Cell, effect: Content, others: Sequence[Content]) -> Content:
+        """Return the last of the other effects that differs least from an effect."""
+        return min(reversed(others), key=lambda other: len(self.changes(cell, effect, other)))
+
+    def is_initial(self, cell: Cell, row: Content) -> bool:
+        """Return whether a row is as it was before any input."""
+        return any(not self.changes(cell, row, other) for other in self.idle.get(cell, ()))
+
+    # --- Comparing ---
+
+    def cells(self, effects: Iterable[Content], batches: Collection[Stream] = ()) -> Cells:
+        """Sort the effects that are compared into their cells. A batch record belongs to each input that it names."""
+        cells: Cells = defaultdict(list)
+        for content in effects:
+            named = self._named_cells(content)
+            stream = named[0].stream
+            if stream not in self.heartbeats and stream not in self._unstable:
+                for cell in named if stream in self.batches or stream in batches else named[:1]:
+                    cells[cell].append(content)
+        for stream in self.tables:
+            updates = {cell: cells.pop(cell) for cell in list(cells) if cell.stream == stream}
+            cells.update(_last_of_each_key(updates))
+        return dict(cells)
+
+    def differences(self, effects: Sequence[Content]) -> Iterator[Difference]:
+        """Yield the cells in which a run's effects differ from the clean ones."""
+        # The batches of the clean runs may all have had one input.
+        batches = self.batches | (self._batched(effects) - self._cross_references)
+        actual = self.cells(effects, batches)
+        for cell in self.clean | actual:
+            found = Difference(cell, self.clean.get(cell, []), actual.get(cell, []))
+            if cell.stream in batches and found.clean:
+                found.absent += [] if found.actual else found.clean[:1]
+                found.repeated += found.actual[1:] if cell.stream not in self._overlapping else []
             else:
-                candidates.remove(other)
-                (result.raised if self._is_raised(effect, other) else result.changed).append((effect, other))
-        for effect in (effect for effects in spare.values() for effect in effects):
-            # A running total that counts a record twice is written once more, with a higher value.
-            originals = (e for e in self.effects if e.owner is not None and e.owner == effect.owner)
-            original = next((e for e in originals if e.stream == effect.stream and self._is_raised(e, effect)), None)
-            if original is None:
-                result.new.append(effect)
+                self._match(found)
+            if found.absent or found.unexpected or found.repeated:
+                yield found
+
+    def _match(self, found: Difference) -> None:
+        def identity(content: Content) -> frozenset[tuple[str, str]]:
+            return frozenset(self.compared(found.cell, content).items())
+
+        unmatched = Counter(map(identity, found.clean))
+        for content in found.actual:
+            if (key := identity(content)) not in unmatched:
+                found.unexpected.append(content)
+            elif unmatched[key]:
+                unmatched[key] -= 1
             else:
-                result.raised.append((original, effect))
-        return result
+                found.repeated.append(content)
+        for content in found.clean:
+            if unmatched[key := identity(content)]:
+                unmatched[key] -= 1
+                found.absent.append(content)
 
-    def diverted(self, contents: Iterable[Content]) -> dict[int, str]:
-        """Return the inputs that are mentioned in a place where no clean run mentioned them, each with that place."""
-        mentions = ((content.place, index) for content in contents for index in self.mentioned(content))
-        return {index: place for place, index in mentions if (place, index) not in self._mentions}
+    def _named_cells(self, content: Content) -> list[Cell]:
+        return [Cell(content.place, owner) for owner in self.ownership.owners(content)] or [Cell(content.place, None)]
 
-    def anonymous(self, contents: Iterable[Content]) -> list[str]:
-        """Return the place of each effect that names no input and exceeds the number of those in a clean run."""
-        found, clean = (Counter(c.place for c in run if not self.mentioned(c)) for run in (contents, self._first))
-        return [place for place in (found - clean).elements() if place not in self._busy_places]
+    def _batched(self, effects: Iterable[Content]) -> set[Stream]:
+        """Return the streams in which an input has no effect of its own, but shares one with other inputs."""
+        named = [self._named_cells(content) for content in effects]
+        own = {cells[0] for cells in named}
+        return {cell.stream for cells in named for cell in cells if cell not in own}
 
-    def mentioned(self, content: Content) -> set[int]:
-        """Return the inputs whose IDs appear anywhere in an effect."""
-        return self._ownership.mentioned(content)
+    @cached_property
+    def _cross_references(self) -> set[Stream]:
+        """The streams whose clean effects name other inputs too, such as the previous order."""
+        return {cells[0].stream for cells in map(self._named_cells, self.runs[0].effects) if len(cells) > 1}
 
-    def select(self, contents: Sequence[Content]) -> list[Effect]:
-        """Return the effects that are compared."""
-        selected: dict[object, Effect] = {}
-        for position, content in enumerate(contents):
-            effect = Effect(content, self._ownership.owner(content))
-            if effect.stream not in self._ignored and effect.stream not in self.unstable:
-                key = frozenset(item for item in content.fields.items() if item[0].startswith("key"))
-                selected[(effect.stream, key) if key and effect.stream in self.tables else position] = effect
-        return list(selected.values())
+    @cached_property
+    def _overlapping(self) -> set[Stream]:
+        """The streams in which an ID can appear more than once without a fault."""
+        cells = (item for run in self.runs for item in self.cells(run.effects).items())
+        return {cell.stream for cell, contents in cells if cell.is_shared or len(contents) > 1}
 
-    def _identity(self, effect: Effect) -> _Identity:
-        place, fields = effect.content.place, effect.content.fields
-        return place, effect.owner, frozenset(item for item in fields.items() if (place, item[0]) not in self.masks)
+    # --- Learning ---
 
-    def changes(self, clean: Effect, actual: Effect) -> dict[str, str]:
-        """Return the unmasked fields in which an effect differs, with their actual values."""
-        paths = {path for path, _ in self._identity(clean)[2] ^ self._identity(actual)[2]}
-        return {path: actual.content.fields.get(path, "") for path in paths}
+    def _learn(self, stream: Stream, runs: list[Cells]) -> None:
+        name = place_name(stream[0])
+        if stream not in self.batches and self._is_table(stream, runs):
+            self.tables.add(stream)
+            runs = [_last_of_each_key(cells) for cells in runs]
+        if not _have_same_cells(runs, are_batches=stream in self.batches):
+            self._unstable.add(stream)
+            what = f"the effects in {name}" + " that name no input" * (stream[1] is None)
+            self.not_checked.append(f"{what} differ between runs without faults, and are not compared")
+            return
+        clean = {cell: min((cells[cell] for cells in runs), key=len) for cell in runs[0]}
+        if stream in self.batches:
+            if any(cell.is_shared or len(contents) > 1 for cell, contents in clean.items()):
+                self.not_checked.append(
+                    f"the effects in {name} list IDs that repeat, so only their presence is compared"
+                )
+        elif stream[1] is None and is_topic(stream[0]) and self._is_notice(stream, runs):
+            self.heartbeats.add(stream)
+            return
+        else:
+            self.fields[stream] = fields = self._fields(stream, runs)
+            if paths := ", ".join(sorted(fields.unchecked)):
+                self.not_checked.append(f"{paths} in {name} seems to depend on the inputs, but varies without a fault")
+        self.clean |= clean
 
-    def _is_raised(self, clean: Effect, actual: Effect) -> bool:
-        paths = self.changes(clean, actual)
-        pairs = [[number(effect.content.fields.get(path, "")) for effect in (clean, actual)] for path in paths]
-        # A field that is zero in clean runs is a duration or a count of errors rather than a total.
-        return bool(pairs) and all(before and after and after / before > 1 for before, after in pairs)
+    def _fields(self, stream: Stream, runs: Sequence[Cells]) -> Fields:
+        cells = [cell for cell in runs[0] if len({len(run[cell]) for run in runs}) == 1] or list(runs[0])
+        effects = [[Effect(content, cell.owner) for cell in cells for content in run[cell]] for run in runs]
+        return Fields(effects, self.inputs, self.runs[0].ended_s, ignored_in(stream[0], self._ignored_fields))
+
+    def _is_table(self, stream: Stream, runs: Sequence[Cells]) -> bool:
+        """Return whether a topic holds updates of keys, whose last values agree better than the earlier ones."""
+        is_keyed = all(content.key for cells in runs for contents in cells.values() for content in contents)
+        if not is_keyed or not any(cell.is_shared for cell in runs[0]):
+            return False
+        if not _have_same_cells(runs):
+            return True
+        last = [_last_of_each_key(cells) for cells in runs]
+        return _have_same_cells(last) and self._fields(stream, last).masked < self._fields(stream, runs).masked
+
+    def _is_notice(self, stream: Stream, runs: Sequence[Cells]) -> bool:
+        """Return whether a topic has only one record, or one key, and no number that could come from the inputs."""
+        (contents,) = runs[0].values()
+        values = self._fields(stream, runs).compared(contents[0]).values()
+        return len(contents) == 1 and not (stream in self.tables and any(value[-1:].isdigit() for value in values))
 
 
-def _is_now(value: str, now_s: float) -> bool:
-    """Return whether a value looks like the current time. Two clean runs can share a minute or a day."""
-    if (found := number(value)) is not None:
-        return any(abs(float(found) / unit - now_s) < DAY_S for unit in (1, 1e3, 1e6, 1e9))
-    days = {datetime.fromtimestamp(now_s + shift, UTC).date().isoformat() for shift in (-DAY_S, 0, DAY_S)}
-    return not days.isdisjoint(_DATE.findall(value))
+def ignored_in(place: str, ignored_fields: Iterable[str]) -> list[str]:
+    """Return the names that apply to a place, among values of `--ignore-field` in the form `[PLACE:]NAME`."""
+    return [text.removeprefix(f"{place_name(place).rpartition(' ')[2]}:") for text in ignored_fields]
 
 
-def _is_serial(column: Sequence[tuple[Owner | None, str]]) -> bool:
-    """Return whether a column holds consecutive row numbers, which a database may skip after a redelivery."""
-    owners = [owner for owner, value in column if owner and owner.id != value and value.isdecimal() and number(value)]
-    if len(owners) < max(MIN_ROW_NUMBERS, len(column)):
-        return False
-    numbers = sorted(int(value) for _, value in column)
-    could_be_totals = numbers[0] > 1 and any(len(owner.inputs) > 1 for owner in owners)
-    return numbers == list(range(numbers[0], numbers[0] + len(numbers))) and not could_be_totals
+def _have_same_cells(runs: Sequence[Cells], *, are_batches: bool = False) -> bool:
+    """Return whether the runs agree on their cells. A rebalance can repeat the effects of a single input."""
+    sizes = [{c: len(found) if c.is_shared and not are_batches else 1 for c, found in run.items()} for run in runs]
+    return all(size == sizes[0] for size in sizes)
+
+
+def _last_of_each_key(cells: Cells) -> Cells:
+    return {cell: list({content.key: content for content in contents}.values()) for cell, contents in cells.items()}

@@ -1,0 +1,132 @@
+"""Describe the outcomes of a run and of the clean runs for the report. This module does no I/O."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, Final
+
+from blumfeld.checks.crash.advice import FIXES, find_cause
+from blumfeld.checks.crash.report import AffectedInput, Finding, shorten
+from blumfeld.checks.crash.timeline import timeline
+from blumfeld.checks.crash.verdict.content import PROBE, is_topic, place_name
+from blumfeld.checks.crash.verdict.expectation import Expectation, ignored_in
+from blumfeld.checks.crash.verdict.fields import is_selected
+
+if TYPE_CHECKING:
+    from blumfeld.checks.crash.baseline import Baseline, Service
+    from blumfeld.checks.crash.run import Run
+    from blumfeld.checks.crash.verdict.outcome import Kind, Outcome
+    from blumfeld.checks.crash.verdict.record import Fed, RunRecord
+
+SLOW_COMMIT_S: Final = 15.0
+MAX_NAMED_INPUTS: Final = 10
+
+
+def finding(kind: Kind, scenario: str, outcomes: Sequence[Outcome], run: Run, command: str) -> Finding:
+    """Return the finding for a run's outcomes of one kind."""
+    record, effects = run.result, [shorten(effect) for outcome in outcomes for effect in outcome.effects]
+    inputs = [record.fed[index] for index in sorted({index for outcome in outcomes for index in outcome.inputs})]
+    odd = [fed for fed in record.inputs if fed.is_odd]
+    cause, evidence = find_cause(kind, scenario, outcomes, record, run.baseline.expectation)
+    match kind:
+        case "lost":
+            summary = f"{len(effects)} effect(s) never happened, although the service is past their inputs."
+            inputs = odd + inputs
+        case "wrong":
+            summary = f"{len(effects)} effect(s) have other values, which no redelivery or retry explains."
+        case "stuck":
+            waiting = [fed for fed in inputs or record.fed.values() if fed.index not in record.committed]
+            summary, inputs = _stuck_summary(record, waiting), odd or waiting or inputs
+        case "no-exit":
+            summary = f"The service was still running {record.grace_s:g} s after SIGTERM."
+        case "duplicated":
+            repeat = (
+                "a redelivery"
+                if any(fed.index in record.redeliveries for fed in inputs or record.inputs)
+                else "a retry"
+            )
+            summary = f"{len(effects)} effect(s) were repeated or counted again after {repeat}."
+    return Finding(
+        kind=kind,
+        scenario=scenario,
+        summary=f"{summary} {evidence}".strip(),
+        inputs=[AffectedInput(fed.source, *fed.partition, fed.offset, shorten(fed.content.text)) for fed in inputs],
+        effects=effects,
+        timeline=timeline(run.notes, run.events, {*run.baseline.topics, *record.consumed}, run.fault_note),
+        output=run.output.excerpt(),
+        fix=FIXES[cause].format(scenario=scenario),
+        command=command,
+        cause=cause,
+        places=sorted({place_name(outcome.place) for outcome in outcomes if outcome.place}),
+    )
+
+
+def _stuck_summary(record: RunRecord, waiting: Sequence[Fed]) -> str:
+    if not waiting:
+        return f"The service {record.behaviour}, and leaves records in {min(record.backlog)} uncommitted."
+    topic, number = partition = waiting[0].partition
+    return f"The service {record.behaviour}, and {topic}-{number} stays at offset {record.commits.get(partition, 0)}."
+
+
+def masks(expectation: Expectation) -> list[tuple[str, str]]:
+    """Return the place and the path of each field that is masked because it varies."""
+    streams = expectation.fields.items()
+    return sorted(
+        {(place_name(place), path) for (place, _), found in streams for path in found.masked - found.unchecked}
+    )
+
+
+def describe_effects(expectation: Expectation) -> Iterator[str]:
+    """Yield a line for each place in which the inputs have effects."""
+    for place, count in Counter(effect.content.place for effect in expectation.caused).items():
+        what = (
+            "line(s) of --probe"
+            if place == PROBE
+            else f"{'record(s)' if is_topic(place) else 'effect(s)'} in {place_name(place)}"
+        )
+        if any(batched == place for batched, _ in expectation.batches):
+            what = f"input(s) in the batches of {place_name(place)}, whose other values are not compared"
+        if any(table == place for table, _ in expectation.tables):
+            what += ", the last of each key"
+        paths = ", ".join(path for name, path in masks(expectation) if name == place_name(place))
+        yield f"{count} {what}{f'; masked because they vary: {shorten(paths)}' if paths else ''}"
+
+
+def clean_notes(service: Service, baseline: Baseline, written_topics: set[str]) -> Iterator[str]:
+    """Yield what a user should know about the clean runs."""
+    expectation, first = baseline.expectation, baseline.evidence.clean[0]
+    mentioned = {index for content, _ in expectation.caused for index in expectation.ownership.mentioned(content)}
+    if idle := sorted(first.committed - mentioned - {*baseline.effectful}):
+        yield f"{len(idle)} input(s) had no effect of their own: {_sources(first, idle)}"
+    for place, _ in sorted(expectation.heartbeats):
+        yield f"the records in {place_name(place)} that name no input are taken for heartbeats or notices"
+    if baseline.commit_s > SLOW_COMMIT_S:
+        yield f"the commit took {baseline.commit_s:.0f} s; a shorter commit interval speeds this test up"
+    if baseline.has_random_groups:
+        yield "the service uses a new group ID at each start"
+    for topic in sorted({*service.ignored_topics} - written_topics):
+        yield f"--ignore-topic {topic} matches no topic that the service wrote to in a clean run"
+    for name in service.ignored_fields:
+        if not any(is_selected(path, ignored_in(c.place, [name])) for c in first.effects for path in c.fields):
+            yield f"--ignore-field {name} matches no field of the clean runs"
+
+
+def clean_gaps(service: Service, baseline: Baseline) -> Iterator[str]:
+    """Yield what the clean runs leave unchecked."""
+    expectation, first = baseline.expectation, baseline.evidence.clean[0]
+    yield from expectation.not_checked
+    if uncommitted := sorted(first.fed.keys() - first.committed):
+        if set(uncommitted) == set({fed.partition: index for index, fed in first.fed.items()}.values()):
+            why = "the last record of each partition is never committed; commit the offset after a record, not its own"
+        else:
+            why = "a filter that does not commit looks the same as a blocked partition"
+        yield f"{len(uncommitted)} input(s) stay uncommitted without any fault ({_sources(first, uncommitted)}): {why}"
+    rows, idle_rows = ({c.text for c in effects if c.place == PROBE} for effects in (first.effects, first.idle))
+    if service.probe is not None and rows == idle_rows:
+        yield "--probe showed no change, so it adds nothing to the comparison"
+
+
+def _sources(record: RunRecord, indexes: Sequence[int]) -> str:
+    named = ", ".join(record.fed[index].source for index in indexes[:MAX_NAMED_INPUTS])
+    return named + f" and {len(indexes) - MAX_NAMED_INPUTS} more" * (len(indexes) > MAX_NAMED_INPUTS)

@@ -1,0 +1,214 @@
+"""Give each difference between a run and the clean runs an outcome.
+
+Invariants:
+- Every difference is explained, reported, or listed as not checked.
+- An effect is `lost` or `wrong` only if its inputs are committed. Otherwise the service is `stuck`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from math import ceil
+
+from blumfeld.checks.crash.verdict.content import Content, has_rows, number, place_name
+from blumfeld.checks.crash.verdict.dead_letters import DeadLetters
+from blumfeld.checks.crash.verdict.expectation import Cell, Difference
+from blumfeld.checks.crash.verdict.outcome import Evidence, Outcome, Result
+from blumfeld.checks.crash.verdict.record import RunRecord
+from blumfeld.checks.crash.verdict.values import Change, ValueJudge, changes_of
+
+
+def judge(evidence: Evidence, record: RunRecord, repeat: RunRecord | None = None) -> list[Outcome]:
+    """Return the outcomes of a run, or nothing if its effects equal the clean ones.
+
+    If an outcome `needs` an experiment, run it and call this function again. The effects of inputs that were not fed
+    yet are left out, so the record may be that of an unfinished run.
+
+    Args:
+        repeat: A second run of the same scenario.
+    """
+    outcomes = list(_Judge(evidence, record, repeat).outcomes())
+    if record.grace_s is not None:
+        outcomes.append(Outcome("no-exit"))
+    return outcomes
+
+
+def _outcome(result: Result, cell: Cell, effects: Sequence[Content], reason: str = "") -> Outcome:
+    return Outcome(result, reason, cell.place, cell.owner.inputs if cell.owner else (), list(map(str, effects)))
+
+
+class _Judge:
+    def __init__(self, evidence: Evidence, record: RunRecord, repeat: RunRecord | None) -> None:
+        self._evidence, self._expectation, self._record = evidence, evidence.expectation, record
+        self._differences = list(self._expectation.differences(record.effects))
+        self._letters = DeadLetters(self._expectation, record, self._differences)
+        self._values = ValueJudge(evidence, record, self._letters, repeat)
+
+    def outcomes(self) -> Iterator[Outcome]:
+        outcomes: list[Outcome] = []
+        for difference in self._differences:
+            cell, inputs = difference.cell, self._expectation.inputs_of(difference.cell)
+            if not all(index in self._record.fed for index in inputs):
+                continue
+            if cell.owner is None and (self._expectation.names_inputs or not difference.clean):
+                outcomes.append(self._judge_counter(difference))
+            elif not self._record.excused.isdisjoint(inputs):
+                outcomes.append(self._judge_odd(difference))
+            else:
+                outcomes += (self._if_committed(cell, outcome) for outcome in self._judge_absent(difference))
+                outcomes += self._judge_additional(difference)
+        lost = [outcome for outcome in outcomes if outcome.result == "lost"]
+        for outcome in outcomes:
+            doubt = self._doubt_about(outcome, lost) if outcome.result == "lost" else None
+            yield outcome if doubt is None else replace(outcome, result="undecided", reason=doubt)
+
+    # --- Effects that prove nothing ---
+
+    def _judge_counter(self, difference: Difference) -> Outcome:
+        cell, name = difference.cell, place_name(difference.cell.place)
+        are_letters = self._record.has_errors or any(map(self._expectation.ownership.mentioned, difference.unexpected))
+        if are_letters and not difference.clean:
+            return _outcome("explained", cell, difference.unexpected, f"the service also wrote to {name}")
+        effects = [*difference.absent, *difference.unexpected, *difference.repeated]
+        return _outcome("counter", cell, effects, f"effects in {name} that name no input differ after a fault")
+
+    def _judge_odd(self, difference: Difference) -> Outcome:
+        cell = difference.cell
+        if difference.absent and not self._is_committed(cell):
+            return _outcome("stuck", cell, difference.absent)
+        if cell.owner is None and difference.shortage > len(self._record.excused):
+            reason = "effects are missing, but they name no input, so the odd record may account for them"
+            return _outcome("undecided", cell, difference.absent, reason)
+        return _outcome("explained", cell, difference.absent, "odd records changed the effects of their own keys")
+
+    # --- Effects that the run lacks ---
+
+    def _judge_absent(self, difference: Difference) -> Iterator[Outcome]:
+        cell, inputs = difference.cell, self._expectation.inputs_of(difference.cell)
+        letters = [self._letters.certain[index] for index in inputs if index in self._letters.certain]
+        leftovers = self._leftovers(difference)
+        if not difference.absent and not leftovers:
+            return
+        per_input = ceil(len(difference.clean) / len(inputs))
+        if letters and (leftovers or not cell.is_shared or 0 < difference.shortage <= per_input * len(letters)):
+            yield _outcome("explained", cell, difference.absent, f"inputs went to {place_name(letters[0])} instead")
+        elif leftovers:
+            yield replace(_outcome("lost", cell, ()), effects=[f"the removal of {row}" for row in leftovers])
+        elif difference.shortage > 0:
+            yield self._judge_missing(difference)
+        else:
+            yield from self._judge_changes(difference)
+
+    def _leftovers(self, difference: Difference) -> list[Content]:
+        """Return the rows that the inputs remove in a clean run."""
+        cell, history = difference.cell, self._evidence.history
+        if difference.absent or not has_rows(cell.place):
+            return []
+        return [
+            row
+            for row in difference.unexpected
+            if self._expectation.is_initial(cell, row)
+            or (history and cell.is_shared and not difference.clean and history.has_had(cell, row))
+        ]
+
+    def _judge_missing(self, difference: Difference) -> Outcome:
+        cell, missing = difference.cell, difference.absent[: difference.shortage]
+        if self._is_superseded(difference) and not self._was_overtaken(cell):
+            reason = f"updates in {place_name(cell.place)} are missing, but the last value of their key is right"
+            return _outcome("unknown", cell, missing, reason)
+        if cell.owner is None and difference.unexpected and not has_rows(cell.place):
+            reason = f"{place_name(cell.place)} has fewer and other records, but they name no input"
+            return _outcome("undecided", cell, missing, reason)
+        return _outcome("lost", cell, missing)
+
+    def _is_superseded(self, difference: Difference) -> bool:
+        """Return whether only earlier values of a running total are absent, which a service may merge into one."""
+        cell, last = difference.cell, difference.clean[-1]
+        if has_rows(cell.place) or not cell.is_shared or any(effect is last for effect in difference.absent):
+            return False
+        fields = self._expectation.fields.get(cell.stream)
+        paths = {path for effect in difference.absent for path in self._expectation.changes(cell, effect, last)}
+        return bool(fields and any(number(last.fields.get(path, "")) is not None for path in paths - fields.copied))
+
+    def _was_overtaken(self, cell: Cell) -> bool:
+        """Return whether the service was stopped with committed inputs of a cell, but none of its effects."""
+        stops = (s for s in self._record.snapshots if not s.committed.isdisjoint(self._expectation.inputs_of(cell)))
+        return any(cell not in self._expectation.cells(stop.effects) for stop in stops)
+
+    def _judge_changes(self, difference: Difference) -> Iterator[Outcome]:
+        cell, changes = difference.cell, list(changes_of(self._expectation, difference))
+        is_series = cell.is_shared and not has_rows(cell.place) and cell.stream not in self._expectation.tables
+        if not is_series or difference.shortage == 0:
+            yield from map(self._values.judge, changes)
+            return
+        # Additional updates shift the others, so only the last ones correspond.
+        last = difference.clean[-1]
+        paths = frozenset(self._expectation.changes(cell, last, difference.actual[-1]))
+        yield self._values.judge(Change(cell, last, difference.actual[-1], paths) if paths else changes[0])
+
+    def _is_committed(self, cell: Cell) -> bool:
+        """Return whether the inputs of a cell are committed, apart from those that no clean run commits."""
+        inputs = set(self._expectation.inputs_of(cell))
+        return (inputs & self._evidence.clean[0].committed or inputs) <= self._record.committed
+
+    def _if_committed(self, cell: Cell, outcome: Outcome) -> Outcome:
+        """Return the outcome, unless the service has not finished its inputs."""
+        if outcome.result in ("explained", "duplicated"):
+            return outcome
+        is_ever_committed = not self._evidence.clean[0].committed.isdisjoint(self._expectation.inputs_of(cell))
+        is_behind = not self._is_committed(cell) and (is_ever_committed or outcome.result == "lost")
+        usual_places = {clean.place for clean in self._expectation.clean}
+        if is_behind or self._record.backlog & usual_places:
+            return replace(outcome, result="stuck", reason="", needs=None)
+        if self._record.backlog:
+            reason = f"effects are missing, but records still wait in {min(self._record.backlog)}; raise --timeout"
+            return replace(outcome, result="undecided", reason=reason, needs=None)
+        return outcome
+
+    def _doubt_about(self, outcome: Outcome, lost: Sequence[Outcome]) -> str | None:
+        """Return why other effects of the run may account for a loss, or None."""
+        letters, record = self._letters, self._record
+        for index in outcome.inputs:
+            if index in letters.possible:
+                name = place_name(letters.possible[index])
+                return f"effects are missing, but {name} has other effects for their inputs, which may record an error"
+        lost_count = len({tuple(o.inputs) for o in lost if o.inputs}) or sum(len(o.effects) for o in lost)
+        odd_count = sum(fed.index is None for fed in record.inputs)
+        if record.has_errors and letters.anonymous.total() - odd_count >= lost_count:
+            name = place_name(letters.anonymous.most_common(1)[0][0])
+            return f"effects are missing, but {name} may hold their dead letters, which name no input"
+        new = (found for found in self._differences if found.cell.place == outcome.place and not found.clean)
+        substitutes = sum(len(found.unexpected) - len(self._leftovers(found)) for found in new)
+        if not record.has_errors and substitutes >= sum(other.place == outcome.place for other in lost):
+            return f"effects are missing in {place_name(outcome.place)}, but others took their place"
+        return None
+
+    # --- Effects that the run has in addition ---
+
+    def _judge_additional(self, difference: Difference) -> Iterator[Outcome]:
+        cell, name = difference.cell, place_name(difference.cell.place)
+        may_repeat = self._record.may_repeat(self._expectation.inputs_of(cell))
+        if difference.repeated and not self._evidence.is_exactly_once:
+            reason = "effects were repeated, which at-least-once delivery allows"
+            yield _outcome("explained", cell, difference.repeated, reason)
+        elif difference.repeated and (cell.owner is not None or len(difference.clean) >= len(self._record.fed)):
+            yield _outcome("duplicated", cell, difference.repeated)
+        elif difference.repeated:
+            yield _outcome("unknown", cell, difference.repeated, f"effects in {name} repeat, but name no input")
+        if difference.absent or self._leftovers(difference):
+            return
+        for content in difference.unexpected:
+            if difference.clean:
+                clean = self._expectation.nearest(cell, content, difference.clean)
+                change = Change(cell, clean, content, frozenset(self._expectation.changes(cell, clean, content)))
+                if change.is_numeric and may_repeat and not self._record.excused:
+                    yield self._values.repetition(change)
+                    continue
+            unknown = _outcome("unknown", cell, [content], f"{name} has effects that no clean run had")
+            if has_rows(cell.place) and cell.is_shared and not difference.clean and self._evidence.history is None:
+                yield self._if_committed(cell, replace(unknown, needs="stepwise"))
+            elif may_repeat:
+                yield _outcome("explained", cell, [content], f"a redelivery or an error added effects in {name}")
+            else:
+                yield unknown

@@ -1,0 +1,294 @@
+"""The rules of the verdict, as a table of runs and their results."""
+
+import json
+import random
+from dataclasses import replace
+from functools import partial
+from itertools import count
+
+import pytest
+
+from blumfeld.checks.crash.advice import find_cause
+from blumfeld.checks.crash.findings import masks
+from blumfeld.checks.crash.verdict.content import PROBE, probe_lines
+from blumfeld.checks.crash.verdict.record import Snapshot
+from tests.checks.crash.verdict.models import (
+    ALL,
+    ORDERS,
+    Bench,
+    both,
+    cents,
+    deduplicating,
+    each,
+    effect,
+    flat,
+    forgetful,
+    invoices,
+    manifests,
+    new_id,
+    per_customer,
+    rows,
+    running_totals,
+    states,
+    totals,
+)
+
+
+def without(*indexes):
+    return [[index for index in ALL if index not in indexes]]
+
+
+def letter(index, place="orders.dead"):
+    return effect(place, {"error": "rejected", "payload": json.dumps(ORDERS[index])}, ORDERS[index]["customer"])
+
+
+def updates(lives):
+    return [effect(PROBE, f"{order['id']}|{'shipped' if order in flat(lives) else 'pending'}") for order in ORDERS]
+
+
+def removals(lives):
+    return [effect(PROBE, f"{order['id']}|open") for order in ORDERS if order not in flat(lives)]
+
+
+def attempts(lives):
+    counts = {order["id"]: flat(lives).count(order) for order in flat(lives)}
+    return [effect(PROBE, {"order": name, "attempts": number}) for name, number in counts.items()]
+
+
+def signed(render):
+    return lambda lives: [
+        effect("out", {"order": o["id"], "by": render(n)}) for n, life in enumerate(lives, 1) for o in flat([life])
+    ]
+
+
+def progress(lives):
+    return [effect("metrics", {"processed": n}) for life in lives for n in range(4, len(flat([life])) + 1, 4)]
+
+
+def csv_headers(lives):
+    return [effect(PROBE, "id,cents") for _ in lives]
+
+
+def heartbeats(lives):
+    return [effect("health", "alive")] * (len(lives) + 1)
+
+
+def grand_total(lives):
+    return [effect(PROBE, str(cents(flat(lives))))]
+
+
+def noise():
+    return random.Random(new_id()).randbytes(40).decode(errors="replace")
+
+
+debits = per_customer(lambda orders: -cents(orders))
+means = per_customer(lambda orders: cents(orders) / len(orders))
+payments = each(PROBE, lambda order, _: {"order": order["id"], "state": "done", "receipt": new_id()})
+RESTART, REDELIVERY = [ALL[:6], ALL[6:]], [ALL[:6], ALL[5:]]
+ERROR, ONCE = {"faults": ["error"]}, {"is_exactly_once": True}
+RETRY = ERROR | {"consumed": frozenset(["orders-retry"]), "extra": [letter(5, "orders-retry")]}
+ODD = ERROR | {"excused": frozenset([1, 5, 9])}
+
+
+def payment(state, receipt):
+    return {"extra": [effect(PROBE, {"order": "o-6", "state": state, "receipt": receipt})]}
+
+
+def left_by_a_stop(row):
+    return row | {"again": [5], "faults": ["stop"], "snapshots": [Snapshot(row["extra"], frozenset(ALL))]}
+
+
+CASES = {
+    "equal effects": (invoices, RESTART, {}, ""),
+    "a committed input without its effect": (invoices, without(5), {}, "lost"),
+    "an uncommitted input without its effect": (invoices, without(11), {"uncommitted": [11]}, "stuck"),
+    "an uncommitted input with its effect": (invoices, [ALL], {"uncommitted": [11]}, ""),
+    "a process that outlives SIGTERM": (invoices, [ALL], {"grace_s": 30}, "no-exit"),
+    "a repeat": (invoices, REDELIVERY, {}, "explained"),
+    "a repeat, exactly once": (invoices, REDELIVERY, ONCE, "duplicated"),
+    "a repeat does not make up for a loss": (invoices, [ALL[1:6], ALL[5:]], {}, "explained lost"),
+    "a dead letter": (invoices, without(5), ERROR | {"extra": [letter(5)]}, "explained"),
+    "a dead letter of another input": (invoices, without(5, 6), ERROR | {"extra": [letter(5)]}, "explained lost"),
+    "a dead letter of the same key": (invoices, without(5, 9), ERROR | {"extra": [letter(5)]}, "explained lost"),
+    "a dead letter in a table": (invoices, without(5), ERROR | {"extra": [letter(5, PROBE)]}, "explained"),
+    "a dead letter for a total": (totals, without(5), ERROR | {"extra": [letter(5)]}, "explained"),
+    "a dead letter for half of what a total lacks": (
+        totals,
+        without(5, 9),
+        ERROR | {"extra": [letter(5)]},
+        "explained lost",
+    ),
+    "a dead letter for one of two updates": (
+        running_totals,
+        without(5, 9),
+        ERROR | {"extra": [letter(5)]},
+        "explained lost",
+    ),
+    "a dead letter without an ID": (
+        invoices,
+        without(5),
+        ERROR | {"extra": [effect("dead", "?")]},
+        "explained undecided",
+    ),
+    "too few dead letters without an ID": (
+        invoices,
+        without(5, 6),
+        ERROR | {"extra": [effect("dead", "?")]},
+        "explained lost",
+    ),
+    "a dead letter that the service logs": (
+        invoices,
+        without(5),
+        ERROR | {"extra": [letter(5)], "consumed": frozenset(["orders.dead"])},
+        "explained",
+    ),
+    "a retry topic is no dead letter": (invoices, without(5), RETRY, "explained lost"),
+    "a retry that still waits": (invoices, without(5), RETRY | {"backlog": RETRY["consumed"]}, "explained undecided"),
+    "a retry that a later update overtakes": (states, [[*without(5)[0], 5]], RETRY, "explained unknown"),
+    "a row that stays pending": (updates, without(5), {}, "lost"),
+    "a row that stays pending after an error": (updates, without(5), ERROR, "lost"),
+    "a row that is not removed": (removals, without(5), {}, "lost"),
+    "a row that a stop leaves pending": (payments, without(5), left_by_a_stop(payment("pending", "r")), "lost"),
+    "a row that a stop leaves without its generated ID": (
+        payments,
+        without(5),
+        left_by_a_stop(payment("done", None)),
+        "lost",
+    ),
+    "a row that a redelivery marks": (payments, without(5), payment("replayed", "r") | {"again": [5]}, "unknown"),
+    "a row that records a failure": (payments, without(5), ERROR | payment("failed", None), "explained"),
+    "a stale status": (states, without(9), {}, "lost"),
+    "a status that a later input overwrites": (states, without(5), {}, ""),
+    "a low total": (totals, without(5), {"again": [9]}, "lost"),
+    "a low total that is not committed": (totals, without(11), {"uncommitted": [11]}, "stuck"),
+    "a low grand total": (grand_total, without(5), {"again": ALL[6:]}, "lost"),
+    "a high total": (totals, REDELIVERY, {}, "explained"),
+    "a high total, exactly once": (totals, REDELIVERY, ONCE, "duplicated"),
+    "a redelivered debit": (debits, REDELIVERY, {}, "explained"),
+    "a lost debit": (debits, without(5), {"again": [9]}, "lost"),
+    "a mean after a redelivery": (means, REDELIVERY, {}, "unknown"),
+    "a mean without a redelivery": (means, without(5), {}, "wrong"),
+    "a running total after a redelivery": (running_totals, REDELIVERY, {}, "explained"),
+    "a balance in later orders after a redelivery": (
+        partial(running_totals, names_order=True),
+        REDELIVERY,
+        {},
+        "explained",
+    ),
+    "two updates that a batch merges": (partial(running_totals, per_batch=True), [ALL], {"size": 5}, "unknown"),
+    "totals that a restart forgets": (forgetful(running_totals), RESTART, {"again": ALL[6:]}, "wrong"),
+    "a lookup that a restart forgets": (signed(lambda n: "Graz" if n == 1 else None), RESTART, {}, "wrong"),
+    "an instance name": (signed("worker-{}".format), RESTART, {}, "explained"),
+    "a generation, exactly once": (signed(int), RESTART, ONCE | {"again": [6]}, "explained"),
+    "random bytes": (signed(lambda _: noise()), RESTART, {}, ""),
+    "raw random bytes": (each("out", lambda order, _: f"{order['id']} {noise()}"), RESTART, {}, ""),
+    "attempts": (attempts, REDELIVERY, {}, "explained"),
+    "attempts look like a total, exactly once": (attempts, REDELIVERY, ONCE, "duplicated"),
+    "ignored attempts": (attempts, REDELIVERY, ONCE | {"ignored_fields": ["probe:attempts"]}, ""),
+    "a field that is ignored elsewhere": (
+        attempts,
+        REDELIVERY,
+        ONCE | {"ignored_fields": ["out:attempts"]},
+        "duplicated",
+    ),
+    "batches with other cuts": (manifests, [ALL[:5], ALL[5:]], ONCE, ""),
+    "a batch that lacks an input": (manifests, without(5), {}, "lost"),
+    "an input in two batches, exactly once": (manifests, REDELIVERY, ONCE, "duplicated"),
+    "a counter": (both(invoices, progress), RESTART, {}, "counter"),
+    "a header line": (both(deduplicating(rows), csv_headers), REDELIVERY, ONCE, "counter"),
+    "heartbeats": (both(invoices, heartbeats), RESTART, ONCE, ""),
+    "the key of an odd record": (totals, without(5), ODD, "explained"),
+    "a repeat of an odd record": (invoices, REDELIVERY, ODD | ONCE, "explained"),
+    "the neighbour of an odd record": (totals, without(5, 7), ODD, "explained lost"),
+    "an odd record that blocks": (invoices, without(9), ODD | {"uncommitted": [9]}, "stuck"),
+}
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_the_result_of_a_run(name):
+    model, lives, facts, expected = CASES[name]
+    options = {key: facts[key] for key in facts.keys() & {"is_exactly_once", "ignored_fields"}}
+    bench = Bench(model, **options)
+    assert bench.results(*lives, **{key: facts[key] for key in facts.keys() - options.keys()}) == set(expected.split())
+    assert bench.evidence.expectation.caused
+    assert bench.evidence.expectation.not_checked == []
+
+
+def test_a_change_that_does_not_repeat_is_no_finding():
+    bench = Bench(means)
+    assert [outcome.result for outcome in bench.judge(bench.run(*without(5)), bench.run(ALL))] == ["unknown"]
+
+
+@pytest.mark.parametrize("spell", [lambda n: f"o-{n}", int], ids=["text", "number"])
+@pytest.mark.parametrize(
+    "render",
+    [
+        lambda order, row: {"row": row, "reference": f"inv_{order['id']}", "cents": order["cents"]},
+        lambda order, row: {"row": row, "order": order["id"], "name": order["customer"]},
+        lambda order, row: f"{row}|{order['id']}|{order['cents']}",
+        lambda order, row: f"Billed {order['customer']} for {str(order['id']).upper()}.",
+    ],
+)
+def test_exactly_the_dropped_and_the_repeated_inputs_are_named(render, spell):
+    bench = Bench(each(PROBE, render), [order | {"id": spell(n)} for n, order in enumerate(ORDERS, 1)], **ONCE)
+    for dropped in ALL:
+        outcomes = bench.judge(bench.run(*without(dropped), [ALL[dropped - 1]]))
+        assert sorted((o.result, *o.inputs) for o in outcomes) == [("duplicated", ALL[dropped - 1]), ("lost", dropped)]
+
+
+def test_a_low_total_names_the_input_that_it_lacks():
+    bench = Bench(totals)
+    for dropped in ALL:
+        assert [set(outcome.inputs) for outcome in bench.judge(bench.run(*without(dropped)))] == [{dropped}]
+
+
+def test_generated_ids_times_and_row_numbers_are_masked():
+    found = masks(Bench(both(invoices, rows)).evidence.expectation)
+    assert found == [("invoices", "value.at"), ("invoices", "value.id"), ("probe", "value.1")]
+
+
+def test_a_varying_field_from_the_inputs_is_not_checked():
+    turns = count()
+    expectation = Bench(per_customer(lambda orders: orders[next(turns) % len(orders)]["state"])).evidence.expectation
+    assert (masks(expectation), [text.split()[0] for text in expectation.not_checked]) == ([], ["value.2"])
+
+
+def test_clean_runs_may_differ_in_repeats_but_not_in_losses():
+    bench = Bench(invoices)
+    bench.evidence = replace(bench.evidence, clean=[bench.run([*ALL, 0]), bench.run([*ALL, 5])])
+    assert (bench.results(ALL), bench.results(*without(5))) == (set(), {"lost"})
+    expectation = replace(bench.evidence, clean=[bench.run(ALL), bench.run(ALL[3:])]).expectation
+    assert (expectation.caused, len(expectation.not_checked)) == ([], 1)
+
+
+def test_an_offset_is_not_taken_for_a_short_id():
+    orders = [order | {"id": n} for n, order in enumerate(ORDERS, 1)]
+    ownership = Bench(invoices, orders).evidence.expectation.ownership
+    assert ownership.mentioned(effect("dead", {"offset": 3, "payload": json.dumps(orders[6])})) == {6}
+
+
+@pytest.mark.parametrize(
+    ("scenario", "fetches", "is_committed_at_stop", "cause"),
+    [
+        ("hold-output", 1, True, "early-commit"),
+        ("reject-output", 1, True, "ignored-error"),
+        ("hold-output", 2, False, "skipped-redelivery"),
+        ("reject-output", 2, False, "skipped-redelivery"),
+        ("kill-after-commit", 0, False, "skipped-input"),
+    ],
+)
+def test_the_cause_of_a_loss_follows_from_the_record(scenario, fetches, is_committed_at_stop, cause):
+    bench = Bench(invoices)
+    stop = Snapshot([], frozenset(ALL), frozenset([0] * is_committed_at_stop))
+    record = bench.run(*without(0), snapshots=[stop])
+    record = replace(record, deliveries=record.deliveries[:1] * fetches + record.deliveries[1:])
+    assert find_cause("lost", scenario, bench.judge(record), record, bench.evidence.expectation)[0] == cause
+
+
+def test_deeply_nested_and_huge_values_are_only_text():
+    assert effect("out", "[" * 100_000).fields == {"value": "[" * 100_000}
+    assert len(effect("out", list(range(100_000))).fields) == 2_000
+
+
+def test_a_probe_may_print_one_json_array():
+    assert [line.text for line in probe_lines('[{"id": 1},\n{"id": 2}]\n')] == ['{"id": 1}', '{"id": 2}']
