@@ -71,7 +71,7 @@ def is_topic(place: str) -> bool:
 
 def has_rows(place: str) -> bool:
     """Return whether the effects in a place can be updated and removed. Those in other places are only appended."""
-    return place == PROBE
+    return place == PROBE or place.startswith("(table ")
 
 
 def place_name(place: str) -> str:

@@ -175,7 +175,7 @@ CASES = {
         {},
         "explained",
     ),
-    "two updates that a batch merges": (partial(running_totals, per_batch=True), [ALL], {"size": 5}, "unknown"),
+    "updates that batches merge": (partial(running_totals, per_batch=True), [ALL], {"size": 5}, ""),
     "totals that a restart forgets": (forgetful(running_totals), RESTART, {"again": ALL[6:]}, "wrong"),
     "a lookup that a restart forgets": (signed(lambda n: "Graz" if n == 1 else None), RESTART, {}, "wrong"),
     "an instance name": (signed("worker-{}".format), RESTART, {}, "explained"),
