@@ -52,6 +52,17 @@ class Instance:
 
     def start(self, words: Sequence[str], environment: Mapping[str, str], on_line: Callable[[str], None]) -> None:
         """Start the command. Raises `NotChecked`. `kill` also works if Ctrl-C has interrupted this call."""
+        guard = subprocess.Popen(
+            ["/bin/sh", "-c", "read group && { read line; kill -s KILL -- -$group; }"],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+            start_new_session=True,
+        )
+        self._cleanup.enter_context(guard)
+        self._cleanup.callback(guard.kill)
+        assert guard.stdin is not None
+        to_guard = guard.stdin.fileno()
         try:
             self._first = subprocess.Popen(  # noqa: S603  running the user's command is the purpose
                 words,
@@ -60,19 +71,12 @@ class Instance:
                 stdout=subprocess.PIPE,
                 stderr=subprocess.STDOUT,
                 start_new_session=True,
+                # The child reports its own ID, because this process could be killed before it learns that ID.
+                preexec_fn=lambda: os.write(to_guard, b"%d\n" % os.getpid()),
             )
         except OSError as error:
             raise NotChecked(f"cannot start {words[0]}: {error.strerror}") from error
         self._pid = self._first.pid
-        guard = subprocess.Popen(  # noqa: S603
-            ["/bin/sh", "-c", f"read line; kill -s KILL -- -{self._pid}"],
-            stdin=subprocess.PIPE,
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.DEVNULL,
-            start_new_session=True,
-        )
-        self._cleanup.enter_context(guard)
-        self._cleanup.callback(guard.kill)
         reader = threading.Thread(target=_copy_lines, args=(self._first.stdout, on_line), daemon=True)
         reader.start()
         self._cleanup.callback(reader.join, 1.0)

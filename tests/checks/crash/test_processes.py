@@ -4,6 +4,7 @@ import os
 import signal
 import subprocess
 import sys
+from contextlib import suppress
 from unittest.mock import Mock, patch
 
 import psutil
@@ -46,6 +47,8 @@ def test_a_start_that_ctrl_c_interrupts_leaves_no_process():
     started, popen, instance = [], subprocess.Popen, Instance()
 
     def interrupted(*arguments, **options):
+        if "env" not in options:  # the guard
+            return popen(*arguments, **options)
         started.append(popen(*arguments, **options))
         raise KeyboardInterrupt
 
@@ -55,6 +58,26 @@ def test_a_start_that_ctrl_c_interrupts_leaves_no_process():
         process.stdout.readline()
         instance.kill()
     assert process.returncode == -9
+
+
+KILLED_DURING_A_START = """
+import os, subprocess
+from blumfeld.checks.crash.processes import Instance
+def popen(*arguments, real=subprocess.Popen, **options):
+    process = real(*arguments, **options)
+    if "env" in options:
+        print(process.pid, flush=True)
+        os.kill(os.getpid(), 9)
+    return process
+subprocess.Popen = popen
+Instance().start(["sleep", "100"], os.environ, print)
+"""
+
+
+def test_a_start_that_sigkill_interrupts_leaves_no_process():
+    pid = int(subprocess.run([sys.executable, "-c", KILLED_DURING_A_START], stdout=subprocess.PIPE).stdout)
+    with suppress(psutil.NoSuchProcess):
+        wait_until(lambda: psutil.Process(pid).status() == psutil.STATUS_ZOMBIE)
 
 
 @pytest.fixture
