@@ -5,11 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from contextlib import suppress
-from datetime import UTC, datetime
 from typing import Final
 
 from blumfeld.config.durations import duration, refuse_ambiguous_unit
-from blumfeld.env.times import iso_utc, parse_timestamp_ms
+from blumfeld.env.times import iso_utc, parse_exactly, parse_timestamp_ms
 
 _AGO: Final = r"(\d{1,6}) ?(s|sec|min|m|h|hours?|d|days?)(?: ago)?"
 _COMPACT_DATES: Final = ("%Y%m%d", "%Y%m%d%H%M", "%Y%m%d%H%M%S", "%d%m%Y%H%M%S", "%m%d%Y%H%M%S")
@@ -38,10 +37,8 @@ def _other_readings(digits: str) -> Iterator[tuple[str, int]]:
         yield f"Unix {unit}", int(digits) // per_ms
     whole_seconds = digits[: len("YYYYmmddHHMMSS")]
     for pattern in _COMPACT_DATES:
-        with suppress(ValueError):
-            date = datetime.strptime(whole_seconds, pattern).replace(tzinfo=UTC)
-            if date.strftime(pattern) == whole_seconds:  # `strptime` also accepts fields without a leading zero
-                yield "a date", int(date.timestamp()) * 1000
+        if (date_ms := parse_exactly(whole_seconds, pattern)) is not None:
+            yield "a date", date_ms
 
 
 def parse_time(text: str, now_ms: int) -> int:

@@ -37,3 +37,13 @@ def iso_utc(time_ms: int) -> str:
 def compact_utc(time_ms: int) -> str:
     """Format a Unix time in milliseconds as compact UTC text that can be part of a file name: `20260131T180000Z`."""
     return datetime.fromtimestamp(time_ms / 1000, UTC).strftime("%Y%m%dT%H%M%SZ")
+
+
+def parse_exactly(text: str, pattern: str) -> int | None:
+    """Return the Unix milliseconds of a UTC time that a `strftime` pattern spells as `text`, or None."""
+    try:
+        moment = datetime.strptime(text, pattern).replace(tzinfo=UTC)
+    except ValueError:
+        return None
+    # `strptime` also accepts fields without a leading zero.
+    return int(moment.timestamp()) * 1000 if moment.strftime(pattern) == text else None
