@@ -42,6 +42,8 @@ INVALID_BATCHES: dict[str, tuple[Callable[[], bytearray], ErrorCode]] = {
     "a base offset": (lambda: batch(b"a", base_offset=7), ErrorCode.INVALID_RECORD),
     "a last offset before the first": (lambda: patched(23, ">i", -2), ErrorCode.INVALID_RECORD),
     "more offsets than records": (lambda: patched(23, ">i", 5), ErrorCode.INVALID_RECORD),
+    "one offset too many": (lambda: patched(23, ">i", 2), ErrorCode.INVALID_RECORD),
+    "one offset too few": (lambda: patched(23, ">i", 0), ErrorCode.INVALID_RECORD),
     "no records": (lambda: patched(57, ">i", 0), ErrorCode.INVALID_RECORD),
     "a negative count": (lambda: patched(57, ">i", -1), ErrorCode.INVALID_RECORD),
     "an unknown codec": (lambda: patched(21, ">h", 5), ErrorCode.UNSUPPORTED_COMPRESSION_TYPE),
