@@ -47,8 +47,13 @@ def check(options, traits):
     return [f"{finding['scenario']}:{finding['kind']}" for finding in report["findings"]]
 
 
-@pytest.mark.slow
 @pytest.mark.readme
+def test_a_kill_before_the_commit_repeats_an_effect():
+    options = [*ORDERS, "--exactly-once", "--scenario", "kill-before-commit"]
+    assert check(options, "") == ["kill-before-commit:duplicated"]
+
+
+@pytest.mark.slow
 def test_the_buggy_example_loses_orders_as_the_readme_shows():
     shown = (ROOT / "README.md").read_text().partition("```text\nlost in ")[2].partition("```")[0]
     command = shown.partition("Repeat:")[2].strip()

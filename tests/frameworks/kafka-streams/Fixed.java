@@ -38,7 +38,7 @@ public class Fixed {
         var builder = new StreamsBuilder();
         var json = Serdes.<JsonNode>serdeFrom((topic, value) -> value.toString().getBytes(), Fixed::parse);
         builder.stream("orders", Consumed.with(Serdes.String(), json))
-                .filter((key, order) -> order != null)
+                .filter((key, order) -> order != null && order.has("id") && order.has("cents"))
                 .mapValues(Fixed::bill)
                 .to("invoices", Produced.with(Serdes.String(), Serdes.String()));
 

@@ -14,6 +14,6 @@ def skip_invalid_json(error, message, logger):
 app = Application(
     broker_address=os.environ["KAFKA_BOOTSTRAP_SERVERS"], consumer_group="billing", on_consumer_error=skip_invalid_json
 )
-orders = app.dataframe(app.topic("orders")).filter(lambda order: order is not None)
+orders = app.dataframe(app.topic("orders")).filter(lambda order: isinstance(order, dict) and "id" in order)
 orders.apply(lambda order: {"order": order["id"], "cents": order["cents"]}).to_topic(app.topic("invoices"))
 app.run()
