@@ -24,7 +24,6 @@ SOURCES = Path(__file__).parent
 CACHE = Path.home() / ".cache" / "blumfeld-frameworks"
 VARIANTS = ("default", "fixed")
 BUILD_TIMEOUT_S = 900
-WITHOUT_TRANSACTIONS = {"kill-before-txn-end", "kill-after-txn-end"}
 
 
 @dataclass(frozen=True)
@@ -106,7 +105,7 @@ def check(name: str, variant: str) -> bool:
         return False
     report = json.loads(report_file.read_text())
     found = {f"{finding['scenario']}:{finding['kind']}" for finding in report["findings"]}
-    unchecked = {item["scenario"] for item in report["not_checked"]} - WITHOUT_TRANSACTIONS
+    unchecked = {item["scenario"] for item in report["not_checked"] if item["applies"]}
     if any(finding["scenario"] in ODDITIES for finding in report["findings"]):
         unchecked -= set(ODDITIES)  # crash-test stops at the first odd record with a finding
     differences = {"unexpected": found - expected - races, "missing": expected - found, "not checked": unchecked}
