@@ -35,7 +35,8 @@ class Passwords:
 def _find(name: str, value: str) -> Iterator[str]:
     if _PASSWORD_VARIABLE.search(name):
         yield value
-    yield from _IN_URL.findall(value)
+    for encoded in _IN_URL.findall(value):
+        yield from (encoded, unquote(encoded))
     yield from _IN_PARAMETER.findall(value)
     with suppress(ValueError):
         yield parse_connection_string(value).settings.get("password", "")
@@ -43,7 +44,7 @@ def _find(name: str, value: str) -> Iterator[str]:
 
 def _spellings(password: str) -> set[str]:
     encoded = {quote(password, safe=""), quote_plus(password)} if password.isprintable() else set()
-    return {password, unquote(password), json.dumps(password)[1:-1], repr(password)[1:-1], *encoded}
+    return {password, json.dumps(password)[1:-1], repr(password)[1:-1], *encoded}
 
 
 def _pattern(password: str) -> str:

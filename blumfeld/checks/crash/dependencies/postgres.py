@@ -144,6 +144,14 @@ class Postgres:
                 self._effects, self._snapshot = self._tables.read(self._reader), snapshot
         return self._effects
 
+    def pin_updated_rows(self) -> list[Content]:
+        """Return the original versions of the rows that this run has updated in large tables.
+
+        Call it after the first run. Later runs have these rows among their effects from the start.
+        """
+        with self._explaining_read(), self._connect(self._copies[0], _READER_SETTINGS) as connection:
+            return self._tables.pin_updated_rows(connection)
+
     def has_seen_session(self) -> bool:
         """Return whether a client other than this object has connected to the current copy."""
         with self._explaining("count the sessions"):

@@ -1,8 +1,10 @@
 """Read the rows of a PostgreSQL database as effects.
 
-A small table is read whole, so that the verdict knows the values from which totals start. Of a table that was large
-before the run, only the rows that the service has written or deleted are effects. A written row is recognized by
-`xmin`, the ID of the transaction that wrote it.
+A small table is read whole. Of a table that is large in the original, only the rows that the service has written or
+deleted are effects. A written row is recognized by `xmin`, the ID of the transaction that wrote it.
+
+The verdict needs the value from which a total starts. The rows that the first run updates are therefore pinned: in
+later runs they are effects from the start, like the rows of a small table.
 """
 
 from __future__ import annotations
@@ -78,6 +80,8 @@ class Tables:
         self.unmatched = list(ignored)
         """The ignored names that no table has had so far."""
         self._original_keys: dict[str, Counter[str]] = {}
+        self._updated_keys: dict[str, list[str]] = {}
+        self._pinned: dict[str, list[tuple[str, str]]] = {}
         for table in self._list(template):
             if table.select(template, "select from {rows} offset {count} limit 1", count=SMALL_TABLE_ROWS):
                 self._original_keys[table.name] = _keys(template, table)
@@ -87,6 +91,16 @@ class Tables:
         """Return the effects in a copy."""
         with connection.transaction():
             return [table.effect(row) for table in self._list(connection) for row in self._rows(connection, table)]
+
+    def pin_updated_rows(self, template: Connection[Any]) -> list[Content]:
+        """Pin the rows that were updated at the last `read`, and return their original versions."""
+        effects: list[Content] = []
+        for table in self._list(template):
+            if keys := self._updated_keys.get(table.name):
+                query = "select {key}, {row} from {rows} where {key} = any({keys})"
+                self._pinned[table.name] = table.select(template, query, keys=keys)
+                effects += (table.effect(row) for _, row in self._pinned[table.name])
+        return effects
 
     def _list(self, connection: Connection[Any]) -> list[_Table]:
         tables = [_Table(*row) for row in connection.execute(_TABLES)]
@@ -100,14 +114,17 @@ class Tables:
         deleted: Counter[str] = Counter()
         if original is not None:
             [(count,)] = table.select(connection, "select count(*) from {rows}")
-            if count != original.total() + sum(key not in original for key, _ in written):
+            updated = self._updated_keys[table.name] = [key for key, _ in written if key in original]
+            if count != original.total() + len(written) - len(updated):
                 deleted = original - _keys(connection, table)
         if len(written) + deleted.total() > MAX_ROWS:
             raise NotChecked(
                 f"the service changed more than {MAX_ROWS} rows of the table {table.name}. "
                 f"Run its migrations on the original first, or add --ignore-table {table.name}"
             )
-        yield from (row for _, row in sorted(written))
+        changed = {key for key, _ in written} | deleted.keys()
+        unchanged = [(key, row) for key, row in self._pinned.get(table.name, ()) if key not in changed]
+        yield from (row for _, row in sorted(written + unchanged))
         yield from (f'{{"deleted":{key}}}' for key in deleted.elements())
 
 
