@@ -39,6 +39,12 @@ FIXES: Final = {
         "input to a dead letter topic, or stop without committing it or any later offset. Closing a consumer can "
         "commit too."
     ),
+    "ignored-failure": (
+        "Check the result of every request to a database or an API, including the HTTP status. If it failed, retry "
+        "it, send the input to a dead letter topic, or exit without committing it or any later offset. Do not commit "
+        "in a finally block or after the last retry. If the service skips the IDs that it has seen, store an ID in "
+        "the same transaction as its effects, or after them."
+    ),
     "unfinished-rebalance": (
         "When partitions are revoked, finish their records, flush the producer, commit only the finished records, and "
         "discard their cached state. Do the same at SIGTERM."
@@ -59,6 +65,11 @@ FIXES: Final = {
         "Keep polling after a connection error, a failed commit or a rebalance, and check the callbacks for assigned "
         "and revoked partitions. If the consumer's loop or thread ends, exit the process, so that it is restarted."
     ),
+    "no-reconnect": (
+        "After a failed request, open a new connection and handle the record again, or exit the process, so that it "
+        "is restarted. The first attempt may have been applied, so expect its unique key to exist. If the service "
+        "only waits longer before it retries, raise --timeout."
+    ),
     "blocking-record": (
         "Catch the error for this record, including one from the deserializer. Skip the record or send it to a dead "
         "letter topic, and commit its offset. If stopping is intended, pass --accept {scenario}:stuck."
@@ -67,11 +78,16 @@ FIXES: Final = {
         "At SIGTERM, end the poll loop, close the clients, and stop the other threads and child processes. An "
         "orchestrator kills a process that outlives its grace period."
     ),
+    "unsafe-retry": (
+        "A request that ends in a connection error or a timeout may have been applied. Check for the input's ID inside "
+        "the transaction that is retried, and send the same idempotency key with every attempt. If the field counts "
+        "attempts, pass --ignore-field."
+    ),
     "no-deduplication": (
         "A record whose offset is not committed is delivered again. For a database, store an ID from the input under a "
         "unique key, in the same transaction as the effect; an ID that is generated or kept in memory does not survive "
-        "a restart. For topics, write the output and the offsets in one Kafka transaction. If the field counts "
-        "attempts, pass --ignore-field."
+        "a restart. For topics, write the output and the offsets in one Kafka transaction. For an API, derive an "
+        "idempotency key from the input. If the field counts attempts, pass --ignore-field."
     ),
 }
 """The fix for each cause."""
@@ -81,8 +97,11 @@ COMMIT_CAUSES: Final = {
     "reject-output": "ignored-error",
     "outage": "ignored-error",
     "second-instance": "unfinished-rebalance",
+    "fail-dependency": "ignored-failure",
+    "lose-reply": "ignored-failure",
 }
 """Why a service that usually commits last commits too early in a scenario."""
+_FAILING_REQUESTS: Final = ("fail-dependency", "lose-reply")
 
 
 def find_cause(
@@ -98,12 +117,21 @@ def find_cause(
             return cause, FORGOTTEN if is_forgotten else outcomes[0].reason
         case "stuck" if scenario in ODDITIES:
             return "blocking-record", ""
+        case "stuck" if scenario in _FAILING_REQUESTS and "stop" not in record.faults:
+            return "no-reconnect", ""
         case "stuck":
             return "no-recovery" if "stop" in record.faults else "stopped-polling", ""
         case "no-exit":
             return "ignored-sigterm", ""
         case "duplicated":
-            return "no-deduplication", ""
+            is_retry = scenario in ("hold-dependency", *_FAILING_REQUESTS) and not is_redelivered(outcomes, record)
+            return "unsafe-retry" if is_retry else "no-deduplication", ""
+
+
+def is_redelivered(outcomes: Sequence[Outcome], record: RunRecord) -> bool:
+    """Return whether an input of these outcomes was delivered again."""
+    inputs = {index for outcome in outcomes for index in outcome.inputs} or record.fed.keys()
+    return any(index in record.redeliveries for index in inputs)
 
 
 def _cause_of_loss(

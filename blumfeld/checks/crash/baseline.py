@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.checks.crash.verdict.content import is_topic
 
 if TYPE_CHECKING:
+    from blumfeld.checks.crash.dependencies.servers import Dependencies
     from blumfeld.checks.crash.inputs import Input
     from blumfeld.checks.crash.verdict.expectation import Expectation
     from blumfeld.checks.crash.verdict.fields import Effect
@@ -27,6 +28,9 @@ class Service:
     timeout_s: float
     ignored_topics: Sequence[str] = ()
     ignored_fields: Sequence[str] = ()
+    dependencies: Dependencies | None = None
+    redact: Callable[[str], str] = str
+    """Hides the known passwords in text that is shown or kept."""
 
 
 class Target(NamedTuple):
@@ -61,6 +65,8 @@ class Baseline:
     has_transactions: bool = False
     transactional_topics: frozenset[str] = frozenset()
     ignores_sigterm: bool = False
+    dependencies: Mapping[str, Sequence[str]] | None = None
+    """For each input topic, the dependencies that get requests for it. It is None if the user has named none."""
     has_lost: bool = False
     """Whether a loss was already confirmed, so that later runs need not wait as long for missing effects."""
 

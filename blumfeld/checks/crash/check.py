@@ -10,13 +10,12 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final
 
-from blumfeld.checks.crash import NotChecked, clean_runs, findings
+from blumfeld.checks.crash import NotChecked, clean_runs, findings, hints
 from blumfeld.checks.crash.baseline import Baseline, Service
 from blumfeld.checks.crash.broker import Broker
 from blumfeld.checks.crash.inputs import ODD_INPUT, ODDITIES, Input, with_partitions
 from blumfeld.checks.crash.odd_input import odd_input
-from blumfeld.checks.crash.processes import run_shell
-from blumfeld.checks.crash.report import CLEAN, Report, shorten
+from blumfeld.checks.crash.report import CLEAN, NO_FAULT_OUTSIDE_KAFKA, Report, shorten
 from blumfeld.checks.crash.run import Run
 from blumfeld.checks.crash.scenarios import SCENARIOS, Scenario
 from blumfeld.checks.crash.verdict.judge import judge
@@ -65,16 +64,20 @@ class Check:
         service = self.service
         self._baseline = baseline = Baseline((), Evidence((), service.is_exactly_once, service.ignored_fields))
         try:
+            if service.dependencies is not None:
+                service.dependencies.open()
             first = self._run_clean(f"{CLEAN} 1", clean_runs.first)
             self._run_clean(f"{CLEAN} 2", clean_runs.second)
         except NotChecked as reason:
-            self.report.abandon(self.scenarios, str(reason))
+            self.report.abandon(self.scenarios, service.redact(str(reason)) + hints.unreachable(service))
             return
         for line in findings.describe_effects(baseline.expectation):
             self.show(f"  Effects: {line}\n")
         written = {event.topic for event in first.events if isinstance(event, Write)}
         self._add_notes(CLEAN, findings.clean_notes(service, baseline, written))
         self._add_clean_gaps()
+        if service.probe is not None and service.dependencies is None:
+            self.report.notes[CLEAN, NO_FAULT_OUTSIDE_KAFKA] = None
         for name in self.scenarios:
             if name == "sigterm" and baseline.ignores_sigterm:
                 self._begin(name)
@@ -101,7 +104,7 @@ class Check:
         for topic in topics:
             try:
                 label = f"{name} {topic}" if len(topics) > 1 else name
-                self._add(name, *self._judge(label, partial(SCENARIOS[name].perform, topic=topic)))
+                self._add(name, *self._perform(name, label, partial(SCENARIOS[name].perform, topic=topic)))
             except NotChecked as reason:
                 self._end("not checked")
                 self.report.add_gap(name, f"for {topic}, " * (len(topics) > 1) + str(reason), applies=reason.applies)
@@ -113,7 +116,8 @@ class Check:
         if len(together) > 1:
             outcomes = [Outcome("undecided")]
             with suppress(NotChecked):  # the single runs give their own reasons
-                run, outcomes = self._judge(ODD_INPUT, Scenario(partial(odd_input, names=together)).perform)
+                drive = Scenario(partial(odd_input, names=together)).perform
+                run, outcomes = self._perform(ODD_INPUT, ODD_INPUT, drive)
             has_failed = any(outcome.result in KINDS for outcome in outcomes)
             if has_failed or any(outcome.result == "undecided" for outcome in outcomes):
                 self._end("one by one")
@@ -129,9 +133,19 @@ class Check:
         if has_failed and len(self.report.findings) == known:
             self.report.add_gap(ODD_INPUT, "the odd records passed one by one, but not together")
 
-    def _judge(self, label: str, drive: _Drive) -> tuple[Run, list[Outcome]]:
-        """Run a scenario, and then each experiment that its verdict needs. Raises `NotChecked`."""
+    def _perform(self, name: str, label: str, drive: _Drive) -> tuple[Run, list[Outcome]]:
+        """Judge the runs of a scenario up to the first finding. Return the last run, and the outcomes of all."""
         self._begin(label)
+        run, outcomes = self._judge(label, drive)
+        while run.sequel and not any(o.result in KINDS and (name, o.result) not in self.accepted for o in outcomes):
+            exits = run.exits
+            run, further = self._judge(f"{label} continued", run.sequel)
+            run.exits += exits
+            outcomes += further
+        return run, outcomes
+
+    def _judge(self, label: str, drive: _Drive) -> tuple[Run, list[Outcome]]:
+        """Drive one run, and then each experiment that its verdict needs. Raises `NotChecked`."""
         run, repeat, baseline = self._run(label, drive), None, self._baseline
         self._tried.discard("repeat")
         while True:
@@ -173,14 +187,16 @@ class Check:
                 broker.prepare(self.partitions, self.service.ignored_topics)
                 if not self._baseline.inputs:
                     self._baseline.inputs = with_partitions(self.read_inputs(broker), broker.partition_counts)
-                if self.service.reset is not None:
-                    run_shell("--reset", self.service.reset, broker.environment, self.service.timeout_s)
+                if self.service.dependencies is not None:
+                    self.service.dependencies.reset()
                 with closing(Run(self.service, self._baseline, broker)) as run:
+                    if self.service.reset is not None:
+                        run.shell("--reset", self.service.reset)
                     drive(run)
                     run.record(is_final=True)
         except (NotChecked, ClientError, NodeConnectionError) as error:
             applies, output = getattr(error, "applies", True), run.output.excerpt() if run else ()
-            raise NotChecked(str(error).rstrip("."), applies=applies, output=output) from error
+            raise NotChecked(self.service.redact(str(error)).rstrip("."), applies=applies, output=output) from error
         finally:
             if run is not None:
                 self.keep(label, run)
@@ -200,7 +216,7 @@ class Check:
         results = {outcome.result for outcome in outcomes}
         kinds = [kind for kind in KINDS if kind in results]
         self._baseline.has_lost |= "lost" in kinds and (name, "lost") not in self.accepted
-        command = shlex.join([*self.options, "--scenario", name, "--", *self.service.command])
+        command = shlex.join(map(self.service.redact, [*self.options, "--scenario", name, "--", *self.service.command]))
         for kind in (kind for kind in kinds if (name, kind) not in self.accepted):
             self.report.add_finding(
                 findings.finding(kind, name, [o for o in outcomes if o.result == kind], run, command)
@@ -210,7 +226,7 @@ class Check:
             if gap.result == "counter":
                 self.report.add_gap(CLEAN, reason)
             else:
-                self.report.add_gap(name, f"{reason} ({shorten(gap.effects[0])})")
+                self.report.add_gap(name, f"{reason} ({shorten(self.service.redact(gap.effects[0]))})")
         if run.obstacle and not kinds:
             self.report.add_gap(name, run.obstacle)
         is_checked = bool(kinds) or not (run.obstacle or "undecided" in results)

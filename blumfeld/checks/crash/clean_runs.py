@@ -4,17 +4,22 @@ from __future__ import annotations
 
 import time
 from collections import Counter
+from contextlib import nullcontext
 from dataclasses import replace
+from functools import partial
 from math import ceil
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from blumfeld.checks.crash import NotChecked, hints
 from blumfeld.checks.crash.run import Run
 from blumfeld.checks.crash.verdict.content import Content, has_rows
 from blumfeld.checks.crash.verdict.expectation import Cell
 from blumfeld.checks.crash.verdict.fields import is_now
-from blumfeld.checks.crash.waiting import HOLD_S, LATE_EFFECT_SHARE, is_settled, settle
+from blumfeld.checks.crash.waiting import HOLD_S, IDLE_WATCH_S, LATE_EFFECT_SHARE, is_settled, settle
 from blumfeld.control.evidence.events import End, GroupEvent, Write
+
+if TYPE_CHECKING:
+    from blumfeld.checks.crash.dependencies.servers import Dependencies
 
 QUIET_S: Final = 0.7
 """The shortest time without a new effect after which a clean run ends."""
@@ -66,7 +71,7 @@ def _start(run: Run) -> None:
     """Start the service, and wait until it fetches. It gets no input before that, because it might skip it."""
     run.start()
     if not run.until(lambda: run.is_fetching, restarts=False):
-        raise NotChecked(hints.no_fetch(run))
+        raise NotChecked(hints.no_fetch(run) + hints.unused_copy(run.service))
     partitions = {item.partition for item in run.baseline.inputs}
     run.until(lambda: partitions <= run.consumption.starts.keys(), idle_s=QUIET_S)
     if not run.fed:
@@ -77,18 +82,27 @@ def first(run: Run) -> None:
     """Feed all inputs at once, and fill in the baseline."""
     baseline, began_s = run.baseline, time.monotonic()
     _start(run)
-    start_s = time.monotonic() - began_s
+    start_s, dependencies = time.monotonic() - began_s, run.service.dependencies
     for topic in baseline.topics:
-        if run.fed:
-            settle(run)
-        activity = _Activity(run)
-        run.feed(baseline.inputs_of(topic))
-    run.until(lambda: _is_done(run, activity), idle_s=run.service.timeout_s + COMMIT_MARGIN_S)
+        with dependencies.watching(topic) if dependencies else nullcontext():
+            activity = _Activity(run)
+            if dependencies is not None:
+                _require_sessions(run, dependencies)
+            run.feed(baseline.inputs_of(topic))
+            if topic == baseline.topics[-1]:
+                run.until(partial(_is_done, run, activity), idle_s=run.service.timeout_s + COMMIT_MARGIN_S)
+            else:
+                settle(run)
     if not run.instances:
         raise NotChecked(f"the service exited {run.exits} times without any fault, and did not finish{hints.seen(run)}")
+    if dependencies is not None:
+        _watch_idle(run, dependencies, max(activity.changed_s, activity.committed_s) + QUIET_S)
     has_commits, uncommitted = any(topic in run.consumption.groups for topic in baseline.topics), run.uncommitted()
     run.stop()
     record = run.record(is_final=True)
+    if dependencies is not None:
+        run.idle = [*run.idle, *dependencies.pin_updated_rows()]
+        record = replace(record, idle=run.idle)
     if not has_commits:
         raise NotChecked(hints.no_commit(run))
     baseline.start_s, baseline.gap_s, baseline.commit_s = (
@@ -107,6 +121,22 @@ def first(run: Run) -> None:
     baseline.evidence = replace(baseline.evidence, clean=[record])
     if not baseline.expectation.caused:
         raise NotChecked(hints.no_effect(run))
+
+
+def _require_sessions(run: Run, dependencies: Dependencies) -> None:
+    """Give a service at most one input until it has connected to each copy, since it may be using the original."""
+    if dependencies.unused_copies():
+        run.feed(run.baseline.inputs_of(run.baseline.topics[0])[:1])
+        wait_s = max(HOLD_S, LATE_EFFECT_SHARE * run.service.timeout_s)
+        run.until(lambda: not dependencies.unused_copies(), idle_s=wait_s, restarts=False)
+        if warning := hints.unused_copy(run.service):
+            raise NotChecked(f"the service was stopped after one input{warning}")
+
+
+def _watch_idle(run: Run, dependencies: Dependencies, since_s: float) -> None:
+    """Learn the health checks and polls of a service that has nothing to do."""
+    run.until(lambda: time.monotonic() > since_s + IDLE_WATCH_S)
+    dependencies.proxy.learn_routine(since_s)
 
 
 def _is_done(run: Run, activity: _Activity) -> bool:
@@ -128,6 +158,10 @@ def second(run: Run) -> None:
     if rows and rows <= set(map(str, run.effects())):
         raise NotChecked(f"--probe still shows the effects of the previous run{hints.reset(run)}")
     _start(run)
+    if (dependencies := run.service.dependencies) is not None:
+        if dependencies.proxy.routine:  # the polls of a new connection differ until their statements are prepared
+            _watch_idle(run, dependencies, time.monotonic())
+        baseline.dependencies = dependencies.used_by_topic()
     leading = next((inputs[owner.inputs[0]].partition[1] for _, owner in caused if owner), 0)
     for topic in baseline.topics:
         burst = baseline.target(topic=topic).burst

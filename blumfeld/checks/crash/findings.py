@@ -6,10 +6,10 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.checks.crash.advice import FIXES, find_cause
+from blumfeld.checks.crash.advice import FIXES, find_cause, is_redelivered
 from blumfeld.checks.crash.report import AffectedInput, Finding, shorten
 from blumfeld.checks.crash.timeline import timeline
-from blumfeld.checks.crash.verdict.content import PROBE, is_topic, place_name
+from blumfeld.checks.crash.verdict.content import PROBE, has_rows, is_topic, place_name
 from blumfeld.checks.crash.verdict.expectation import Expectation, ignored_in
 from blumfeld.checks.crash.verdict.fields import is_selected
 
@@ -25,7 +25,8 @@ MAX_NAMED_INPUTS: Final = 10
 
 def finding(kind: Kind, scenario: str, outcomes: Sequence[Outcome], run: Run, command: str) -> Finding:
     """Return the finding for a run's outcomes of one kind."""
-    record, effects = run.result, [shorten(effect) for outcome in outcomes for effect in outcome.effects]
+    record, redact = run.result, run.service.redact
+    effects = [shorten(redact(effect)) for outcome in outcomes for effect in outcome.effects]
     inputs = [record.fed[index] for index in sorted({index for outcome in outcomes for index in outcome.inputs})]
     odd = [fed for fed in record.inputs if fed.is_odd]
     cause, evidence = find_cause(kind, scenario, outcomes, record, run.baseline.expectation)
@@ -41,17 +42,15 @@ def finding(kind: Kind, scenario: str, outcomes: Sequence[Outcome], run: Run, co
         case "no-exit":
             summary = f"The service was still running {record.grace_s:g} s after SIGTERM."
         case "duplicated":
-            repeat = (
-                "a redelivery"
-                if any(fed.index in record.redeliveries for fed in inputs or record.inputs)
-                else "a retry"
-            )
+            repeat = "a redelivery" if is_redelivered(outcomes, record) else "a retry"
             summary = f"{len(effects)} effect(s) were repeated or counted again after {repeat}."
     return Finding(
         kind=kind,
         scenario=scenario,
         summary=f"{summary} {evidence}".strip(),
-        inputs=[AffectedInput(fed.source, *fed.partition, fed.offset, shorten(fed.content.text)) for fed in inputs],
+        inputs=[
+            AffectedInput(fed.source, *fed.partition, fed.offset, shorten(redact(fed.content.text))) for fed in inputs
+        ],
         effects=effects,
         timeline=timeline(run.notes, run.events, {*run.baseline.topics, *record.consumed}, run.fault_note),
         output=run.output.excerpt(),
@@ -80,11 +79,8 @@ def masks(expectation: Expectation) -> list[tuple[str, str]]:
 def describe_effects(expectation: Expectation) -> Iterator[str]:
     """Yield a line for each place in which the inputs have effects."""
     for place, count in Counter(effect.content.place for effect in expectation.caused).items():
-        what = (
-            "line(s) of --probe"
-            if place == PROBE
-            else f"{'record(s)' if is_topic(place) else 'effect(s)'} in {place_name(place)}"
-        )
+        unit = "record(s) in" if is_topic(place) else "row(s) in" if has_rows(place) else "request(s) to"
+        what = "line(s) of --probe" if place == PROBE else f"{unit} {place_name(place)}"
         if any(batched == place for batched, _ in expectation.batches):
             what = f"input(s) in the batches of {place_name(place)}, whose other values are not compared"
         if any(table == place for table, _ in expectation.tables):
@@ -107,6 +103,8 @@ def clean_notes(service: Service, baseline: Baseline, written_topics: set[str]) 
         yield "the service uses a new group ID at each start"
     for topic in sorted({*service.ignored_topics} - written_topics):
         yield f"--ignore-topic {topic} matches no topic that the service wrote to in a clean run"
+    for name in service.dependencies.unmatched_tables() if service.dependencies else ():
+        yield f"--ignore-table {name} matches no table"
     for name in service.ignored_fields:
         if not any(is_selected(path, ignored_in(c.place, [name])) for c in first.effects for path in c.fields):
             yield f"--ignore-field {name} matches no field of the clean runs"
@@ -125,6 +123,13 @@ def clean_gaps(service: Service, baseline: Baseline) -> Iterator[str]:
     rows, idle_rows = ({c.text for c in effects if c.place == PROBE} for effects in (first.effects, first.idle))
     if service.probe is not None and rows == idle_rows:
         yield "--probe showed no change, so it adds nothing to the comparison"
+    used = {name for names in (baseline.dependencies or {}).values() for name in names}
+    for name in service.dependencies.names if service.dependencies else ():
+        if name not in used:
+            yield (
+                f"{name} got no request for an input through the proxy, so it met no fault; check that the service "
+                "uses that address, and that its client does not discover the server's own"
+            )
 
 
 def _sources(record: RunRecord, indexes: Sequence[int]) -> str:

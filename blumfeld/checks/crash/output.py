@@ -19,7 +19,8 @@ _ERROR: Final = re.compile(r"\bERROR\b|(Error|Exception)(:|$)|^panic:")
 class ServiceOutput:
     """The output of a run's first instance, which meets the fault, and of its latest one."""
 
-    def __init__(self) -> None:
+    def __init__(self, redact: Callable[[str], str] = str) -> None:
+        self._redact = redact
         self._instances: list[tuple[str, deque[str]]] = []
         self._log: deque[str] = deque(maxlen=LOG_LINES)
 
@@ -30,6 +31,7 @@ class ServiceOutput:
         self._log.append(heading)
 
         def add(line: str) -> None:
+            line = self._redact(line)
             lines.append(line)
             self._log.append(line)
 

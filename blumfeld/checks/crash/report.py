@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from blumfeld.checks.crash.verdict.outcome import Kind
 
 CLEAN: Final = "clean"
+NO_FAULT_OUTSIDE_KAFKA: Final = "the writes outside Kafka met no fault; name their server with --dependency"
 FINDINGS_EXIT_CODE: Final = 3
 MAX_LISTED: Final = 3
 MAX_RECORD_LENGTH: Final = 200
@@ -165,6 +166,8 @@ class Report:
         parts = [f"part of {name}" if name in (CLEAN, *self.checked) else name for name in names]
         if others := sum(not gap.applies for gap in self.gaps):
             parts.append(f"{others} that {'does' if others == 1 else 'do'} not apply")
+        if (CLEAN, NO_FAULT_OUTSIDE_KAFKA) in self.notes:
+            text = f"{text.removesuffix('.')}, but {NO_FAULT_OUTSIDE_KAFKA}."
         return f"{text} Not checked: {', '.join(parts) or 'nothing'}."
 
 

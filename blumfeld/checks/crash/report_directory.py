@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import fields, is_dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -32,7 +32,8 @@ class ReportDirectory:
         name = f"runs/{len(self._names) + 1:02}-{label.replace(' ', '-')[:100]}"
         self._names.append(name)
         steps = [{"at_ms": at_ms, "text": text} for at_ms, text in sorted(run.notes, key=lambda note: note[0])]
-        self._write(f"{name}.json", json.dumps({"run": label, "steps": steps, **_plain(run.result)}, indent=1))
+        record = _plain(run.result, run.service.redact)
+        self._write(f"{name}.json", json.dumps({"run": label, "steps": steps, **record}, indent=1))
         self._write(f"{name}.log", run.output.log())
 
     def add_report(self, report: Report, *, is_strict: bool) -> None:
@@ -66,13 +67,13 @@ def junit_xml(report: Report, *, is_strict: bool) -> str:
     return re.sub("[\ufffe\uffff]", "\ufffd", tostring(root, encoding="unicode")) + "\n"  # XML forbids these two
 
 
-def _plain(value: Any) -> Any:
+def _plain(value: Any, redact: Callable[[str], str]) -> Any:
     if isinstance(value, Content):
-        return {"place": place_name(value.place), "text": value.text}
+        return {"place": place_name(value.place), "text": redact(value.text)}
     if is_dataclass(value):
-        return {field.name: _plain(getattr(value, field.name)) for field in fields(value)}
+        return {field.name: _plain(getattr(value, field.name), redact) for field in fields(value)}
     if isinstance(value, Mapping):
         return {key if isinstance(key, str) else "{}-{}".format(*key): item for key, item in value.items()}
     if isinstance(value, frozenset):
         return sorted(value)
-    return list(map(_plain, value)) if isinstance(value, list | tuple) else value
+    return [_plain(item, redact) for item in value] if isinstance(value, list | tuple) else value

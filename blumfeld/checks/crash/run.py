@@ -47,7 +47,7 @@ class Run:
         self.fed: dict[int, Fed] = {}
         self.events: list[Event] = []
         self.notes: list[tuple[int, str]] = []
-        self.output = ServiceOutput()
+        self.output = ServiceOutput(service.redact)
         self.instances: dict[int, Instance] = {}
         self.consumption = Consumption(baseline.groups, has_random_groups=baseline.has_random_groups)
         self.fault_note: tuple[int, str] | None = None
@@ -56,6 +56,8 @@ class Run:
         """What the report should say about the scenario."""
         self.obstacle = ""
         """The reason why the fault could not be carried out, if the run went on without it."""
+        self.sequel: Callable[[Run], None] | None = None
+        """Drives a further run, if the scenario has faults left that did not fit into this one."""
         self.result = RunRecord((), ())
         """The latest record. `RunRecord` describes the attributes that follow."""
         self.faults: set[FaultKind] = set()
@@ -89,6 +91,13 @@ class Run:
     def is_fetching(self) -> bool:
         """Whether the service has fetched from an input topic since it was last started."""
         return any(topic in self.broker.partition_counts for topic, _ in self.consumption.starts)
+
+    def shell(self, option: str, command: str) -> str:
+        """Run the command of `--probe` or `--reset`, which does not pass through the proxy, and return its output."""
+        environment, dependencies = self.broker.environment, self.service.dependencies
+        if dependencies is not None:
+            environment = dependencies.shell_environment(environment)
+        return run_shell(option, command, environment, self.service.timeout_s)
 
     def note(self, text: str) -> None:
         """Add a line to the timeline."""
@@ -143,6 +152,8 @@ class Run:
             self._prepare_restart()
         self.note(f"{_name(number)} starts")
         environment = {"PYTHONUNBUFFERED": "1", **self.broker.environment, INSTANCE_VARIABLE: str(number)}
+        if self.service.dependencies is not None:
+            environment = self.service.dependencies.service_environment(environment)
         self.instances[number] = Instance()
         self.instances[number].start(self.service.command, environment, self.output.begin(f"[{_name(number)} starts]"))
 
@@ -342,19 +353,25 @@ class Run:
         return self.result
 
     def effects(self, *, is_final: bool = False) -> list[Content]:
-        """Return the output records and the probe's lines.
+        """Return the output records, the probe's lines, and the rows and requests of the dependencies.
 
         Only the final probe must succeed. Before that, the service may lock its database or not have created it yet.
         """
-        if self.service.probe is not None and (is_final or time.monotonic() > self._next_probe_s):
+        if is_final or time.monotonic() > self._next_probe_s:
             began_s = time.monotonic()
             with suppress(*(() if is_final else (NotChecked,))):
-                lines = run_shell("--probe", self.service.probe, self.broker.environment, self.service.timeout_s)
-                if lines.count("\n") > MAX_PROBE_LINES:
-                    raise NotChecked(f"--probe printed more than {MAX_PROBE_LINES} lines")
-                self._probed = probe_lines(lines)
+                self._probed = self._read_outside_kafka(is_final=is_final)
             self._next_probe_s = time.monotonic() + max(PROBE_INTERVAL_S, time.monotonic() - began_s)
         return [*self.broker.output(is_exact=is_final), *self._probed]
+
+    def _read_outside_kafka(self, *, is_final: bool) -> list[Content]:
+        effects = self.service.dependencies.effects(is_final=is_final) if self.service.dependencies else []
+        if self.service.probe is not None:
+            lines = self.shell("--probe", self.service.probe)
+            if lines.count("\n") > MAX_PROBE_LINES:
+                raise NotChecked(f"--probe printed more than {MAX_PROBE_LINES} lines")
+            effects += probe_lines(lines)
+        return effects
 
 
 def _name(number: int) -> str:

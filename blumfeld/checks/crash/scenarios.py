@@ -6,15 +6,18 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
-from blumfeld.checks.crash import NotChecked
+from blumfeld.checks.crash import NotChecked, hints
 from blumfeld.checks.crash.baseline import Baseline, Target
 from blumfeld.checks.crash.inputs import ODDITIES
 from blumfeld.checks.crash.odd_input import odd_input
 from blumfeld.checks.crash.run import INSTANCE_VARIABLE, Run
 from blumfeld.checks.crash.waiting import BRIEF_STOP_S, HOLD_S, Waiter, is_drained, settle
 from blumfeld.control.evidence.events import End, Member
+
+if TYPE_CHECKING:
+    from blumfeld.checks.crash.dependencies.traffic import Action
 
 HOLD_AFTER_SIGTERM_S: Final = 1.5
 OUTAGE_S: Final = 2.0
@@ -222,7 +225,7 @@ def _second_instance(waiter: Waiter, _: str | None) -> None:
             if is_init or event.error == "FENCED_INSTANCE_ID":
                 raise NotChecked(f"the instances share a transactional.id or group.instance.id; derive it {_OWN}")
         if second.exit_code is not None:
-            raise NotChecked(f"the second instance exited; if it needs its own port or directory, derive that {_OWN}")
+            raise NotChecked(f"the second instance exited{hints.own_port(run.service)}")
         return condition()
 
     def has_partition() -> bool:
@@ -244,9 +247,16 @@ def _second_instance(waiter: Waiter, _: str | None) -> None:
         run.feed(burst)
         run.until(waiter.is_resting)
     else:
-        run.obstacle = "the second instance received no partition"
+        run.obstacle = f"the second instance received no partition{hints.own_port(run.service)}"
     run.stop(2)
     waiter.finish()
+
+
+def _sweep(waiter: Waiter, topic: str | None, action: Action) -> None:
+    from blumfeld.checks.crash.dependencies.sweep import sweep
+
+    assert topic is not None
+    sweep(waiter.run, action, topic)
 
 
 # --- The topics for which a scenario runs ---
@@ -274,6 +284,14 @@ def _each_transactional_output(baseline: Baseline) -> Sequence[str | None]:
 
 def _each_committed(baseline: Baseline) -> Sequence[str | None]:
     return [topic for topic in (*baseline.topics, *baseline.outputs) if topic in baseline.groups]
+
+
+def _each_with_requests(baseline: Baseline) -> Sequence[str | None]:
+    if baseline.dependencies is None:
+        raise NotChecked("no database or API is named with --dependency, --postgres or --http", applies=False)
+    if not (topics := [topic for topic, names in baseline.dependencies.items() if names]):
+        raise NotChecked("no request for an input passed through the proxy")
+    return topics
 
 
 def _once_if_suitable(baseline: Baseline, name: str) -> Sequence[str | None]:
@@ -315,5 +333,8 @@ SCENARIOS: Final = {
     "reject-output": Scenario(partial(_fail_output, is_retriable=False), _each_output),
     "outage": Scenario(_outage, _each_output_if_any),
     "second-instance": Scenario(_second_instance),
+    "hold-dependency": Scenario(partial(_sweep, action="hold"), _each_with_requests),
+    "fail-dependency": Scenario(partial(_sweep, action="fail"), _each_with_requests),
+    "lose-reply": Scenario(partial(_sweep, action="lose-reply"), _each_with_requests),
     **{name: Scenario(partial(odd_input, names=[name]), partial(_once_if_suitable, name=name)) for name in ODDITIES},
 }

@@ -17,6 +17,8 @@ from blumfeld.checks.crash.verdict.outcome import Outcome
 QUIET_S: Final = 0.3
 HOLD_S: Final = 6.0
 """The shortest time for which a fault waits for a commit. It exceeds the default interval of automatic commits."""
+IDLE_WATCH_S: Final = 2.2
+"""The time for which an idle service's requests to its dependencies are watched. It spans two polls a second apart."""
 BRIEF_STOP_S: Final = 2.0
 """The time that a service gets after SIGTERM if it is not expected to exit."""
 LATE_EFFECT_SHARE: Final = 1 / 3
@@ -64,6 +66,11 @@ class Waiter:
             self.run.note_progress()
         self._missing_count = missing_count
         return found
+
+    def has_duplicates(self) -> bool:
+        """Return whether the run already has effects that `--exactly-once` forbids."""
+        self.outstanding()
+        return any(outcome.result == "duplicated" for outcome in self._outcomes)
 
     def is_overtaken(self, places: Collection[str]) -> bool:
         """Return whether the service has committed an input whose effect in one of these places is missing."""

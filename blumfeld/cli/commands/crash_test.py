@@ -21,6 +21,7 @@ from blumfeld.cli.commands import run
 
 TIMEOUT_S: Final = 30.0
 _BROKER_OPTIONS: Final = ("port", "seed_file", "registry_at", "settings", "as_version", "users", "sasl", "tls")
+_DEPENDENCY_OPTIONS: Final = ("postgres", "http", "http_response", "dependency", "allow_remote", "ignore_table")
 _DEFAULT_SETTINGS: Final = ("num.partitions=2", "group.consumer.session.timeout.ms=45000")
 """Output topics get as many partitions as the input. A short session could expire on a busy machine."""
 
@@ -56,6 +57,28 @@ class _CrashTestCommand(click.Command):
     "or rpk write them in JSON.",
 )
 @click.option(
+    "--postgres",
+    metavar="VAR",
+    multiple=True,
+    help="Give each run a copy of the PostgreSQL database in the variable VAR, compare its rows, and hold and fail "
+    "its requests; repeatable.",
+)
+@click.option(
+    "--http",
+    metavar="VAR",
+    multiple=True,
+    help="Set VAR to the URL of a built-in endpoint, compare its writes, and hold and fail them; repeatable.",
+)
+@click.option("--http-response", metavar="BODY", help="The body with which --http answers, instead of {}.")
+@click.option(
+    "--dependency",
+    metavar="VAR",
+    multiple=True,
+    help="Hold and fail the requests to the server whose address is in VAR; repeatable. Also HOST_VAR:PORT_VAR, or "
+    "PORT=HOST:PORT for a service that connects to the first port.",
+)
+@click.option("--allow-remote", is_flag=True, help="Allow a --postgres or --dependency server on another machine.")
+@click.option(
     "--probe",
     metavar="COMMAND",
     help="Shell command that prints the effects outside Kafka, such as database rows, one per line.",
@@ -67,6 +90,12 @@ class _CrashTestCommand(click.Command):
     metavar="TOPIC",
     multiple=True,
     help="Do not compare this output topic, such as a log; repeatable.",
+)
+@click.option(
+    "--ignore-table",
+    metavar="TABLE",
+    multiple=True,
+    help="Do not compare this table of --postgres, such as one for locks or jobs; repeatable.",
 )
 @click.option(
     "--ignore-field",
@@ -113,13 +142,14 @@ def command(
     report_path: Path | None,
     as_json: bool,
     words: Sequence[str],
-    **broker_options: Any,
+    **options: Any,
 ) -> None:
     """Find where the service CMD loses records or gets stuck, without any test code.
 
     CMD gets the same variables as under `blumfeld run`, such as $KAFKA_BOOTSTRAP_SERVERS, and is restarted if it exits.
-    Two clean runs show its effects: the records that it writes to other topics, and the lines that --probe prints. Each
-    scenario then runs it on a new broker, with one fault. A small service takes under a minute.
+    Two clean runs show its effects: the records that it writes to other topics, its rows in --postgres, its requests to
+    --http, and the lines that --probe prints. Each scenario then runs it on a new broker, with one kind of fault. A
+    small service takes about a minute.
 
     A line of FILE looks like {"key": "ana", "value": {"id": "o-1"}}. An input is lost if it is committed without its
     effects, and an effect is wrong if a fault changes its value. The service is stuck if it stops before its effects,
@@ -139,12 +169,16 @@ def command(
       reject-output        Reject one output record for good
       outage               Refuse connections for two seconds
       second-instance      Let a second instance join and leave
+      hold-dependency      Hold a request to a database or API, and kill it
+      fail-dependency      Let the database or API fail from a request on
+      lose-reply           Apply a request, and drop the reply
       odd-input            tombstone, null-key, no-headers, invalid-json,
                            invalid-utf8, unknown-schema and empty-object
 
     \b
     Examples:
       blumfeld crash-test --input orders=orders.jsonl -- python billing.py
+      blumfeld crash-test --input orders=in.jsonl --postgres DATABASE_URL --http PAYMENTS_URL -- ./billing
       blumfeld crash-test --input orders=in.jsonl --probe 'python rows.py' --reset 'rm -f db' -- npm start
     """
     if os.name != "posix":
@@ -157,13 +191,20 @@ def command(
     from blumfeld.cli.servers import crash_test_setup as setup
 
     selected, accepted = _parse_scenarios(scenarios or (), "--scenario"), _parse_accepted(accept)
-    setup.refuse_data_directories(broker_options["settings"])
+    setup.refuse_data_directories(options["settings"])
     try:
         lines = [line for text in inputs for line in setup.read_input_file(*parse_pair(text))]
     except (ValueError, click.BadParameter) as error:
         raise click.BadParameter(str(error).replace("NAME=VALUE", "TOPIC=FILE"), param_hint="--input") from None
     if both := sorted({line.topic for line in lines} & {*ignore_topic}):
         raise click.BadParameter(f"{both[0]} is an input topic; name an output topic", param_hint="--ignore-topic")
+    context = click.get_current_context()
+    service = Service(words, probe, reset, exactly_once, timeout, ignore_topic, ignore_field)
+    dependency_options = {name: options.pop(name) for name in _DEPENDENCY_OPTIONS}
+    if any(value not in (None, False, ()) for value in dependency_options.values()):
+        from blumfeld.cli.servers.crash_test_dependencies import with_dependencies
+
+        service = context.with_resource(with_dependencies(service, **dependency_options))
     try:
         directory = ReportDirectory(report_path) if report_path else None
     except OSError as error:
@@ -175,13 +216,13 @@ def command(
         if shutil.which(words[0], path=tools["PATH"]) is None:
             raise click.ClickException(f"the command {words[0]!r} was not found or is not executable")
         check = Check(
-            Service(words, probe, reset, exactly_once, timeout, ignore_topic, ignore_field),
+            service,
             partitions=setup.partition_counts(lines),
-            start_broker=partial(setup.start_broker, _up_options(broker_options), temp_dir, tools, runner),
+            start_broker=partial(setup.start_broker, _up_options(options), temp_dir, tools, runner),
             read_inputs=partial(setup.encode_inputs, lines),
             scenarios=selected,
             accepted=accepted,
-            options=["blumfeld", "crash-test", *click.get_current_context().meta["options"]],
+            options=["blumfeld", "crash-test", *context.meta["options"]],
             show=partial(_show, err=as_json),
             keep=directory.add_run if directory else lambda label, ended: None,
         )

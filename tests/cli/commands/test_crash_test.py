@@ -5,6 +5,7 @@ import os
 import shlex
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -43,6 +44,7 @@ def check(options, traits):
     report = json.loads(done.stdout)
     assert report.keys() == {"findings", "not_checked", "checked", "notes", "masks"}
     assert report["not_checked"] == [], done.stderr
+    assert ("the writes outside Kafka met no fault" in done.stdout) == ("--probe" in options)
     assert done.returncode == (3 if report["findings"] else 0)
     return [f"{finding['scenario']}:{finding['kind']}" for finding in report["findings"]]
 
@@ -71,9 +73,13 @@ def test_the_buggy_example_loses_orders_as_the_readme_shows():
 def test_the_fixed_example_passes_every_scenario():
     done = crash_test(*ORDERS, "--strict", "--", "python", "billing_fixed.py")
     assert done.returncode == 0, done.stderr + done.stdout
-    assert done.stdout.splitlines()[-2:] == [
+    assert done.stdout.splitlines()[-3:] == [
         "Not checked (kill-before-txn-end, kill-after-txn-end): the service uses no transactions.",
-        "No findings in 15 checked scenarios. Not checked: 2 that do not apply.",
+        (
+            "Not checked (hold-dependency, fail-dependency, lose-reply): no database or API is named with "
+            "--dependency, --postgres or --http."
+        ),
+        "No findings in 15 checked scenarios. Not checked: 5 that do not apply.",
     ]
 
 
@@ -170,7 +176,7 @@ def test_a_service_that_ignores_sigterm():
 def test_what_cannot_be_checked_does_not_pass(options, traits, reason):
     done = crash_test("--json", *ORDERS, *options, "--", *SERVICE, *traits.split())
     report = json.loads(done.stdout)
-    assert (done.returncode, report["findings"], len(report["not_checked"])) == (1, [], 17)
+    assert (done.returncode, report["findings"], len(report["not_checked"])) == (1, [], 20)
     assert all(reason in entry["reason"] for entry in report["not_checked"]), report
 
 
@@ -207,6 +213,10 @@ def test_no_process_of_the_service_survives_the_command(number, prefix):
         (["--input", "two words=orders.jsonl"], {}, "two words"),
         ([*ORDERS, "--scenario", "kill"], {}, "choose from hold-output"),
         ([*ORDERS, "--accept", "tombstone"], {}, "expected SCENARIO:KIND"),
+        ([*ORDERS, "--http-response", ""], {}, "--http-response needs --http"),
+        ([*ORDERS, "--ignore-table", "locks"], {}, "--ignore-table needs --postgres"),
+        ([*ORDERS, "--allow-remote"], {}, "--allow-remote needs"),
+        ([*ORDERS, "--dependency", "DB_URL"], {"DB_URL": None}, "DB_URL is not set"),
     ],
 )
 def test_bad_options_are_refused_before_anything_runs(options, environment, message):
@@ -215,3 +225,25 @@ def test_bad_options_are_refused_before_anything_runs(options, environment, mess
     assert message in result.output
     assert not Path("data").exists()
     assert not Path("ran").exists()
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ("--dependency DB_URL", "add --allow-remote"),
+        ("--postgres DB_URL", "add --allow-remote"),
+        ("--allow-remote --dependency DB_URL --http DB_URL", "DB_URL is named twice"),
+        ("--allow-remote --dependency {busy}=127.0.0.1:{port}", "cannot listen on port"),
+    ],
+)
+def test_a_dependency_is_refused_before_any_connection(options, message, monkeypatch):
+    monkeypatch.setattr("blumfeld.checks.crash.dependencies.addresses._is_local", lambda _: False)
+    with socket.create_server(("127.0.0.1", 0)) as server, socket.create_server(("127.0.0.1", 0)) as busy:
+        port = server.getsockname()[1]
+        words = options.format(port=port, busy=busy.getsockname()[1]).split()
+        environment = {"DB_URL": f"postgresql://127.0.0.1:{port}/shop"}
+        result = CliRunner().invoke(cli, ["crash-test", *ORDERS, *words, "--", "true"], env=environment)
+        assert (result.exit_code, message in result.output) == (2, True), result.output
+        server.setblocking(False)
+        with pytest.raises(BlockingIOError):
+            server.accept()

@@ -1,0 +1,164 @@
+"""The servers that `--dependency`, `--postgres` and `--http` name, behind one proxy.
+
+Invariants:
+- No connection is opened before every server has been accepted as local, or allowed as remote.
+- With `--postgres`, the service, the probe and the reset all get the copy, never the original.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing, contextmanager
+from typing import TYPE_CHECKING
+
+from blumfeld.checks.crash import NotChecked
+from blumfeld.checks.crash.dependencies.addresses import Address, parse_address, require_local
+from blumfeld.checks.crash.dependencies.proxy import Proxy
+from blumfeld.launch.processes.proxy_bypass import loopback_bypass
+
+if TYPE_CHECKING:
+    from blumfeld.checks.crash.dependencies.http_endpoint import HttpEndpoint
+    from blumfeld.checks.crash.dependencies.postgres import Postgres
+    from blumfeld.checks.crash.dependencies.traffic import Request
+    from blumfeld.checks.crash.verdict.content import Content
+
+
+class Dependencies:
+    """The dependencies of a service. Add them, call `open`, and call `close` in any case.
+
+    The `add_` methods raise ValueError, and the others raise `NotChecked`.
+    """
+
+    def __init__(self, environment: Mapping[str, str], *, allows_remote: bool) -> None:
+        self._environment, self._allows_remote = environment, allows_remote
+        self._cleanup = ExitStack()
+        self.proxy = self._cleanup.enter_context(closing(Proxy()))
+        self._addresses: dict[str, Address] = {}
+        self._ports: dict[str, int] = {}
+        self._databases: dict[str, Postgres] = {}
+        self._endpoints: dict[str, HttpEndpoint] = {}
+        self._requests: dict[str, set[Request]] = {}
+        """The requests that followed the inputs of each topic in the first clean run."""
+
+    @property
+    def names(self) -> list[str]:
+        """The names of all dependencies."""
+        return list(self._addresses)
+
+    @property
+    def observed(self) -> list[str]:
+        """The dependencies whose effects are known without a probe."""
+        return [*self._databases, *self._endpoints]
+
+    # --- Setting up ---
+
+    def add_server(self, text: str) -> None:
+        """Add a value of `--dependency`, unless another option has implied it."""
+        if text not in self._addresses:
+            self._add(parse_address(text, self._environment))
+
+    def add_postgres(self, variable: str, ignored_tables: Sequence[str]) -> None:
+        """Add a value of `--postgres`."""
+        try:
+            from blumfeld.checks.crash.dependencies.postgres import Postgres
+        except NotChecked as error:
+            raise ValueError(str(error)) from None
+        database = self._cleanup.enter_context(closing(Postgres(variable, self._environment, ignored_tables)))
+        self._add(database.address)
+        self._databases[variable] = database
+
+    def add_http(self, variable: str, response: bytes) -> None:
+        """Add a value of `--http`."""
+        from blumfeld.checks.crash.dependencies.http_endpoint import HttpEndpoint
+
+        endpoint = self._cleanup.enter_context(closing(HttpEndpoint(variable, self._environment, response)))
+        self._add(endpoint.address)
+        self._endpoints[variable] = endpoint
+
+    def _add(self, address: Address) -> None:
+        for other in self._addresses.values():
+            # Only the variable with the port must differ. Two servers may share the one with the host.
+            if shared := {*list(address.values)[-1:]} & {*other.values}:
+                raise ValueError(f"{min(shared)} is named twice. Give each server one option")
+        if not self._allows_remote:
+            require_local(address)
+        try:
+            port = self.proxy.listen(address.name, address.host, address.port, address.listen_port)
+        except OSError as error:
+            raise ValueError(
+                f"the proxy cannot listen on port {address.listen_port}: {os.strerror(error.errno or 0)}. "
+                "Put a free port before the =, and let the service connect to it"
+            ) from None
+        self._addresses[address.name], self._ports[address.name] = address, port
+
+    def open(self) -> None:
+        """Check and copy the databases."""
+        for database in self._databases.values():
+            database.open()
+
+    def close(self) -> None:
+        """Drop the copies, and stop the endpoints and the proxy."""
+        with self._cleanup:
+            self.proxy.reset()
+
+    # --- One run ---
+
+    def reset(self) -> None:
+        """Remove the faults and the effects of the previous run."""
+        self.proxy.reset()
+        for database in self._databases.values():
+            database.reset()
+        for endpoint in self._endpoints.values():
+            endpoint.reset()
+
+    def service_environment(self, environment: Mapping[str, str]) -> dict[str, str]:
+        """Return the environment with the variables that lead the service to the proxy."""
+        variables = {**environment, **loopback_bypass(environment)}
+        for name, address in self._addresses.items():
+            variables |= (self._databases.get(name) or address).variables(self._ports[name])
+        return variables
+
+    def shell_environment(self, environment: Mapping[str, str]) -> dict[str, str]:
+        """Return the environment for `--probe` and `--reset`, which reach the servers directly."""
+        variables = dict(environment)
+        for database in self._databases.values():
+            variables |= database.variables()
+        return variables
+
+    def effects(self, *, is_final: bool) -> list[Content]:
+        """Return the rows of the copies, and the writes that the endpoints have accepted."""
+        rows = [row for database in self._databases.values() for row in database.effects(is_final=is_final)]
+        return rows + [write for endpoint in self._endpoints.values() for write in endpoint.effects()]
+
+    # --- What the clean runs show ---
+
+    def unused_copies(self) -> list[str]:
+        """Return the databases whose copy has had no session through the proxy. That of a probe does not count."""
+        reached = {request.dependency for request in self.proxy.requests_since(0.0)}
+        return [name for name, copy in self._databases.items() if name not in reached or not copy.has_seen_session()]
+
+    def pin_updated_rows(self) -> list[Content]:
+        """Keep reading the rows of large tables that the first run has updated, and return their starting values."""
+        return [row for database in self._databases.values() for row in database.pin_updated_rows()]
+
+    def unmatched_tables(self) -> list[str]:
+        """Return the values of `--ignore-table` that match no table in any database."""
+        counts = Counter(name for database in self._databases.values() for name in set(database.unmatched_tables))
+        return sorted(name for name, count in counts.items() if count == len(self._databases))
+
+    @contextmanager
+    def watching(self, topic: str) -> Iterator[None]:
+        """Attribute the requests during a block to the inputs of a topic."""
+        began_s = time.monotonic()
+        yield
+        self._requests[topic] = set(self.proxy.requests_since(began_s))
+
+    def used_by_topic(self) -> dict[str, list[str]]:
+        """Return, for each input topic, the dependencies that got requests other than routine ones."""
+        return {
+            topic: sorted({request.dependency for request in requests - self.proxy.routine})
+            for topic, requests in self._requests.items()
+        }

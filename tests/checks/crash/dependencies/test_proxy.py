@@ -1,0 +1,147 @@
+"""The proxy between a client and a server that the test plays itself."""
+
+import socket
+from contextlib import ExitStack, closing, suppress
+
+import pytest
+
+from blumfeld.checks.crash.dependencies.proxy import UNAVAILABLE, Proxy
+from blumfeld.checks.crash.dependencies.traffic import Request, Trap
+from tests.helpers.waiting import DEFAULT_TIMEOUT_S, wait_until
+
+POST = b"POST /charges HTTP/1.1\r\nContent-Length: 2\r\n\r\n"
+
+
+class Bench:
+    def __init__(self, cleanup):
+        self._own = cleanup.enter_context
+        self.proxy = self._own(closing(Proxy()))
+        self.servers = {name: self._own(socket.create_server(("127.0.0.1", 0))) for name in ("db", "api")}
+        self._ports = {name: self.proxy.listen(name, *server.getsockname()) for name, server in self.servers.items()}
+
+    def client(self, name="db"):
+        return self._own(socket.create_connection(("127.0.0.1", self._ports[name]), DEFAULT_TIMEOUT_S))
+
+    def connect(self, name="db"):
+        """Return both ends of a new connection."""
+        return self.client(name), self._own(self.servers[name].accept()[0])
+
+
+@pytest.fixture
+def bench():
+    with ExitStack() as cleanup:
+        yield Bench(cleanup)
+
+
+def deliver(sender, receiver, data):
+    sender.sendall(data)
+    assert receiver.recv(1000) == data
+
+
+def exchange(client, server, *requests):
+    for request in requests:
+        deliver(client, server, request)
+        deliver(server, client, b"ok")
+
+
+def rest(end):
+    """Return what arrives until the connection ends."""
+    data = b""
+    with suppress(ConnectionError):
+        while chunk := end.recv(1000):
+            data += chunk
+    return data
+
+
+def test_a_request_lasts_until_the_server_speaks(bench):
+    trap, (client, server) = bench.proxy.arm(Trap("hold")), bench.connect()
+    deliver(server, client, b"greeting")
+    deliver(client, server, b"one")
+    exchange(client, server, b"pipeline", b"next")
+    exchange(*bench.connect(), b"other")
+    exchange(*bench.connect("api"), b"x")
+    assert (trap.sizes("db"), trap.sizes("api"), trap.hit) == ((3, 4, 5), (1,), None)
+
+
+def test_a_held_request_never_arrives_but_the_end_of_its_connection_does(bench):
+    trap, (client, server) = bench.proxy.arm(Trap("hold", {"db": 2})), bench.connect()
+    exchange(client, server, b"begin")
+    client.sendall(b"insert")
+    assert wait_until(lambda: trap.hit).request == Request("db", 6)
+    exchange(*bench.connect(), b"select")
+    assert not trap.is_abandoned
+    client.close()
+    assert rest(server) == b""
+    server.close()
+    wait_until(lambda: trap.is_abandoned)
+
+
+def test_an_outage_ends_all_connections_of_one_dependency_until_the_trap_is_replaced(bench):
+    first, second, api = bench.connect(), bench.connect(), bench.connect("api")
+    bench.proxy.arm(Trap("fail", {"db": 1, "api": 1}))
+    first[0].sendall(b"insert")
+    assert [rest(end) for end in (*first, *second)] == [b""] * 4
+    assert rest(bench.client()) == b""
+    exchange(*api, b"unaffected")
+    bench.proxy.arm(Trap("fail"))
+    exchange(*bench.connect(), b"insert")
+
+
+def test_an_http_server_fails_with_503_also_if_the_body_comes_late(bench):
+    bench.proxy.arm(Trap("fail", {"api": 1}))
+    for _ in range(2):
+        client, server = bench.connect("api")
+        client.sendall(POST)
+        assert rest(client) == UNAVAILABLE
+        client.sendall(b"{}")
+        client.close()
+        assert rest(server) == b""
+
+
+def test_a_reply_is_lost_once_and_only_after_the_whole_request(bench):
+    bench.proxy.arm(Trap("lose-reply", {"api": 1}))
+    client, server = bench.connect("api")
+    deliver(client, server, POST)
+    deliver(client, server, b"{}")
+    server.sendall(b"ok")
+    assert rest(client) == b""
+    exchange(*bench.connect("api"), POST)
+
+
+def test_only_the_routine_request_after_real_work_is_counted(bench):
+    worker, poller = bench.connect(), bench.connect()
+    exchange(*poller, b"handshake", b"ping", b"commit", b"ping", b"commit")
+    bench.proxy.learn_routine(0.0)
+    trap = bench.proxy.arm(Trap("hold"))
+    exchange(*worker, b"ping", b"insert it")
+    exchange(*poller, b"ping", b"commit")
+    exchange(*worker, b"commit", b"ping")
+    assert trap.sizes("db") == (9, 6)
+
+
+def test_a_disarmed_trap_does_not_fire(bench):
+    bench.proxy.disarm(bench.proxy.arm(Trap("fail", {"db": 1})))
+    exchange(*bench.connect(), b"insert")
+
+
+def test_a_client_that_has_closed_its_half_gets_the_reply(bench):
+    client, server = bench.connect()
+    client.sendall(b"select")
+    client.shutdown(socket.SHUT_WR)
+    assert rest(server) == b"select"
+    deliver(server, client, b"rows")
+
+
+def test_a_reset_ends_the_connections_and_the_trap(bench):
+    ends = bench.connect()
+    bench.proxy.arm(Trap("fail", {"db": 1}))
+    bench.proxy.reset()
+    assert list(map(rest, ends)) == [b"", b""]
+    exchange(*bench.connect(), b"insert")
+
+
+def test_a_server_that_does_not_run_is_named(bench):
+    port = bench.servers["db"].getsockname()[1]
+    bench.servers["db"].close()
+    assert rest(bench.client()) == b""
+    assert bench.proxy.errors["db"].startswith(f"cannot connect to 127.0.0.1:{port}")
