@@ -296,6 +296,8 @@ class Run:
         if topic in self.broker.partition_counts:
             return True
         is_left = any(name == topic and count for (name, _), count in self.baseline.uncommitted.items())
+        if self.baseline.evidence.clean and topic in self.baseline.outputs:
+            is_left |= topic not in self.baseline.first_groups
         idle = clean[0].idle if (clean := self.baseline.evidence.clean) else self.idle
         is_noise = topic in self.service.ignored_topics or any(content.place == topic for content in idle)
         return topic in self.consumption.topics and not is_left and not is_noise

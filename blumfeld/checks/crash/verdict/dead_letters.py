@@ -10,10 +10,11 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Final
 
-from blumfeld.checks.crash.verdict.content import Content, has_rows
+from blumfeld.checks.crash.verdict.content import Content, has_rows, number
 from blumfeld.checks.crash.verdict.expectation import Difference, Expectation
 from blumfeld.checks.crash.verdict.record import RunRecord
 
+_DEAD: Final = re.compile(r"dead|dlq|dlt", re.IGNORECASE)
 _FAILURE: Final = re.compile(r"dead|dlq|dlt|error|exception|fail|invalid|park|poison|quarantin|reject", re.IGNORECASE)
 
 
@@ -38,6 +39,8 @@ class DeadLetters:
             for content in difference.unexpected:
                 mentioned = expectation.ownership.mentioned(content)
                 nameless += not mentioned
+                if not mentioned and record.has_errors and not record.excused and not difference.clean:
+                    self.possible |= dict.fromkeys(expectation.ownership.possibly_mentioned(content), cell.place)
                 if not expectation.is_initial(cell, content):
                     self._mapping_for(difference, content).update(dict.fromkeys(mentioned, cell.place))
             if cell.owner is None:
@@ -47,16 +50,17 @@ class DeadLetters:
         """Return the mapping to which an unexpected effect adds its inputs, or an unused one."""
         place, has_errors = content.place, self._record.has_errors
         # Some frameworks also consume their dead letter topic, to log its records.
-        if place in self._record.consumed and ("retry" in place.lower() or not _FAILURE.search(place)):
-            return self.retried if not difference.clean else {}
+        if place in self._record.consumed and not _DEAD.search(place):
+            if difference.clean:
+                return {}
+            return self.possible if _FAILURE.search(place) and "retry" not in place.lower() else self.retried
         is_new_place = not difference.clean or difference.cell.owner is None
-        if is_new_place and not has_rows(place):
-            return self.certain
         usual = {value for clean in difference.clean for value in clean.fields.values()}
         news = set(self._expectation.compared(difference.cell, content).values()) - usual
-        if any(map(_FAILURE.search, [place, *news])) and (has_errors or difference.shortage < 0):
+        is_failure = any(map(_FAILURE.search, [place, *news] if is_new_place else news))
+        if is_failure and (has_errors or difference.shortage < 0):
             return self.certain
-        is_only_numbers = all(not re.search(r"[^\d.-]", value) for value in news)
-        if difference.shortage < 0 and has_rows(place):
-            return self.possible
-        return self.possible if has_errors and not (difference.cell.is_shared and is_only_numbers) else {}
+        if is_new_place and not has_rows(place):
+            return self.certain if has_errors else self.possible
+        is_total = difference.cell.is_shared and not is_new_place and all(number(value) is not None for value in news)
+        return self.possible if has_errors and not is_total else {}

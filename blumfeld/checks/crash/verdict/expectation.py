@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import NamedTuple
 
-from blumfeld.checks.crash.verdict.content import Content, has_rows, is_topic, place_name
+from blumfeld.checks.crash.verdict.content import Content, has_rows, is_topic, number, place_name
 from blumfeld.checks.crash.verdict.fields import Effect, Fields
 from blumfeld.checks.crash.verdict.ownership import Column, Owner, Ownership
 from blumfeld.checks.crash.verdict.record import RunRecord
@@ -107,12 +107,18 @@ class Expectation:
             after, before = self.clean.get(cell, []), self.idle.get(cell, [])
             changed = [content for content in after if str(content) not in self._idle_texts]
             effects += (Effect(content, cell.owner) for content in changed or before[len(after) :])
-        return [effect for effect in effects if effect.owner] or effects
+        named = {index for _, owner in effects if owner for index in owner.inputs}
+        unnamed = {cell.place for cell in self.clean if cell.owner is None and self._is_one_per_input(cell, len(named))}
+        return [effect for effect in effects if effect.owner or effect.content.place in unnamed or not named]
 
-    @cached_property
-    def names_inputs(self) -> bool:
-        """Whether any effect names its input."""
-        return any(effect.owner for effect in self.caused)
+    def _is_one_per_input(self, cell: Cell, input_count: int) -> bool:
+        """Return whether a topic has a record with a text of its own for each input, unlike a counter."""
+        texts = {tuple(v for v in self.compared(cell, c).values() if number(v) is None) for c in self.clean[cell]}
+        return not has_rows(cell.place) and len(texts) == input_count
+
+    def is_counter(self, cell: Cell) -> bool:
+        """Return whether a cell's effects name no input, and other effects stand for the inputs."""
+        return cell.owner is None and all(owner or content.place != cell.place for content, owner in self.caused)
 
     @cached_property
     def constants(self) -> set[tuple[Stream, str]]:
@@ -145,7 +151,11 @@ class Expectation:
 
     def is_initial(self, cell: Cell, row: Content) -> bool:
         """Return whether a row is as it was before any input."""
-        return any(not self.changes(cell, row, other) for other in self.idle.get(cell, ()))
+        return (cell, frozenset(self.compared(cell, row).items())) in self._initial_rows
+
+    @cached_property
+    def _initial_rows(self) -> set[tuple[Cell, frozenset[tuple[str, str]]]]:
+        return {(cell, frozenset(self.compared(cell, row).items())) for cell, rows in self.idle.items() for row in rows}
 
     # --- Comparing ---
 
@@ -229,9 +239,9 @@ class Expectation:
             return
         clean = {cell: min((cells[cell] for cells in runs), key=len) for cell in runs[0]}
         if stream in self.batches:
-            if any(cell.is_shared or len(contents) > 1 for cell, contents in clean.items()):
+            if has_rows(stream[0]) or any(cell.is_shared or len(found) > 1 for cell, found in clean.items()):
                 self.not_checked.append(
-                    f"the effects in {name} list IDs that repeat, so only their presence is compared"
+                    f"the effects in {name} list several IDs, so only the presence of these is compared"
                 )
         elif stream[1] is None and is_topic(stream[0]) and self._is_notice(stream, runs):
             self.heartbeats.add(stream)

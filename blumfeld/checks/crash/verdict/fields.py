@@ -44,6 +44,8 @@ class Fields:
         self.unchecked: set[str] = set()
         self.copied: set[str] = set()
         self._always_set: set[str] = set()
+        self._stable: set[tuple[str, str]] = set()
+        """The paths and values that are compared although their column is masked, as for two tables in one probe."""
         columns: dict[str, list[list[tuple[Owner | None, str]]]] = defaultdict(lambda: [[] for _ in runs])
         for position, effects in enumerate(runs):
             for content, owner in effects:
@@ -67,7 +69,9 @@ class Fields:
         for path, value in content.fields.items():
             if is_selected(path, self.ignored) or (self._is_opaque and path.startswith("value")):
                 continue
-            if path in self._always_set:
+            if (path, value) in self._stable:
+                fields[path] = value
+            elif path in self._always_set:
                 fields[path] = value if value in EMPTY else MASK
             elif path not in self.masked and (path in self._known or not self._has_varying_paths):
                 fields[path] = value
@@ -86,6 +90,21 @@ class Fields:
             self._always_set.add(path)
         if not is_generated and (is_copied or self._may_be_state(runs)):
             self.unchecked.add(path)
+        elif not self._has_varying_paths:
+            self._keep_stable_values(path, runs, now_s)
+
+    def _keep_stable_values(self, path: str, runs: Sequence[_Values], now_s: float) -> None:
+        """Go on comparing a masked column in which every owner has a stable value beside a varying one."""
+        stable = {item for item in set(runs[0]).intersection(*runs) if not is_now(item[1], now_s)}
+        varying = {item[1] for run in runs for item in run if item not in stable}
+        owners = {owner for owner, _ in runs[0]}
+        if not varying or len(owners) < MIN_ROW_NUMBERS or {owner for owner, _ in stable} != owners:
+            return
+        has_numbers = any(number(value) is not None and not is_now(value, now_s) for value in varying)
+        if any(value in varying or (has_numbers and number(value) is not None) for _, value in stable):
+            self.unchecked.add(path)
+        else:
+            self._stable.update((path, value) for _, value in stable)
 
     def _may_be_state(self, runs: Sequence[_Values]) -> bool:
         """Return whether a varying field holds the text of other inputs, or a number that several inputs make up."""
@@ -93,7 +112,13 @@ class Fields:
         if any(number(value) is None for _, value in values):
             return all(self._is_from_input(None, value) for _, value in values)
         is_process_id = all(len(run) > 1 and len({value for _, value in run}) == 1 for run in runs)
-        return not is_process_id and any(owner is None or owner.is_shared for owner, _ in values)
+        # A running total begins with an input's own amount. A running count has the same values in every order.
+        is_total = all(
+            any(len(value) > 1 and self._is_from_input(owner, value) for owner, value in run) for run in runs
+        )
+        counts = [Counter(value for _, value in run) for run in runs]
+        is_count = counts[0]["1"] > 1 and all(count == counts[0] for count in counts)
+        return not is_process_id and (is_total or is_count or any(not owner or owner.is_shared for owner, _ in values))
 
     def _is_from_input(self, owner: Owner | None, value: str) -> bool:
         inputs = self._inputs if owner is None else [self._inputs[index] for index in owner.inputs]

@@ -6,6 +6,7 @@ therefore explained only by steps whose amounts add up to the difference exactly
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
 from decimal import Decimal
@@ -44,6 +45,9 @@ class History:
 
     def __init__(self, expectation: Expectation, stepwise: RunRecord) -> None:
         self._expectation = expectation
+        self._by_key: dict[object, list[tuple[int, Cell]]] = defaultdict(list)
+        for index, cell in sorted((c.owner.inputs[-1], c) for c in expectation.clean if c.owner):
+            self._by_key[cell.stream, expectation.inputs[index].key].append((index, cell))
         snapshots = [*stepwise.snapshots, Snapshot(stepwise.effects, frozenset(stepwise.fed))]
         self._states = [(snapshot.fed, expectation.cells(snapshot.effects)) for snapshot in snapshots]
 
@@ -67,10 +71,9 @@ class History:
     def running_steps(self, cell: Cell, effect: Content, path: str) -> list[Step]:
         """Return the steps of a running total: the same field in the effects of the earlier inputs with this key."""
         inputs, last = self._expectation.inputs, self._expectation.inputs_of(cell)[-1]
-        owners = sorted((c.owner.inputs[-1], c) for c in self._expectation.clean if c.owner and c.stream == cell.stream)
         steps, before = [], ""
-        for index, other in owners:
-            if index <= last and inputs[index].key == inputs[last].key:
+        for index, other in self._by_key[cell.stream, inputs[last].key]:
+            if index <= last:
                 after = self._expectation.nearest(cell, effect, self._expectation.clean[other]).fields.get(path, "")
                 steps.append(Step(frozenset([index]), before, after))
                 before = after

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from itertools import pairwise
 from math import ceil
 
 from blumfeld.checks.crash.verdict.content import Content, has_rows, number, place_name
@@ -51,9 +52,9 @@ class _Judge:
             cell, inputs = difference.cell, self._expectation.inputs_of(difference.cell)
             if not all(index in self._record.fed for index in inputs):
                 continue
-            if cell.owner is None and (self._expectation.names_inputs or not difference.clean):
+            if self._expectation.is_counter(cell):
                 outcomes.append(self._judge_counter(difference))
-            elif not self._record.excused.isdisjoint(inputs):
+            elif self._is_odd(difference):
                 outcomes.append(self._judge_odd(difference))
             else:
                 outcomes += (self._if_committed(cell, outcome) for outcome in self._judge_absent(difference))
@@ -73,12 +74,19 @@ class _Judge:
         effects = [*difference.absent, *difference.unexpected, *difference.repeated]
         return _outcome("counter", cell, effects, f"effects in {name} that name no input differ after a fault")
 
+    def _is_odd(self, difference: Difference) -> bool:
+        """Return whether odd records account for a cell. They explain only part of a row that other keys share."""
+        inputs, excused = set(self._expectation.inputs_of(difference.cell)), self._record.excused
+        is_updated_row = has_rows(difference.cell.place) and difference.absent and difference.shortage == 0
+        return inputs <= excused if is_updated_row and difference.cell.owner else bool(inputs & excused)
+
     def _judge_odd(self, difference: Difference) -> Outcome:
         cell = difference.cell
         if difference.absent and not self._is_committed(cell):
             return _outcome("stuck", cell, difference.absent)
-        if cell.owner is None and difference.shortage > len(self._record.excused):
-            reason = "effects are missing, but they name no input, so the odd record may account for them"
+        inputs = set(self._expectation.inputs_of(cell))
+        if difference.shortage > len(inputs & self._record.excused) * ceil(len(difference.clean) / len(inputs)):
+            reason = "effects are missing, but they name no single input, so the odd record may account for them"
             return _outcome("undecided", cell, difference.absent, reason)
         return _outcome("explained", cell, difference.absent, "odd records changed the effects of their own keys")
 
@@ -129,7 +137,19 @@ class _Judge:
             return False
         fields = self._expectation.fields.get(cell.stream)
         paths = {path for effect in difference.absent for path in self._expectation.changes(cell, effect, last)}
-        return bool(fields and any(number(last.fields.get(path, "")) is not None for path in paths - fields.copied))
+        return bool(fields and any(self._is_running_total(cell, path) for path in paths - fields.copied))
+
+    def _is_running_total(self, cell: Cell, path: str) -> bool:
+        """Return whether a field moves in one direction for all keys, or always by a number from the key's inputs."""
+        directions, is_from_inputs = set(), True
+        for other, contents in self._expectation.clean.items():
+            if other.stream == cell.stream:
+                values = [value for c in contents if (value := number(c.fields.get(path, ""))) is not None]
+                inputs = (self._expectation.inputs[index] for index in self._expectation.inputs_of(other))
+                amounts = {abs(number(text) or 0) for content in inputs for text in content.fields.values()}
+                directions |= {after > before for before, after in pairwise(values) if after != before}
+                is_from_inputs &= all(abs(after - before) in amounts for before, after in pairwise(values))
+        return len(directions) == 1 or (bool(directions) and is_from_inputs)
 
     def _was_overtaken(self, cell: Cell) -> bool:
         """Return whether the service was stopped with committed inputs of a cell, but none of its effects."""
@@ -160,7 +180,7 @@ class _Judge:
         is_behind = not self._is_committed(cell) and (is_ever_committed or outcome.result == "lost")
         usual_places = {clean.place for clean in self._expectation.clean}
         if is_behind or self._record.backlog & usual_places:
-            return replace(outcome, result="stuck", reason="", needs=None)
+            return replace(outcome, result="stuck", reason="", inputs=self._expectation.inputs_of(cell), needs=None)
         if self._record.backlog:
             reason = f"effects are missing, but records still wait in {min(self._record.backlog)}; raise --timeout"
             return replace(outcome, result="undecided", reason=reason, needs=None)
@@ -173,16 +193,29 @@ class _Judge:
             if index in letters.possible:
                 name = place_name(letters.possible[index])
                 return f"effects are missing, but {name} has other effects for their inputs, which may record an error"
-        lost_count = len({tuple(o.inputs) for o in lost if o.inputs}) or sum(len(o.effects) for o in lost)
+        alike = [other for other in lost if other.place == outcome.place]
+        lost_count = len({tuple(o.inputs) for o in alike if o.inputs}) or sum(len(o.effects) for o in alike)
         odd_count = sum(fed.index is None for fed in record.inputs)
         if record.has_errors and letters.anonymous.total() - odd_count >= lost_count:
             name = place_name(letters.anonymous.most_common(1)[0][0])
             return f"effects are missing, but {name} may hold their dead letters, which name no input"
         new = (found for found in self._differences if found.cell.place == outcome.place and not found.clean)
-        substitutes = sum(len(found.unexpected) - len(self._leftovers(found)) for found in new)
-        if not record.has_errors and substitutes >= sum(other.place == outcome.place for other in lost):
+        new = (found for found in new if not record.has_errors or self._is_substitute(found))
+        if sum(len(found.unexpected) - len(self._leftovers(found)) for found in new) >= len(alike):
             return f"effects are missing in {place_name(outcome.place)}, but others took their place"
+        inputs = self._expectation.inputs
+        keys = {inputs[index].key for index in (*letters.certain, *letters.retried) if index not in outcome.inputs}
+        if self._is_selective(outcome.place) and any(inputs[index].key in keys for index in outcome.inputs):
+            return "effects are missing, but they may depend on another input of their key that was set aside"
         return None
+
+    def _is_substitute(self, found: Difference) -> bool:
+        return found.cell.owner is not None and self._record.excused.isdisjoint(found.cell.owner.inputs)
+
+    def _is_selective(self, place: str) -> bool:
+        """Return whether only a minority of the inputs has effects in a place, such as alerts at a threshold."""
+        cells = (cell for cell in self._expectation.clean if cell.place == place)
+        return sum(len(self._expectation.inputs_of(cell)) for cell in cells) <= len(self._expectation.inputs) / 2
 
     # --- Effects that the run has in addition ---
 
@@ -208,7 +241,7 @@ class _Judge:
             unknown = _outcome("unknown", cell, [content], f"{name} has effects that no clean run had")
             if has_rows(cell.place) and cell.is_shared and not difference.clean and self._evidence.history is None:
                 yield self._if_committed(cell, replace(unknown, needs="stepwise"))
-            elif may_repeat:
+            elif may_repeat and not (self._evidence.is_exactly_once and difference.clean):
                 yield _outcome("explained", cell, [content], f"a redelivery or an error added effects in {name}")
             else:
                 yield unknown

@@ -100,6 +100,11 @@ class Ownership:
         single = {owner.inputs[0] for owner in found if not owner.is_shared}
         return single.union(*(owner.inputs for owner in found if single.isdisjoint(owner.inputs)))
 
+    def possibly_mentioned(self, effect: Content) -> set[int]:
+        """Return the inputs whose IDs appear in an effect, although a short one could also be an offset or a count."""
+        owners = (owner for phrase in effect.phrases for owner in self._owners.get(phrase, ()))
+        return {index for owner in owners if owner.column in self._rule_columns for index in owner.inputs}
+
     def _matches(self, effect: Content) -> Iterator[tuple[str, Owner]]:
         """Yield each owner whose ID an effect contains, with the path."""
         has_arrays = "[" in effect.text and effect.text.endswith(("]", "}"))  # the words of a line are numbered too

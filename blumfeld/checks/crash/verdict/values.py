@@ -16,13 +16,16 @@ from typing import Final, Literal, NamedTuple
 from blumfeld.checks.crash.verdict.content import EMPTY, Content, has_rows, number, place_name
 from blumfeld.checks.crash.verdict.dead_letters import DeadLetters
 from blumfeld.checks.crash.verdict.expectation import Cell, Difference, Expectation
-from blumfeld.checks.crash.verdict.history import History, Step, TooManySums, find_factors
+from blumfeld.checks.crash.verdict.history import TOLERANCE, History, Step, TooManySums, find_factors
 from blumfeld.checks.crash.verdict.outcome import Evidence, Experiment, Outcome, Result
 from blumfeld.checks.crash.verdict.record import RunRecord
 
 RETRIES: Final = 2
 """The number of retries of each input that the search for an explanation of a total allows."""
 FORGOTTEN: Final = "A restart without any redelivery changes them too."
+_LABEL_NAME: Final = re.compile(
+    r"attempt|tries|retry|deliver|generation|epoch|instance|worker|duration|_ms$", re.IGNORECASE
+)
 _DIGITS: Final = re.compile(r"\d+")
 
 
@@ -43,6 +46,17 @@ class Change:
     def is_numeric(self) -> bool:
         """Whether only numbers differ."""
         return all(number(value) is not None for path in self.paths for value in self.values(path))
+
+    @property
+    def is_rounding(self) -> bool:
+        """Whether numbers differ only as floating-point sums in another order do."""
+        return self.is_numeric and all(
+            abs(Decimal(a) - Decimal(b)) <= TOLERANCE for a, b in map(self.values, self.paths)
+        )
+
+    def has_only_other_digits(self, path: str) -> bool:
+        """Return whether both values of a field have the same text around their digits."""
+        return len({_DIGITS.sub("0", value) for value in self.values(path)}) == 1
 
     def outcome(self, result: Result, reason: str = "", inputs: Collection[int] = ()) -> Outcome:
         """Return an outcome that shows both effects."""
@@ -84,11 +98,21 @@ class ValueJudge:
         cell, inputs = change.cell, self._expectation.inputs_of(change.cell)
         if not cell.is_shared and self._expectation.is_initial(cell, change.actual):
             return change.outcome("lost")
+        if change.is_rounding:
+            return change.outcome("explained", "numbers differ only in their rounding")
         labels = frozenset(path for path in change.paths if self._is_label(change, path))
         if labels == change.paths:
             return self._judge_labels(change)
         if self._record.excused and not cell.is_shared:
-            return change.outcome("explained", "odd records changed other effects, for example their offsets")
+            if all(map(change.has_only_other_digits, change.paths)):
+                return change.outcome("explained", "odd records changed numbers in other effects, such as offsets")
+            return change.unknown("an odd record may explain that")
+        if (
+            not self._is_state(cell)
+            and (self._letters.retried or self._letters.anonymous.total())
+            and self._record.has_errors
+        ):
+            return change.unknown("an input that was retried later or set aside may explain that")
         change = replace(change, paths=change.paths - labels)
         if self._evidence.history is None:
             return change.unknown("no run with one input at a time shows why", needs="stepwise")
@@ -126,18 +150,24 @@ class ValueJudge:
             return False
         before, after = number(clean), number(actual)
         if before is None or after is None:
-            return _DIGITS.sub("0", clean) == _DIGITS.sub("0", actual)
+            return change.has_only_other_digits(path)
         return after > before >= 0 and change.cell.owner is not None
 
     def _judge_labels(self, change: Change) -> Outcome:
+        explained = change.outcome(
+            "explained", "fields changed that name an instance, or count starts, attempts or time"
+        )
+        if "second-instance" in self._record.faults or not (has_rows(change.cell.place) or change.cell.is_shared):
+            return explained
         # A field that is zero in clean runs is a duration or a count of errors rather than a total.
         is_count = change.is_numeric and all(number(change.values(path)[0]) for path in change.paths)
-        if is_count and not self._record.excused and "second-instance" not in self._record.faults:
-            # A number that also changes without a redelivery is no total, but for example a generation.
-            alike = (c for c in self._changes if c.cell.stream == change.cell.stream and c.paths == change.paths)
-            if all(self._is_handled_again(other) for other in alike):
-                return self.repetition(change)
-        return change.outcome("explained", "fields changed that name an instance, or count starts, attempts or time")
+        # A number that also changes without a redelivery is no total, but for example a generation.
+        alike = (c for c in self._changes if c.cell.stream == change.cell.stream and c.paths == change.paths)
+        if is_count and not self._record.excused and all(map(self._is_handled_again, alike)):
+            return self.repetition(change)
+        if all(map(_LABEL_NAME.search, change.paths)):
+            return explained
+        return change.unknown("it may be either a counter or the mark of unfinished work")
 
     def _is_handled_again(self, change: Change) -> bool:
         inputs = self._expectation.inputs_of(change.cell)
@@ -172,10 +202,14 @@ class ValueJudge:
             return _Reading("none")
         inputs = [index for step in steps for index in step.inputs if index in self._record.fed]
         lacking = frozenset(index for step in later for index in step.inputs) - self._letters.certain.keys()
-        is_ordered = len({self._record.fed[index].partition for index in inputs}) == 1
+        lacking -= self._record.excused
+        is_ordered = self._are_ordered(inputs)
         is_toggle = len({step.after for step in steps}) < len(steps) and self._record.may_repeat(inputs)
         is_overtaken = any(index in self._letters.retried for index in inputs)
         return _Reading("lacks" if lacking and is_ordered and not is_toggle and not is_overtaken else "either", lacking)
+
+    def _are_ordered(self, inputs: Sequence[int]) -> bool:
+        return len({self._record.fed[index].partition for index in inputs}) == 1
 
     def _read_total(self, steps: Sequence[Step], excess: Decimal) -> _Reading:
         steps = [step for step in steps if step.amount]
@@ -213,12 +247,13 @@ class ValueJudge:
             return change.unknown("it may name the instance")
         if not record.has_errors and self._is_unfinished(change):
             return self._if_repeatable(change, "lost")
-        if not record.may_repeat(list(record.fed)) and change.cell.owner is not None:
+        if not record.may_repeat(list(record.fed)) and change.cell.owner is not None and self._are_ordered(inputs):
             return self._if_repeatable(change, "wrong")
-        is_total = change.is_numeric and self._is_state(change.cell)
+        is_copied = change.paths <= self._expectation.fields[change.cell.stream].copied
+        is_total = change.is_numeric and self._is_state(change.cell) and not is_copied
         if self._evidence.is_exactly_once and is_total and any(index in record.redeliveries for index in inputs):
             return change.outcome("duplicated")
-        return change.unknown("a redelivery, a retry or another batch size may explain that")
+        return change.unknown("a redelivery, a retry, another order or another batch size may explain that")
 
     def _is_unfinished(self, change: Change) -> bool:
         """Return whether a row has the status or the gap that a stop left, which was before any redelivery."""

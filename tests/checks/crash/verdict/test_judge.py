@@ -81,6 +81,30 @@ def noise():
     return random.Random(new_id()).randbytes(40).decode(errors="replace")
 
 
+def alerts(lives):
+    effects = zip(flat(lives), running_totals(lives), strict=True)
+    balances = [(order, int(found.fields["value.balance"])) for order, found in effects]
+    return [effect("alerts", {"order": o["id"]}) for o, balance in balances if balance - o["cents"] < 3000 <= balance]
+
+
+def conversions(lives):
+    return [effect("out", {"gross": order["cents"] * 3}, order["customer"]) for order in flat(lives)]
+
+
+def by_state(lives):
+    names = {order["state"] for order in flat(lives)}
+    return [effect(PROBE, f"{name}|{cents(o for o in flat(lives) if o['state'] == name)}") for name in sorted(names)]
+
+
+def line(text, place=PROBE):
+    return {"extra": [effect(place, text)]}
+
+
+def marked(text, place=PROBE):
+    return each(place, lambda order, _: f"{order['id']}|{text or new_id()}")
+
+
+mails = each("mails", lambda order, _: {"reference": order["id"].encode().hex() + "x"})
 debits = per_customer(lambda orders: -cents(orders))
 means = per_customer(lambda orders: cents(orders) / len(orders))
 payments = each(PROBE, lambda order, _: {"order": order["id"], "state": "done", "receipt": new_id()})
@@ -157,6 +181,50 @@ CASES = {
     ),
     "a row that a redelivery marks": (payments, without(5), payment("replayed", "r") | {"again": [5]}, "unknown"),
     "a row that records a failure": (payments, without(5), ERROR | payment("failed", None), "explained"),
+    "a row that a stop leaves with a flag": (marked("0"), without(5), line("o-6|1"), "unknown"),
+    "a status beside another table's generated ID": (
+        both(marked("paid"), marked(None)),
+        without(5),
+        left_by_a_stop({"extra": [effect(PROBE, "o-6|pending"), effect(PROBE, "o-6|x")]}),
+        "explained lost",
+    ),
+    "an outbox row that is never relayed": (invoices, without(5), line("outbox|o-6"), "explained lost"),
+    "a notice of a skipped duplicate": (
+        invoices,
+        without(5),
+        line("o-6", "skipped") | {"again": [5]},
+        "explained undecided",
+    ),
+    "a retry that changes later balances": (
+        partial(running_totals, names_order=True),
+        [[*without(5)[0], 5]],
+        RETRY,
+        "explained unknown",
+    ),
+    "an alert that a retry moves": (both(invoices, alerts), [[0, *ALL]], ERROR, "explained undecided"),
+    "an alert that a dead letter prevents": (
+        both(invoices, alerts),
+        without(0),
+        ERROR | {"extra": [letter(0)]},
+        "explained undecided",
+    ),
+    "a record that names only its key": (conversions, without(4), {}, "lost"),
+    "a topic without IDs": (both(invoices, mails), without(5), {"extra": invoices([[[ORDERS[5]]]])}, "lost"),
+    "a rounded total, exactly once": (totals, without(0, 4, 8), ONCE | line("ana|4478.9999999999"), "explained"),
+    "a second attempt's record, exactly once": (
+        marked("1", "out"),
+        without(5),
+        ONCE | ERROR | line("o-6|2", "out"),
+        "explained",
+    ),
+    "a second record with other text, exactly once": (
+        marked("created", "out"),
+        [ALL],
+        ONCE | ERROR | line("o-6|updated", "out"),
+        "unknown",
+    ),
+    "an odd record's part of a total": (by_state, without(5), ODD, "explained"),
+    "more than an odd record's part of a total": (by_state, without(5, 7), ODD, "lost"),
     "a stale status": (states, without(9), {}, "lost"),
     "a status that a later input overwrites": (states, without(5), {}, ""),
     "a low total": (totals, without(5), {"again": [9]}, "lost"),
@@ -212,6 +280,13 @@ def test_the_result_of_a_run(name):
     assert bench.results(*lives, **{key: facts[key] for key in facts.keys() - options.keys()}) == set(expected.split())
     assert bench.evidence.expectation.caused
     assert bench.evidence.expectation.not_checked == []
+
+
+def test_a_stuck_count_names_its_uncommitted_input():
+    bench = Bench(per_customer(len))
+    assert bench.results(ALL[:4], ALL[5:]) == {"lost"}
+    (outcome,) = bench.judge(bench.run(*without(10), uncommitted=[10]))
+    assert (outcome.result, 10 in outcome.inputs) == ("stuck", True)
 
 
 def test_a_change_that_does_not_repeat_is_no_finding():
