@@ -161,15 +161,6 @@ class Postgres:
             [(count,)] = self._reader.execute("select sessions from pg_stat_database where datname = %s", (name,))
         return bool(count > 1)
 
-    def require_session(self) -> None:
-        """Raise `NotChecked` unless the service has connected to the current copy."""
-        if not self.has_seen_session():
-            raise NotChecked(
-                f"the service did not connect to the copy of the database that {self.address.name} names. If it "
-                f"takes the address from elsewhere, the original database {self._original} may have changed. "
-                f"Make the service read {self.address.name}, and start the input with a record that it stores"
-            )
-
     def close(self) -> None:
         """Drop the copies."""
         with self._cleanup:

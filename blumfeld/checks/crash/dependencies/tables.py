@@ -9,8 +9,9 @@ later runs they are effects from the start, like the rows of a small table.
 
 from __future__ import annotations
 
+import json
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from fnmatch import fnmatchcase
 from typing import Any, Final, NamedTuple
@@ -23,6 +24,8 @@ from blumfeld.checks.crash.verdict.content import Content
 
 SMALL_TABLE_ROWS: Final = 200
 MAX_ROWS: Final = 20_000
+BUCKETS: Final = 4_096
+_IS_WRITTEN: Final = "age(xmin) <= (select age({}::xid))"
 _TABLES: Final = """
     select n.nspname, c.relname, c.relkind = 'p', array(
         select a.attname::text from pg_index i join pg_attribute a on a.attrelid = c.oid and a.attnum = any(i.indkey)
@@ -49,14 +52,16 @@ class _Table(NamedTuple):
         return fnmatchcase(self.relation, pattern) or fnmatchcase(f"{self.schema}.{self.relation}", pattern)
 
     def select(self, connection: Connection[Any], query: str, **values: object) -> list[Any]:
-        """Run a query in which `{rows}` is the table, and `{row}` and `{key}` are JSON texts."""
+        """Run a query in which `{rows}` is the table, `{row}` and `{key}` are JSON, and `{bucket}` is a hash."""
         row = SQL("to_json(t.*)::text")
         key: Composable = row
+        columns: Composable = row
         if self.key_columns:
             columns = SQL(", ").join(Identifier("t", column) for column in self.key_columns)
             key = SQL("(select to_json(k.*)::text from (select {}) k)").format(columns)
         rows = SQL("{} t" if self.is_partitioned else "only {} t").format(Identifier(self.schema, self.relation))
-        return connection.execute(SQL(query).format(rows=rows, row=row, key=key, **values)).fetchall()
+        bucket = SQL("abs(hashtext(concat({})) % {})").format(columns, BUCKETS)
+        return connection.execute(SQL(query).format(rows=rows, row=row, key=key, bucket=bucket, **values)).fetchall()
 
     def effect(self, row: str) -> Content:
         """Return the effect of a row. Its text starts with the primary key, because reports cut long rows."""
@@ -65,6 +70,48 @@ class _Table(NamedTuple):
         if list(content.fields)[: len(paths)] == paths or not content.fields.keys() >= set(paths):
             return content
         return replace(content, text=f"key {', '.join(content.fields[path] for path in paths)}, {row}")
+
+
+class _LargeTable:
+    """A table's original keys, in buckets. Only a bucket that has lost rows is fetched and compared again."""
+
+    def __init__(self, table: _Table, template: Connection[Any], first_xid: str) -> None:
+        self._table = table
+        self._is_written = SQL(_IS_WRITTEN).format(first_xid)
+        buckets = self._select(template, "select {bucket}, count(*), json_agg({key})::text from {rows} group by 1")
+        self._counts = Counter({bucket: count for bucket, count, _ in buckets})
+        self._keys_json = {bucket: keys for bucket, _, keys in buckets}
+        self._updated_keys: list[str] = []
+        self._pinned: list[tuple[str, str]] = []
+
+    def changed_rows(self, connection: Connection[Any]) -> list[tuple[str, str]]:
+        """Return the key and the text of each row that is written, deleted or pinned."""
+        query = "select {key}, {row} from {rows} where {is_written} limit {most}"
+        written = self._select(connection, query, most=MAX_ROWS + 1)
+        written_keys, missing_keys = Counter(key for key, _ in written), self._missing_keys(connection)
+        self._updated_keys = list(missing_keys & written_keys)
+        deleted = [(key, f'{{"deleted":{key}}}') for key in (missing_keys - written_keys).elements()]
+        return written + deleted + [(key, row) for key, row in self._pinned if key not in missing_keys]
+
+    def pin_updated_rows(self, template: Connection[Any]) -> list[Content]:
+        if self._updated_keys:
+            query = "select {key}, {row} from {rows} where {key} = any({keys})"
+            self._pinned = self._select(template, query, keys=self._updated_keys)
+        return [self._table.effect(row) for _, row in self._pinned]
+
+    def _missing_keys(self, connection: Connection[Any]) -> Counter[str]:
+        """Return the keys of the original rows that were updated or deleted."""
+        [(count,)] = self._select(connection, "select count(*) from {rows} where not {is_written}")
+        if count == self._counts.total():
+            return Counter()
+        counts = self._select(connection, "select {bucket}, count(*) from {rows} where not {is_written} group by 1")
+        buckets = list(self._counts - Counter(dict(counts)))
+        query = "select {key} from {rows} where not {is_written} and {bucket} = any({buckets})"
+        remaining = Counter(key for (key,) in self._select(connection, query, buckets=buckets))
+        return Counter(key for bucket in buckets for key in json.loads(self._keys_json[bucket])) - remaining
+
+    def _select(self, connection: Connection[Any], query: str, **values: object) -> list[Any]:
+        return self._table.select(connection, query, is_written=self._is_written, **values)
 
 
 class Tables:
@@ -79,13 +126,12 @@ class Tables:
         self._ignored = ignored
         self.unmatched = list(ignored)
         """The ignored names that no table has had so far."""
-        self._original_keys: dict[str, Counter[str]] = {}
-        self._updated_keys: dict[str, list[str]] = {}
-        self._pinned: dict[str, list[tuple[str, str]]] = {}
-        for table in self._list(template):
-            if table.select(template, "select from {rows} offset {count} limit 1", count=SMALL_TABLE_ROWS):
-                self._original_keys[table.name] = _keys(template, table)
-        [(self._first_xid,)] = template.execute("select (pg_current_xact_id()::xid)::text")
+        [(xid,)] = template.execute("select (pg_current_xact_id()::xid)::text")
+        self._large = {
+            table.name: _LargeTable(table, template, xid)
+            for table in self._list(template)
+            if table.select(template, "select from {rows} offset {count} limit 1", count=SMALL_TABLE_ROWS)
+        }
 
     def read(self, connection: Connection[Any]) -> list[Content]:
         """Return the effects in a copy."""
@@ -94,39 +140,21 @@ class Tables:
 
     def pin_updated_rows(self, template: Connection[Any]) -> list[Content]:
         """Pin the rows that were updated at the last `read`, and return their original versions."""
-        effects: list[Content] = []
-        for table in self._list(template):
-            if keys := self._updated_keys.get(table.name):
-                query = "select {key}, {row} from {rows} where {key} = any({keys})"
-                self._pinned[table.name] = table.select(template, query, keys=keys)
-                effects += (table.effect(row) for _, row in self._pinned[table.name])
-        return effects
+        return [effect for large in self._large.values() for effect in large.pin_updated_rows(template)]
 
     def _list(self, connection: Connection[Any]) -> list[_Table]:
         tables = [_Table(*row) for row in connection.execute(_TABLES)]
         self.unmatched = [name for name in self.unmatched if not any(table.matches(name) for table in tables)]
         return [table for table in tables if not any(map(table.matches, self._ignored))]
 
-    def _rows(self, connection: Connection[Any], table: _Table) -> Iterator[str]:
-        original = self._original_keys.get(table.name)
-        query = "select {key}, {row} from {rows} where {is_small} or age(xmin) <= (select age({xid}::xid)) limit {most}"
-        written = table.select(connection, query, is_small=original is None, xid=self._first_xid, most=MAX_ROWS + 1)
-        deleted: Counter[str] = Counter()
-        if original is not None:
-            [(count,)] = table.select(connection, "select count(*) from {rows}")
-            updated = self._updated_keys[table.name] = [key for key, _ in written if key in original]
-            if count != original.total() + len(written) - len(updated):
-                deleted = original - _keys(connection, table)
-        if len(written) + deleted.total() > MAX_ROWS:
+    def _rows(self, connection: Connection[Any], table: _Table) -> list[str]:
+        if table.name in self._large:
+            rows = self._large[table.name].changed_rows(connection)
+        else:
+            rows = table.select(connection, "select {key}, {row} from {rows} limit {most}", most=MAX_ROWS + 1)
+        if len(rows) > MAX_ROWS:
             raise NotChecked(
                 f"the service changed more than {MAX_ROWS} rows of the table {table.name}. "
                 f"Run its migrations on the original first, or add --ignore-table {table.name}"
             )
-        changed = {key for key, _ in written} | deleted.keys()
-        unchanged = [(key, row) for key, row in self._pinned.get(table.name, ()) if key not in changed]
-        yield from (row for _, row in sorted(written + unchanged))
-        yield from (f'{{"deleted":{key}}}' for key in deleted.elements())
-
-
-def _keys(connection: Connection[Any], table: _Table) -> Counter[str]:
-    return Counter(key for (key,) in table.select(connection, "select {key} from {rows}"))
+        return [row for _, row in sorted(rows)]

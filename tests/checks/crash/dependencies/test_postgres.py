@@ -71,7 +71,7 @@ def test_only_the_changes_of_a_large_table_are_effects(database_url, monkeypatch
     with copied(database_url) as (copies, url):
         assert rows(copies) == []
         sql(url, "update t set n = 1 where id = 1; delete from t where id = 2; insert into t values (301, 1)")
-        assert rows(copies) == ['table t: {"id":1,"n":1}', 'table t: {"id":301,"n":1}', 'table t: {"deleted":{"id":2}}']
+        assert rows(copies) == ['table t: {"id":1,"n":1}', 'table t: {"deleted":{"id":2}}', 'table t: {"id":301,"n":1}']
         originals = copies.pin_updated_rows()
         copies.reset()
         assert rows(copies) == list(map(str, originals)) == ['table t: {"id":1,"n":0}']
@@ -81,12 +81,11 @@ def test_only_the_changes_of_a_large_table_are_effects(database_url, monkeypatch
             copies.effects()
 
 
-def test_the_copy_must_see_a_session(database_url):
+def test_open_and_closed_sessions_on_the_copy_are_seen(database_url):
     with copied(database_url) as (copies, url):
         copies.effects()
         sql(database_url, "select 1")
-        with pytest.raises(NotChecked, match=r"the original database shop_\w+ may have changed"):
-            copies.require_session()
+        assert not copies.has_seen_session()
         with psycopg.connect(url):
             assert copies.has_seen_session()
         assert copies.has_seen_session()
