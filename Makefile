@@ -60,7 +60,7 @@ test: venv  ## run the quick tests: those that start no process, and a few end-t
 test-system: venv  ## run the tests with real processes, and the long simulations
 	@$(TIER) system -q $(ARGS)
 
-test-interop: venv  ## run the tests that need Java with Maven, Go, Node.js or Chromium
+test-interop: venv  ## run the tests that need Java with Maven, Go, Node.js, Chromium, PostgreSQL or Redis
 	@$(TIER) interop -q $(ARGS)
 
 test-full: venv  ## run all tiers with their long variants and with new seeds
@@ -88,7 +88,7 @@ check-platforms: venv  ## run mypy for macOS and Windows
 test-containers: venv  ## start the image with the Testcontainers modules; needs Docker or podman (ARGS="--engine podman java go")
 	$(BIN)/python -m tests.testcontainers_modules $(ARGS)
 
-test-frameworks: venv  ## run crash-test on services in six frameworks; needs Java, Maven, Node.js and Go (ARGS="nestjs watermill")
+test-frameworks: venv  ## run crash-test on six frameworks and four recipes; needs Java, Maven, Node.js, Go, PostgreSQL and micromamba (ARGS="nestjs mongodb")
 	$(BIN)/python -m tests.frameworks $(ARGS)
 
 test-kafka: venv  ## run Apache Kafka's own integration tests; needs Linux, Java and Maven (ARGS=--sample, ARGS=--help)

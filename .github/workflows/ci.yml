@@ -77,6 +77,7 @@ jobs:
           java-version: "17"
       - name: Allow user namespaces
         run: .github/allow-user-namespaces
+      - run: sudo apt-get update -qq && sudo apt-get install -qq postgresql redis-server
       - run: make test-interop ARGS=--require-java
 
   image:

@@ -1,7 +1,7 @@
 """Runs `blumfeld crash-test` on a small service in each of six frameworks, and compares the findings with FRAMEWORKS.
 
 Each directory has a `default` and a `fixed` service. They are built in ~/.cache/blumfeld-frameworks, which also keeps
-the last report of each. docs/reference/frameworks.md explains the findings.
+the last report of each. docs/reference/frameworks.md explains the findings. The recipes of recipes.py run afterwards.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from blumfeld.checks.crash.inputs import ODDITIES
+from tests.frameworks.recipes import BUILD_TIMEOUT_S, RECIPES, check_recipe
 from tests.interop.java import QUICK
 
 SOURCES = Path(__file__).parent
 CACHE = Path.home() / ".cache" / "blumfeld-frameworks"
 VARIANTS = ("default", "fixed")
-BUILD_TIMEOUT_S = 900
 
 
 @dataclass(frozen=True)
@@ -116,19 +116,22 @@ def check(name: str, variant: str) -> bool:
 
 
 def main() -> int:
+    known = [*FRAMEWORKS, *RECIPES]
     parser = argparse.ArgumentParser(prog="python -m tests.frameworks", description=__doc__)
-    parser.add_argument("names", nargs="*", metavar="FRAMEWORK", help=f"any of {', '.join(FRAMEWORKS)} (default: all)")
+    parser.add_argument("names", nargs="*", metavar="NAME", help=f"any of {', '.join(known)} (default: all)")
     parser.add_argument("--variant", choices=VARIANTS, help="check only this service of each framework")
     parser.add_argument("--jobs", type=int, default=3, help="crash tests that run at once (default: 3)")
     options = parser.parse_args()
-    if unknown := set(options.names) - set(FRAMEWORKS):
-        parser.error(f"unknown framework {min(unknown)}; choose from {', '.join(FRAMEWORKS)}")
+    if unknown := set(options.names) - set(known):
+        parser.error(f"unknown name {min(unknown)}; choose from {', '.join(known)}")
     names = [name for name in FRAMEWORKS if name in options.names or not options.names]
     for name in names:
         build(name)
     services = [(name, variant) for name in names for variant in VARIANTS if options.variant in (None, variant)]
     with ThreadPoolExecutor(options.jobs) as pool:
         results = list(pool.map(lambda service: check(*service), services))
+        recipes = [name for name in RECIPES if name in options.names or not options.names]
+        results += pool.map(lambda name: check_recipe(name, CACHE), recipes)
     return 0 if all(results) else 1
 
 
