@@ -171,6 +171,8 @@ class Check:
         self._begin(label)
         try:
             run = self._run(label, drive)
+            if run.sequel:
+                run = self._run(f"{label} again", run.sequel)
         except NotChecked as reason:
             self._end("not checked")
             for line in reason.output:

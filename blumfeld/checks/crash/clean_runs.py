@@ -86,8 +86,11 @@ def first(run: Run) -> None:
     for topic in baseline.topics:
         with dependencies.watching(topic) if dependencies else nullcontext():
             activity = _Activity(run)
-            if dependencies is not None:
+            if dependencies is not None and dependencies.unused_copies():
                 _require_sessions(run, dependencies)
+                if not run.instances:  # the measurements need a run without a restart
+                    run.sequel = first
+                    return
             run.feed(baseline.inputs_of(topic))
             if topic == baseline.topics[-1]:
                 run.until(partial(_is_done, run, activity), idle_s=run.service.timeout_s + COMMIT_MARGIN_S)
@@ -125,12 +128,12 @@ def first(run: Run) -> None:
 
 def _require_sessions(run: Run, dependencies: Dependencies) -> None:
     """Give a service at most one input until it has connected to each copy, since it may be using the original."""
-    if dependencies.unused_copies():
-        run.feed(run.baseline.inputs_of(run.baseline.topics[0])[:1])
-        wait_s = max(HOLD_S, LATE_EFFECT_SHARE * run.service.timeout_s)
-        run.until(lambda: not dependencies.unused_copies(), idle_s=wait_s, restarts=False)
-        if warning := hints.unused_copy(run.service):
-            raise NotChecked(f"the service was stopped after one input{warning}")
+    run.feed(run.baseline.inputs_of(run.baseline.topics[0])[:1])
+    wait_s = max(HOLD_S, LATE_EFFECT_SHARE * run.service.timeout_s)
+    if not run.until(lambda: not dependencies.unused_copies(), idle_s=wait_s, restarts=False):
+        run.stop(why=", so that it writes an incomplete batch")
+    if warning := hints.unused_copy(run.service):
+        raise NotChecked(f"the service {'exited' if run.exits else 'was stopped'} after one input{warning}")
 
 
 def _watch_idle(run: Run, dependencies: Dependencies, since_s: float) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.checks.crash.advice import FIXES, find_cause, is_redelivered
@@ -26,6 +27,8 @@ MAX_NAMED_INPUTS: Final = 10
 def finding(kind: Kind, scenario: str, outcomes: Sequence[Outcome], run: Run, command: str) -> Finding:
     """Return the finding for a run's outcomes of one kind."""
     record, redact = run.result, run.service.redact
+    # Several inputs of a shared row can explain its damage, such as any of them for a count.
+    outcomes = [replace(o, inputs=run.interrupted.intersection(o.inputs) or o.inputs) for o in outcomes]
     effects = [shorten(redact(effect)) for outcome in outcomes for effect in outcome.effects]
     inputs = [record.fed[index] for index in sorted({index for outcome in outcomes for index in outcome.inputs})]
     odd = [fed for fed in record.inputs if fed.is_odd]

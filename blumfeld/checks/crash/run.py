@@ -52,12 +52,14 @@ class Run:
         self.consumption = Consumption(baseline.groups, has_random_groups=baseline.has_random_groups)
         self.fault_note: tuple[int, str] | None = None
         """The note of the latest fault that has fired."""
+        self.interrupted: set[int] = set()
+        """The inputs that were in progress when a request to a dependency met a fault."""
         self.remarks: list[str] = []
         """What the report should say about the scenario."""
         self.obstacle = ""
         """The reason why the fault could not be carried out, if the run went on without it."""
         self.sequel: Callable[[Run], None] | None = None
-        """Drives a further run, if the scenario has faults left that did not fit into this one."""
+        """Drives a further run, if this one could not do all its work."""
         self.result = RunRecord((), ())
         """The latest record. `RunRecord` describes the attributes that follow."""
         self.faults: set[FaultKind] = set()

@@ -39,6 +39,7 @@ class Dependencies:
         self._addresses: dict[str, Address] = {}
         self._ports: dict[str, int] = {}
         self._databases: dict[str, Postgres] = {}
+        self._used_copies: set[str] = set()
         self._endpoints: dict[str, HttpEndpoint] = {}
         self._requests: dict[str, set[Request]] = {}
         """The requests that followed the inputs of each topic in the first clean run."""
@@ -136,9 +137,12 @@ class Dependencies:
     # --- What the clean runs show ---
 
     def unused_copies(self) -> list[str]:
-        """Return the databases whose copy has had no session through the proxy. That of a probe does not count."""
+        """Return the databases whose copies have had no session through the proxy. That of a probe does not count."""
         reached = {request.dependency for request in self.proxy.requests_since(0.0)}
-        return [name for name, copy in self._databases.items() if name not in reached or not copy.has_seen_session()]
+        for name in (self._databases.keys() & reached) - self._used_copies:
+            if self._databases[name].has_seen_session():
+                self._used_copies.add(name)
+        return [name for name in self._databases if name not in self._used_copies]
 
     def pin_updated_rows(self) -> list[Content]:
         """Keep reading the rows of large tables that the first run has updated, and return their starting values."""

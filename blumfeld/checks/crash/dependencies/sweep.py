@@ -9,6 +9,7 @@ Invariant: the waits in this module decide only where a fault lands. `Waiter.fin
 from __future__ import annotations
 
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
@@ -93,14 +94,19 @@ def _obstacle(name: str, coverage: Coverage) -> str:
 
 
 def _targets(baseline: Baseline, topic: str) -> list[int]:
-    """Return the inputs whose damage would last. A later input could overwrite a row that several inputs share."""
+    """Return the inputs whose damage would last.
+
+    A later input could overwrite a row that several inputs share, and a duplicate could have the effect of its twin.
+    """
     inputs = baseline.inputs_of(topic)
     effectful = sorted({*inputs} & {*baseline.effectful}) or inputs
     owners = (owner for content, owner in baseline.expectation.caused if owner and has_rows(content.place))
     sharing = [[index for index in owner.inputs if index in inputs] for owner in owners if owner.is_shared]
     last = {index for indexes in sharing for index in indexes[-1:]}
     overwritten = {index for indexes in sharing for index in indexes} - last
-    return [index for index in effectful if index not in overwritten]
+    lasting = [index for index in effectful if index not in overwritten]
+    copies = Counter(baseline.inputs[index].content.text for index in inputs)
+    return [index for index in lasting if copies[baseline.inputs[index].content.text] == 1] or lasting
 
 
 class _Sweep:
@@ -197,6 +203,7 @@ class _Sweep:
             partition = self._baseline.inputs[index].partition
             later = [i for i in self._inputs if i not in run.fed and self._baseline.inputs[i].partition == partition]
             run.feed(later[:1])
+        run.interrupted.update(other for other in self._inputs if other >= index and other in run.fed)
         began_s, limit_s = time.monotonic(), self._duration_s(self._coverage[name])
         run.until(lambda: index in run.committed_inputs() or time.monotonic() >= began_s + limit_s, restarts=False)
         lasted_s = time.monotonic() - began_s
