@@ -7,6 +7,7 @@ of some inputs, or it also changes in a second run in which no redelivery or ret
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from decimal import Decimal
@@ -20,6 +21,7 @@ from blumfeld.checks.crash.verdict.history import TOLERANCE, History, Step, TooM
 from blumfeld.checks.crash.verdict.outcome import Evidence, Experiment, Outcome, Result
 from blumfeld.checks.crash.verdict.record import RunRecord
 
+MAX_SHOWN_FIELDS: Final = 3
 RETRIES: Final = 2
 """The number of retries of each input that the search for an explanation of a total allows."""
 FORGOTTEN: Final = "A restart without any redelivery changes them too."
@@ -59,13 +61,17 @@ class Change:
         return len({_DIGITS.sub("0", value) for value in self.values(path)}) == 1
 
     def outcome(self, result: Result, reason: str = "", inputs: Collection[int] = ()) -> Outcome:
-        """Return an outcome that shows both effects."""
+        """Return an outcome that shows the changed fields first, since a long effect is cut."""
         inputs = inputs or (self.cell.owner.inputs if self.cell.owner else ())
-        return Outcome(result, reason, self.cell.place, inputs, [f"{self.actual} instead of {self.clean.text}"])
+        pairs = ((path, *self.values(path)) for path in sorted(self.paths)[:MAX_SHOWN_FIELDS])
+        fields = ", ".join(
+            f"{path} should be {clean or 'empty'}, not {actual or 'empty'}" for path, clean, actual in pairs
+        )
+        return Outcome(result, reason, self.cell.place, inputs, [f"{fields}, in {self.actual}"])
 
     def unknown(self, reason: str, needs: Experiment | None = None) -> Outcome:
         """Return the outcome of a change that is not checked."""
-        subject = f"{', '.join(sorted(self.paths)[:3])} in {place_name(self.cell.place)}"
+        subject = f"{', '.join(sorted(self.paths)[:MAX_SHOWN_FIELDS])} in {place_name(self.cell.place)}"
         return replace(self.outcome("unknown", f"{subject} changed, and {reason}"), needs=needs)
 
 
@@ -129,7 +135,9 @@ class ValueJudge:
             if self._signatures(change) & self._forgotten:
                 return change.outcome("wrong", FORGOTTEN)
         if kinds == {"lacks"}:
-            return self._judge_lack(change, frozenset().union(*(reading.inputs for reading in readings)))
+            # A count fits any input, so the fields that agree on an input are more exact.
+            named = Counter(index for reading in readings for index in reading.inputs)
+            return self._judge_lack(change, frozenset(i for i in named if named[i] == max(named.values())))
         return self._judge_unexplained(change)
 
     def repetition(self, change: Change) -> Outcome:
