@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import re
 import time
 from collections.abc import Collection, Mapping, Sequence
@@ -31,7 +32,7 @@ MAX_OUTPUT_RECORDS: Final = 20_000
 MAX_OUTPUT_BYTES: Final = 64 << 20
 MAX_BATCH_BYTES: Final = 512 << 10
 READ_INTERVAL_S: Final = 0.25
-"""How often the output is read although no write was seen. A transaction becomes visible after its last request."""
+"""How often the output is read if it can lag behind the events, as that of a transaction does."""
 _INTERNAL_TOPIC: Final = re.compile(r"__.*|_schemas|.*-(changelog|repartition)|(changelog|repartition)__.*")
 """The topics of the broker, the registry and the state stores of stream processors, which are not effects."""
 
@@ -66,6 +67,8 @@ class Broker:
         self._positions: dict[str, dict[int, int]] = {}
         self._output: list[Content] = []
         self._output_bytes = 0
+        self._may_lag = False
+        """Whether output can become visible without a new event."""
         self._next_read_s = 0.0
 
     def prepare(self, partitions: Mapping[str, int], ignored: Collection[str]) -> None:
@@ -103,10 +106,11 @@ class Broker:
         """Return what the service's clients have done since the last call."""
         log = self.control.call("evidence", cursor=self._cursor)
         self._cursor = log["cursor"]
-        events = [event for event in in_order([log]) if not event.own]
+        events = list(in_order([log]))
         if any(isinstance(event, Write | End) for event in events):
             self._next_read_s = 0.0
-        return events
+        self._may_lag |= bool(log["dropped"]) or any(_is_unconfirmed(event) for event in events)
+        return [event for event in events if not event.own]
 
     def committed(self, group: str) -> dict[Partition, int]:
         """Return the committed offsets of a group."""
@@ -134,7 +138,7 @@ class Broker:
         """Return the committed records that the service has written to other topics than its input."""
         if not is_exact and time.monotonic() < self._next_read_s:
             return list(self._output)
-        self._next_read_s = time.monotonic() + READ_INTERVAL_S
+        self._next_read_s = time.monotonic() + READ_INTERVAL_S if self._may_lag else math.inf
         for topic in sorted(self._topics().keys() - self.partition_counts.keys()):
             if not _INTERNAL_TOPIC.fullmatch(topic) and topic not in self._ignored:
                 self._await(self._read(topic))
@@ -165,3 +169,8 @@ class Broker:
             if len(self._output) > MAX_OUTPUT_RECORDS or self._output_bytes > MAX_OUTPUT_BYTES:
                 limit = f"{MAX_OUTPUT_RECORDS} records or {MAX_OUTPUT_BYTES >> 20} MiB"
                 raise NotChecked(f"the service wrote more than {limit}; use fewer inputs")
+
+
+def _is_unconfirmed(event: Event) -> bool:
+    """Return whether an event is a write whose records may become readable only later."""
+    return isinstance(event, Write) and bool(event.transactional_id or event.error or event.acks != -1)

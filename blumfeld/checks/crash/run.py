@@ -27,6 +27,9 @@ from blumfeld.control.evidence.events import Begin, Closed, Commit, End, Event, 
 
 INSTANCE_VARIABLE: Final = "BLUMFELD_INSTANCE"
 POLL_S: Final = 0.025
+MAX_POLL_S: Final = 0.25
+POLL_SHARE: Final = 1 / 6
+"""Polling slows down while the service sends no requests. The interval is this share of that time."""
 PROBE_INTERVAL_S: Final = 0.1
 RESTART_DELAYS_S: Final = (0.0, 0.0, 0.2, 0.4, 0.8)
 """The delay before each restart that follows no progress. One more exit is a crash loop."""
@@ -76,7 +79,7 @@ class Run:
         """The connections of each member ID and each transactional ID."""
         self._closed: set[str] = set()
         self._fault_text = ""
-        self._progress_s = self._next_probe_s = self._next_expiry_s = time.monotonic()
+        self._event_s = self._progress_s = self._next_probe_s = self._next_expiry_s = time.monotonic()
         self._deadline_s = self._progress_s + MAX_PATIENCES * self.patience_s
 
     @property
@@ -247,11 +250,14 @@ class Run:
             if time.monotonic() > self._deadline_s:
                 raise NotChecked(f"the run did not end within {MAX_PATIENCES * self.patience_s:.0f} s")
             self._expire_disconnected()
-            time.sleep(POLL_S)
+            silent_s = min(self.idle_s, time.monotonic() - self._event_s)
+            time.sleep(min(max(POLL_SHARE * silent_s, POLL_S), MAX_POLL_S))
 
     def _poll(self) -> None:
         events = self.broker.new_events()
         self.events += events[: max(MAX_EVENTS - len(self.events), 0)]
+        if events:
+            self._event_s = time.monotonic()
         was_fetching = self.is_fetching
         for event in events:
             self.consumption.observe(event)
