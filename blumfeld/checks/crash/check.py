@@ -120,7 +120,7 @@ class Check:
                 run, outcomes = self._perform(ODD_INPUT, ODD_INPUT, drive)
             has_failed = any(outcome.result in KINDS for outcome in outcomes)
             if has_failed or any(outcome.result == "undecided" for outcome in outcomes):
-                self._end("one by one")
+                self._end("split up")
             else:
                 self._add(ODD_INPUT, run, outcomes, covers=together)
                 self.show(f"  Together: {', '.join(together)}\n")

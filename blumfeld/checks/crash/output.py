@@ -31,7 +31,7 @@ class ServiceOutput:
         self._log.append(heading)
 
         def add(line: str) -> None:
-            line = self._redact(line)
+            line = self._redact(_COLOUR.sub("", line))
             lines.append(line)
             self._log.append(line)
 
@@ -52,7 +52,7 @@ class ServiceOutput:
 
 def _tail(lines: Sequence[str], count: int) -> list[str]:
     """Return the last lines, preceded by the last error if a stack trace or a shutdown has pushed it out of them."""
-    plain = [_COLOUR.sub("", line) for line in lines if line]
+    plain = [line for line in lines if line]
     error = max((index for index, line in enumerate(plain) if _ERROR.search(line)), default=len(plain))
     if error >= len(plain) - count - ERROR_LINES:
         return plain[min(error, max(len(plain) - count, 0)) :]

@@ -268,7 +268,7 @@ def _once(_: Baseline) -> Sequence[str | None]:
 
 def _each_output(baseline: Baseline) -> Sequence[str | None]:
     if not baseline.outputs:
-        raise NotChecked("the service has no effects on topics", applies=False)
+        raise NotChecked("the service writes to no topic", applies=False)
     return baseline.outputs
 
 
@@ -278,7 +278,7 @@ def _each_output_if_any(baseline: Baseline) -> Sequence[str | None]:
 
 def _each_transactional_output(baseline: Baseline) -> Sequence[str | None]:
     if not baseline.has_transactions:
-        raise NotChecked("the service uses no transactions", applies=False)
+        raise NotChecked("the service uses no Kafka transactions", applies=False)
     return [topic for topic in baseline.outputs if topic in baseline.transactional_topics] or [None]
 
 

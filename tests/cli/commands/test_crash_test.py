@@ -74,7 +74,7 @@ def test_the_fixed_example_passes_every_scenario():
     done = crash_test(*ORDERS, "--strict", "--", "python", "billing_fixed.py")
     assert done.returncode == 0, done.stderr + done.stdout
     assert done.stdout.splitlines()[-3:] == [
-        "Not checked (kill-before-txn-end, kill-after-txn-end): the service uses no transactions.",
+        "Not checked (kill-before-txn-end, kill-after-txn-end): the service uses no Kafka transactions.",
         (
             "Not checked (hold-dependency, fail-dependency, lose-reply): no database or API is named with "
             "--dependency, --postgres or --http."

@@ -27,6 +27,7 @@ DEFAULT_PORTS: Final = {
     "rediss": 6379,
     "sqlserver": 1433,
 }
+LOOPBACK_NAMES: Final = ("localhost", "127.0.0.1", "::1", "0.0.0.0")  # noqa: S104  a client's address, not a listener's
 MAX_PORT: Final = 65_535
 
 
@@ -62,7 +63,7 @@ def parse_address(text: str, environment: Mapping[str, str], *, scheme: str = ""
     """
     if fixed := re.fullmatch(rf"([0-9]+)=({HOST}):([0-9]+)", text):
         address = Address(text, _host(text, fixed[2]), _port(text, fixed[3]), _port(text, fixed[1]))
-        if address.listen_port == address.port and address.host in ("localhost", "127.0.0.1", "::1"):
+        if address.listen_port == address.port and address.host in LOOPBACK_NAMES:
             raise ValueError(f"{text} gives the proxy the server's own port. Put a free port before the =")
         return address
     if not re.fullmatch(rf"{VARIABLE}(:{VARIABLE})?", text):

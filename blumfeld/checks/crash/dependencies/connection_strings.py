@@ -6,6 +6,7 @@ Invariant: no error message repeats a part of a connection string, because that 
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from typing import Final
 from urllib.parse import unquote, unquote_plus
 
@@ -38,7 +39,7 @@ _SYNONYMS: Final = {
     "uid": "user",
     "pwd": "password",
 }
-_OTHER_ROUTES: Final = frozenset({"host", "hostaddr", "port", "socket", "unix_socket"})
+_OTHER_ROUTES: Final = frozenset({"host", "hostaddr", "port", "socket", "unix_socket", "servername"})
 """The parameters of a URL with which a client would ignore the URL's own host or port."""
 
 
@@ -49,6 +50,11 @@ def parse_connection_string(text: str) -> Url | Keywords:
 
 def _standard_name(name: str) -> str:
     return _SYNONYMS.get(name.lower(), name.lower())
+
+
+def _has_second_server(names: Iterable[str]) -> bool:
+    """Return whether a parameter is a failover partner, a further address, or the rest of an unescaped password."""
+    return any(re.search(r"[:@]|^failover ?partner$", name) for name in names)
 
 
 class Url:
@@ -66,8 +72,8 @@ class Url:
         self.schemes = re.findall(r"\w+", (match["scheme"] or "").lower())
         decode = unquote_plus if "jdbc" in self.schemes else unquote
         pairs = (pair.partition("=") for pair in re.split("&" if "?" in text else "[;,]", match["query"] or ""))
-        query = {_standard_name(name): decode(value) for name, _, value in pairs}
-        if {"srv", "unix"} & set(self.schemes) or _OTHER_ROUTES & query.keys():
+        query = {_standard_name(unquote(name)): decode(value) for name, _, value in pairs}
+        if {"srv", "unix"} & set(self.schemes) or _OTHER_ROUTES & query.keys() or _has_second_server(query):
             raise ValueError(ONE_SERVER)
         parts = {name: unquote(match[name] or "") for name in ("host", "port", "user", "password")}
         parts["dbname"] = unquote(match["path"][1:])
@@ -99,6 +105,8 @@ class Keywords:
         if self._pair.sub("", text).strip():
             raise ValueError(ONE_SERVER)
         pairs = {_standard_name(name): self._unquote(value) for name, value in self._pair.findall(text)}
+        if _has_second_server(pairs):
+            raise ValueError(ONE_SERVER)
         self.settings = {name: value for name, value in pairs.items() if value}
         self._host_and_port = re.fullmatch(rf"(?:tcp:)?({HOST})([,:])([0-9]+)", pairs.get("host", ""))
         if self._host_and_port:

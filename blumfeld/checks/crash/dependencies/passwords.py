@@ -50,4 +50,5 @@ def _spellings(password: str) -> set[str]:
 def _pattern(password: str) -> str:
     if len(password) > MAX_WORD_LENGTH or not (password.isalpha() or password.isdecimal()):
         return re.escape(password)
-    return rf"(?<![\w-]){password}(?![\w-])"
+    # It may follow `mysql -p` or a percent escape. In `app.py` or `app=…`, it is a name that a command needs.
+    return rf"(?:(?<![\w.-])|(?<=-p)|(?<=%\w\w)){password}(?![\w=-]|\.\w)"

@@ -19,7 +19,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from blumfeld.checks.crash import NotChecked
-from blumfeld.checks.crash.dependencies.addresses import VARIABLE, parse_address
+from blumfeld.checks.crash.dependencies.addresses import LOOPBACK_NAMES, VARIABLE, Address, parse_address
 from blumfeld.checks.crash.dependencies.connection_strings import parse_connection_string
 from blumfeld.checks.crash.verdict.content import Content
 
@@ -38,6 +38,8 @@ CONNECT_TIMEOUT_S: Final = 5
 PREFIX: Final = "blumfeld_crash_test_"
 COMMENT: Final = "Temporary copy made by blumfeld crash-test: "
 _CLIENT_SETTINGS: Final = ("user", "password", "passfile", "sslmode", "sslrootcert", "sslcert", "sslkey", "sslpassword")
+_SSL_MODES: Final = {"no-verify": "require", "verifyca": "verify-ca", "verifyfull": "verify-full"}
+"""libpq's names for the modes of node-postgres and Npgsql."""
 _SESSION_SETTINGS: Final = "set statement_timeout = '60s'; set idle_session_timeout = 0"
 # The reader must give way before the server sees a deadlock with the service, and must fail rather than miss rows.
 _READER_SETTINGS: Final = """
@@ -84,14 +86,21 @@ class Postgres:
                 "variables, use --dependency DB_HOST:DB_PORT with --probe and --reset"
             )
         self.address = parse_address(variable, environment, scheme="postgresql")
-        self._string = parse_connection_string(environment[variable])
-        if self._string.schemes and not any(word.startswith(("postg", "pg", "psql")) for word in self._string.schemes):
+        string = parse_connection_string(environment[variable])
+        if string.schemes and not any(word.startswith(("postg", "pg", "psql")) for word in string.schemes):
             raise ValueError(f"{variable} is not a PostgreSQL URL. For other servers, use --dependency with --probe")
-        settings = _credentials(variable, environment) | self._string.settings
+        settings = _credentials(variable, environment) | string.settings
         self._original = settings.get("dbname") or environment.get("PGDATABASE", "")
         if not self._original:
             raise ValueError(f"{variable} names no database. Add one, as in postgresql://localhost:5432/shop")
         self._client: dict[str, Any] = {name: settings[name] for name in _CLIENT_SETTINGS if name in settings}
+        if mode := self._client.get("sslmode", "").lower():
+            self._client["sslmode"] = _SSL_MODES.get(mode, mode)
+        if not all(text.isprintable() for text in (self._original, *self._client.values())):
+            raise ValueError(f"{variable} or its credentials have a control character, or are not UTF-8")
+        self.aliases = {variable: self.address} | _aliases(self.address, self._original, environment)
+        """All variables that name the original. Each is pointed at the copy, so that none can be used to change it."""
+        self._is_default_database = (environment.get("PGDATABASE") or environment.get("PGUSER")) == self._original
         self._ignored_tables = ignored_tables
         self._owner = PREFIX + os.urandom(8).hex()
         """The application name of this object's sessions, and the start of the names of its copies."""
@@ -130,9 +139,12 @@ class Postgres:
         self._snapshot, self._effects = "", []
 
     def variables(self, proxy_port: int | None = None) -> dict[str, str]:
-        """Return the variable that leads to the current copy, through the proxy if its port is given."""
-        values = {self.address.name: self._string.with_database(self._copies[-1])}
-        return values if proxy_port is None else replace(self.address, values=values).variables(proxy_port)
+        """Return the variables that lead to the current copy, through the proxy if its port is given."""
+        variables = {"PGDATABASE": self._copies[-1]} if self._is_default_database else {}
+        for name, address in self.aliases.items():
+            values = {name: parse_connection_string(address.values[name]).with_database(self._copies[-1])}
+            variables |= values if proxy_port is None else replace(address, values=values).variables(proxy_port)
+        return variables
 
     def effects(self, *, is_final: bool = False) -> list[Content]:
         """Return the rows of the current copy. While the service locks or alters a table, return the previous rows."""
@@ -260,6 +272,18 @@ class Postgres:
 
     def _explaining_read(self) -> AbstractContextManager[None]:
         return self._explaining("read the tables", "If the user may not read a table, grant it or add --ignore-table")
+
+
+def _aliases(server: Address, database: str, environment: Mapping[str, str]) -> dict[str, Address]:
+    """Return the variables whose connection strings name a database, such as a second URL for migrations."""
+    hosts, found = LOOPBACK_NAMES if server.host in LOOPBACK_NAMES else (server.host,), {}
+    for name, text in environment.items():
+        with suppress(ValueError):
+            address = parse_address(name, environment, scheme="postgresql")
+            is_same_server = address.host in hosts and address.port == server.port
+            if is_same_server and parse_connection_string(text).settings.get("dbname") == database:
+                found[name] = address
+    return found
 
 
 def _credentials(variable: str, environment: Mapping[str, str]) -> dict[str, str]:

@@ -2,7 +2,7 @@
 
 Invariants:
 - No connection is opened before every server has been accepted as local, or allowed as remote.
-- With `--postgres`, the service, the probe and the reset all get the copy, never the original.
+- With `--postgres`, the service, the probe and the reset get the copy in every variable that names the original.
 """
 
 from __future__ import annotations
@@ -58,11 +58,13 @@ class Dependencies:
 
     def add_server(self, text: str) -> None:
         """Add a value of `--dependency`, unless another option has implied it."""
-        if text not in self._addresses:
+        if text not in self._addresses and not self._leads_to_copy(text):
             self._add(parse_address(text, self._environment))
 
     def add_postgres(self, variable: str, ignored_tables: Sequence[str]) -> None:
-        """Add a value of `--postgres`."""
+        """Add a value of `--postgres`, unless an earlier one names the same database."""
+        if self._leads_to_copy(variable):
+            return
         try:
             from blumfeld.checks.crash.dependencies.postgres import Postgres
         except NotChecked as error:
@@ -78,6 +80,9 @@ class Dependencies:
         endpoint = self._cleanup.enter_context(closing(HttpEndpoint(variable, self._environment, response)))
         self._add(endpoint.address)
         self._endpoints[variable] = endpoint
+
+    def _leads_to_copy(self, variable: str) -> bool:
+        return any(variable in database.aliases for database in self._databases.values())
 
     def _add(self, address: Address) -> None:
         for other in self._addresses.values():

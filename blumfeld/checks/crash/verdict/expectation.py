@@ -248,7 +248,8 @@ class Expectation:
             return
         else:
             self.fields[stream] = fields = self._fields(stream, runs)
-            if paths := ", ".join(sorted(fields.unchecked)):
+            is_untouched = all(str(content) in self._idle_texts for found in runs[0].values() for content in found)
+            if (paths := ", ".join(sorted(fields.unchecked))) and not is_untouched:  # such as a table of migrations
                 self.not_checked.append(f"{paths} in {name} seems to depend on the inputs, but varies without a fault")
         self.clean |= clean
 

@@ -109,3 +109,19 @@ def test_every_address_of_a_server_must_belong_to_this_machine(monkeypatch):
     ips.clear()
     with pytest.raises(ValueError, match=r"cannot resolve db\.invalid"):
         require_local(address)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "localhost:6379,ssl=false,db.invalid:6379",
+        "amqp://u:p@localhost:5672;amqp://u:p@db.invalid:5672",
+        "jdbc:sqlserver://localhost:1433;serverName=db.invalid",
+        "Server=localhost,1433;Failover Partner=db.invalid",
+        "postgresql://localhost/shop?%68ost=db.invalid",
+        "mysql://root:pa@ss?x@localhost/db",
+    ],
+)
+def test_a_second_server_among_the_parameters_is_refused(text):
+    with pytest.raises(ValueError, match="must name one host"):
+        parse_address("URL", {"URL": text})

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from blumfeld.checks.crash.dependencies.passwords import Passwords
+from blumfeld.checks.crash.output import ServiceOutput
 
 
 @pytest.mark.parametrize(
@@ -27,3 +28,10 @@ def test_a_password_is_hidden(name, value):
 def test_a_common_word_is_not_hidden_inside_other_words():
     hide = Passwords({"PGPASSWORD": "postgres", "DB_PASSWORD": "", "PWD": "/shop"}).hide
     assert hide("--postgres postgresql://app:postgres@db/shop") == "--postgres postgresql://app:***@db/shop"
+    assert hide("postgres=postgres.jsonl -ppostgres u%3Apostgres%40h") == "postgres=postgres.jsonl -p*** u%3A***%40h"
+
+
+def test_a_coloured_password_is_hidden():
+    output = ServiceOutput(Passwords({"PGPASSWORD": "secret"}).hide)
+    output.begin("")("password=\x1b[35msecret")
+    assert output.excerpt() == output.log().split() == ["password=***"]

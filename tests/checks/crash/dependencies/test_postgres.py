@@ -133,3 +133,12 @@ def test_a_database_that_is_missing_busy_or_large_is_refused(database_url, monke
         assert f"editor with backend PID {other.info.backend_pid}" in refusal(database_url)
     monkeypatch.setattr(postgres, "MAX_DATABASE_BYTES", 1 << 20)
     assert "the limit is 1 MiB" in refusal(database_url)
+
+
+def test_every_variable_that_names_the_original_leads_to_the_copy(postgres_server, database_url):
+    name, port = urlsplit(database_url).path[1:], urlsplit(database_url).port
+    others = {"DSN": f"host=localhost port={port} dbname={name}", "PGDATABASE": name, "OTHER": f"{postgres_server}/x"}
+    with copied(database_url, **others) as (copies, _):
+        for variables in copies.variables(), copies.variables(proxy_port=1):
+            assert variables.keys() == {"DB_URL", "DSN", "PGDATABASE"}
+            assert all(PREFIX in value for value in variables.values())
