@@ -59,7 +59,8 @@ FIXES: Final = {
     ),
     "no-recovery": (
         "The service must resume from its committed offsets after a restart. Look for a lock or a half-written file "
-        "that survives a kill, and for a redelivered record that fails, for example on a unique key."
+        "that survives a kill, and for a redelivered record that fails, for example on a unique key. If the service "
+        "waits for a lock to expire, shorten the lock's time to live or raise --timeout."
     ),
     "stopped-polling": (
         "Keep polling after a connection error, a failed commit or a rebalance, and check the callbacks for assigned "

@@ -3,7 +3,7 @@
 Inputs arrive one at a time, so that each request belongs to a known input. A run ends when the inputs are used up, or
 when the service has not recovered from a fault soon. Unless that run has a finding, the sweep continues in a new one.
 
-Invariant: the waits in this module decide only where a fault lands. `Waiter.finish` waits for the verdict.
+Invariant: no wait in this module ends a run. `Waiter.finish` waits for the verdict.
 """
 
 from __future__ import annotations
@@ -30,6 +30,8 @@ MAX_RUNS: Final = 8
 OUTAGE_SHARE: Final = 1 / 3
 """The share of `--timeout` for which the long outage of each dependency lasts."""
 BRIEF_OUTAGE_S: Final = 0.5
+LOCK_TIMEOUTS: Final = 2
+"""The additional time for a lock to expire after a fault, as a multiple of `--timeout`."""
 LATE_EFFECT_S: Final = 1.5
 """The time after a commit at which a missing effect ends the faults of a run."""
 _DESCRIPTIONS: Final = {
@@ -238,6 +240,8 @@ class _Sweep:
         self._run.ensure_started()
         # A service that backs off exponentially may sleep for as long again as the outage has lasted.
         is_handled = self._await_handled(trap, index, max(HOLD_S, lasted_s), is_recovery=True)
+        if not is_handled:
+            self._await_lock(trap, index)
         self._is_warm = is_pending and bool(trap.sizes(name))
         return is_handled and not self._waiter.has_duplicates()
 
@@ -271,12 +275,25 @@ class _Sweep:
         self._await_quiet(trap, lambda: index not in self._visible or index not in run.committed_inputs())
         return bool(run.instances)
 
+    def _await_lock(self, trap: Trap, index: int) -> None:
+        """Give more time to a service that keeps sending requests. It may wait for its own earlier lock to expire."""
+        run = self._run
+        run.until(
+            lambda: index in run.committed_inputs() or time.monotonic() > trap.busy_s + HOLD_S,
+            idle_s=LOCK_TIMEOUTS * run.service.timeout_s,
+        )
+
     def _await_quiet(self, trap: Trap, may_pause: Callable[[], bool]) -> None:
-        """Wait until the trap fires, or the service sends only routine requests."""
+        """Wait until the trap fires, or the service sends only routine requests.
+
+        Args:
+            may_pause: Returns whether the service may still be working, although it sends nothing.
+        """
         run, gap_s, began_s = self._run, self._baseline.gap_s, time.monotonic()
 
         def is_quiet() -> bool:
-            return time.monotonic() > trap.busy_s + QUIET_S + (gap_s if may_pause() else 0)
+            busy_until_s = max(trap.busy_s, began_s) + gap_s if may_pause() else trap.busy_s
+            return time.monotonic() > busy_until_s + QUIET_S
 
         while not run.until(lambda: trap.hit or is_quiet(), idle_s=IDLE_WATCH_S + gap_s) and run.instances:
             if not may_pause() or run.has_committed_all():
