@@ -201,7 +201,7 @@ def command(
     context = click.get_current_context()
     service = Service(words, probe, reset, exactly_once, timeout, ignore_topic, ignore_field)
     dependency_options = {name: options.pop(name) for name in _DEPENDENCY_OPTIONS}
-    if any(value not in (None, False, ()) for value in dependency_options.values()):
+    if any(dependency_options.values()):
         from blumfeld.cli.servers.crash_test_dependencies import with_dependencies
 
         service = context.with_resource(with_dependencies(service, **dependency_options))

@@ -14,6 +14,7 @@ from blumfeld.checks.crash import NotChecked
 from blumfeld.checks.crash.baseline import Service
 from blumfeld.checks.crash.dependencies.passwords import Passwords
 from blumfeld.checks.crash.dependencies.servers import Dependencies
+from blumfeld.launch.processes.proxy_bypass import loopback_bypass
 
 
 @contextmanager
@@ -37,7 +38,7 @@ def with_dependencies(
     words = [*service.command, service.probe or "", service.reset or ""]
     passwords = Passwords({**os.environ, **{f"word {number}": word for number, word in enumerate(words)}})
     response = b"{}" if http_response is None else os.fsencode(http_response)
-    dependencies = Dependencies(os.environ, allows_remote=allow_remote)
+    dependencies = Dependencies(os.environ, loopback_bypass(os.environ), allows_remote=allow_remote)
     try:
         _add_each("--postgres", postgres, partial(dependencies.add_postgres, ignored_tables=ignore_table))
         _add_each("--dependency", dependency, dependencies.add_server)

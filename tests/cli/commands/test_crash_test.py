@@ -213,7 +213,7 @@ def test_no_process_of_the_service_survives_the_command(number, prefix):
         (["--input", "two words=orders.jsonl"], {}, "two words"),
         ([*ORDERS, "--scenario", "kill"], {}, "choose from hold-output"),
         ([*ORDERS, "--accept", "tombstone"], {}, "expected SCENARIO:KIND"),
-        ([*ORDERS, "--http-response", ""], {}, "--http-response needs --http"),
+        ([*ORDERS, "--http-response", "{}"], {}, "--http-response needs --http"),
         ([*ORDERS, "--ignore-table", "locks"], {}, "--ignore-table needs --postgres"),
         ([*ORDERS, "--allow-remote"], {}, "--allow-remote needs"),
         ([*ORDERS, "--dependency", "DB_URL"], {"DB_URL": None}, "DB_URL is not set"),

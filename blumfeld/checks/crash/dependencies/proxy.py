@@ -63,7 +63,7 @@ class Proxy:
         """Forward a loopback port to a server, and return that port. Raises OSError."""
         accept = partial(self._accept, dependency, host, port)
         self._listeners.append(self._await(asyncio.start_server(accept, "127.0.0.1", own_port)))
-        own_port = self._listeners[-1].sockets[0].getsockname()[1]
+        own_port = int(self._listeners[-1].sockets[0].getsockname()[1])
         with suppress(OSError):  # some clients try only the first address of localhost
             self._listeners.append(self._await(asyncio.start_server(accept, "::1", own_port)))
         return own_port

@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING
 from blumfeld.checks.crash import NotChecked
 from blumfeld.checks.crash.dependencies.addresses import Address, parse_address, require_local
 from blumfeld.checks.crash.dependencies.proxy import Proxy
-from blumfeld.launch.processes.proxy_bypass import loopback_bypass
 
 if TYPE_CHECKING:
     from blumfeld.checks.crash.dependencies.http_endpoint import HttpEndpoint
@@ -30,10 +29,13 @@ class Dependencies:
     """The dependencies of a service. Add them, call `open`, and call `close` in any case.
 
     The `add_` methods raise ValueError, and the others raise `NotChecked`.
+
+    Args:
+        bypass: The variables that keep the service from sending loopback requests to the user's HTTP proxy.
     """
 
-    def __init__(self, environment: Mapping[str, str], *, allows_remote: bool) -> None:
-        self._environment, self._allows_remote = environment, allows_remote
+    def __init__(self, environment: Mapping[str, str], bypass: Mapping[str, str], *, allows_remote: bool) -> None:
+        self._environment, self._bypass, self._allows_remote = environment, bypass, allows_remote
         self._cleanup = ExitStack()
         self.proxy = self._cleanup.enter_context(closing(Proxy()))
         self._addresses: dict[str, Address] = {}
@@ -122,7 +124,7 @@ class Dependencies:
 
     def service_environment(self, environment: Mapping[str, str]) -> dict[str, str]:
         """Return the environment with the variables that lead the service to the proxy."""
-        variables = {**environment, **loopback_bypass(environment)}
+        variables = {**environment, **self._bypass}
         for name, address in self._addresses.items():
             variables |= (self._databases.get(name) or address).variables(self._ports[name])
         return variables
