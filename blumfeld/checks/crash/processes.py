@@ -119,9 +119,12 @@ class Instance:
         """Find, remember and return the instance's living processes."""
         members = []
         others_by_parent = defaultdict(list)
+        earliest_s = psutil.Process().create_time()
         for pid in psutil.pids():
             with suppress(psutil.Error):
                 process = psutil.Process(pid)
+                if process.create_time() < earliest_s:
+                    continue
                 if process in self._known or self._is_in_session(process) or self._has_marker(process):
                     members.append(process)
                 else:

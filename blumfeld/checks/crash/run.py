@@ -190,13 +190,18 @@ class Run:
             self._fed_at_stop = frozenset(self.fed)
 
     def stop(
-        self, number: int = 1, *, wait_s: float | None = None, is_kill_due: Callable[[], bool] = bool, why: str = ""
+        self,
+        number: int = 1,
+        *,
+        wait_s: float | None = None,
+        is_kill_due: Callable[[float], bool] = lambda _: False,
+        why: str = "",
     ) -> None:
         """Send SIGTERM to an instance, and kill it if it does not exit.
 
         Args:
             wait_s: The time until the kill, if the instance need not exit. Otherwise it must within `--timeout`.
-            is_kill_due: Is called repeatedly, and ends the wait with a kill if it returns true.
+            is_kill_due: Gets the time since the signal again and again, and returns true for a kill.
         """
         instance, grace_s = self.instances.get(number), wait_s or self.service.timeout_s
         if instance is None or self.baseline.ignores_sigterm:
@@ -204,10 +209,10 @@ class Run:
             return
         self.note(f"{_name(number)} gets SIGTERM{why}")
         instance.terminate(others_after_s=grace_s / 2)
-        deadline_s = time.monotonic() + grace_s
-        while not (has_stopped := instance.has_stopped()) and time.monotonic() < deadline_s:
+        signalled_s = time.monotonic()
+        while not (has_stopped := instance.has_stopped()) and (waited_s := time.monotonic() - signalled_s) < grace_s:
             self._poll()
-            if is_kill_due():
+            if is_kill_due(waited_s):
                 self.kill(number, "is killed, as at the end of its grace period")
                 return
             time.sleep(POLL_S)

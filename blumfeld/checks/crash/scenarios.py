@@ -134,17 +134,17 @@ def _sigterm(waiter: Waiter, topic: str | None) -> None:
 
         if not run.until(has_begun, restarts=False):
             raise NotChecked("the service had no effect before SIGTERM was due")
-    release_s: float | None = time.monotonic() + HOLD_AFTER_SIGTERM_S
+    held = [topic] if topic else []
 
-    def is_kill_due() -> bool:
-        nonlocal release_s
-        if release_s is None or topic is None:
+    def is_kill_due(since_signal_s: float) -> bool:
+        if not held:
             return False
-        if time.monotonic() < release_s:
-            return waiter.is_overtaken([topic])
-        release_s = None  # the service waits for its output, as it should
-        run.note("the broker writes the held output")
-        run.release(discard=False)
+        if waiter.is_overtaken(held):
+            return True
+        if since_signal_s > HOLD_AFTER_SIGTERM_S:  # the service waits for its output, as it should
+            held.clear()
+            run.note("the broker writes the held output")
+            run.release(discard=False)
         return False
 
     run.stop(is_kill_due=is_kill_due)
