@@ -76,7 +76,7 @@ FRAMEWORKS = {  # the slowest come first
         NODE, (*LOST_OUTPUT, "sigterm:lost", "tombstone:stuck"), races=(*LOST_AT_KILL, "second-instance:lost")
     ),
     "watermill": Framework(GO, ("tombstone:stuck",)),
-    "faststream": Framework(PYTHON, LOST_OUTPUT),
+    "faststream": Framework(PYTHON, LOST_OUTPUT, races=("second-instance:lost",)),
 }
 
 

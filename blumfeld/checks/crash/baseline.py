@@ -67,6 +67,8 @@ class Baseline:
     ignores_sigterm: bool = False
     dependencies: Mapping[str, Sequence[str]] | None = None
     """For each input topic, the dependencies that get requests for it. It is None if the user has named none."""
+    stays_stuck: bool = False
+    """Whether waiting for a lock to expire has already been in vain."""
     has_lost: bool = False
     """Whether a loss was already confirmed, so that later runs need not wait as long for missing effects."""
 

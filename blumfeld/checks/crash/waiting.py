@@ -21,6 +21,8 @@ IDLE_WATCH_S: Final = 2.2
 """The time for which an idle service's requests to its dependencies are watched. It spans two polls a second apart."""
 BRIEF_STOP_S: Final = 2.0
 """The time that a service gets after SIGTERM if it is not expected to exit."""
+LOCK_TIMEOUTS: Final = 2
+"""The further time for a lock to expire after a restart, as a multiple of `--timeout`."""
 LATE_EFFECT_SHARE: Final = 1 / 3
 """The share of `--timeout` for which an effect may follow its commit, as from an outbox or a retry topic."""
 LATE_EFFECT_SHARE_AFTER_LOSS: Final = 1 / 15
@@ -109,12 +111,21 @@ class Waiter:
                 settle(run)
             run.feed(baseline.inputs_of(topic))
         run.ensure_started()
-        is_early = run.until(self.is_resting, restarts=restarts) and not self.is_finished()
+        is_resting = run.until(self.is_resting, restarts=restarts) or self._outlasts_a_lock()
+        is_early = is_resting and not self.is_finished()
         self._stop()
         if is_early and self.outstanding(is_final=True):  # it was not waiting for a full batch after all
             run.start()
             run.until(self.is_finished, restarts=restarts)
             self._stop()
+
+    def _outlasts_a_lock(self) -> bool:
+        """Wait longer for a restarted service that is alive, because a lock of its former process may yet expire."""
+        run = self.run
+        if not run.instances or "stop" not in run.faults or run.excused or run.baseline.stays_stuck:
+            return False
+        run.baseline.stays_stuck = not run.until(self.is_resting, idle_s=LOCK_TIMEOUTS * run.service.timeout_s)
+        return not run.baseline.stays_stuck
 
     def _stop(self) -> None:
         run = self.run
