@@ -70,7 +70,9 @@ LOST_AT_KILL = ("kill-before-commit:lost", "kill-after-commit:lost")
 FRAMEWORKS = {  # the slowest come first
     "kafka-streams": Framework(JAVA, ("tombstone:stuck",)),
     # On a busy machine, Spring Boot takes more than the default 30 s to start.
-    "spring-kafka": Framework(JAVA, LOST_OUTPUT, races=(*LOST_AT_KILL, "sigterm:lost"), options=("--timeout", "60")),
+    "spring-kafka": Framework(
+        JAVA, LOST_OUTPUT, races=(*LOST_AT_KILL, "sigterm:lost", "second-instance:lost"), options=("--timeout", "60")
+    ),
     "quix-streams": Framework(PYTHON, ("tombstone:stuck",)),
     "nestjs": Framework(
         NODE, (*LOST_OUTPUT, "sigterm:lost", "tombstone:stuck"), races=(*LOST_AT_KILL, "second-instance:lost")

@@ -23,7 +23,7 @@ import pytest
 TESTS = Path(__file__).parents[1]
 TIERS = ("quick", "system", "interop")
 SYSTEM_FOLDERS = (
-    *("cli", "client", "console", "launch", "metrics", "registry", "schemas", "testing"),  # the programs around a broker
+    *("cli", "client", "console", "launch", "metrics", "registry", "schemas", "testing"),  # not the broker itself
     *("bench", "cluster_e2e", "interop", "promise", "robustness"),
 )
 BROKER_FIXTURES = frozenset(
