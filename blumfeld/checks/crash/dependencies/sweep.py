@@ -21,6 +21,7 @@ from blumfeld.checks.crash.dependencies.traffic import Action, Hit, Trap
 from blumfeld.checks.crash.run import MAX_PATIENCES, Run
 from blumfeld.checks.crash.verdict.content import has_rows
 from blumfeld.checks.crash.waiting import HOLD_S, IDLE_WATCH_S, QUIET_S, Waiter, settle
+from blumfeld.control.evidence.events import Read
 
 if TYPE_CHECKING:
     from blumfeld.checks.crash.baseline import Baseline
@@ -276,12 +277,17 @@ class _Sweep:
         return bool(run.instances)
 
     def _await_lock(self, trap: Trap, index: int) -> None:
-        """Give more time to a service that keeps sending requests. It may wait for its own earlier lock to expire."""
+        """Give more time to a service that keeps trying. It may wait for its own earlier lock to expire."""
         run = self._run
-        run.until(
-            lambda: index in run.committed_inputs() or time.monotonic() > trap.busy_s + HOLD_S,
-            idle_s=LOCK_TIMEOUTS * run.service.timeout_s,
-        )
+
+        def is_trying() -> bool:
+            # If the lock is not behind the proxy, only the repeated fetches of the input show the attempts.
+            reads = (e for e in reversed(run.events) if isinstance(e, Read) and e.topic == self._plan.topic)
+            fetched_s = next((read.at_ms / 1000 for read in reads), 0.0)
+            return time.monotonic() < trap.busy_s + HOLD_S or time.time() < fetched_s + HOLD_S
+
+        wait_s = LOCK_TIMEOUTS * run.service.timeout_s
+        run.until(lambda: index in run.committed_inputs() or not is_trying(), idle_s=wait_s)
 
     def _await_quiet(self, trap: Trap, may_pause: Callable[[], bool]) -> None:
         """Wait until the trap fires, or the service sends only routine requests.
