@@ -21,7 +21,6 @@ from blumfeld.checks.crash.dependencies.traffic import Action, Hit, Trap
 from blumfeld.checks.crash.run import MAX_PATIENCES, Run
 from blumfeld.checks.crash.verdict.content import has_rows
 from blumfeld.checks.crash.waiting import HOLD_S, IDLE_WATCH_S, QUIET_S, Waiter, settle
-from blumfeld.control.evidence.events import Read
 
 if TYPE_CHECKING:
     from blumfeld.checks.crash.baseline import Baseline
@@ -31,8 +30,6 @@ MAX_RUNS: Final = 8
 OUTAGE_SHARE: Final = 1 / 3
 """The share of `--timeout` for which the long outage of each dependency lasts."""
 BRIEF_OUTAGE_S: Final = 0.5
-LOCK_TIMEOUTS: Final = 2
-"""The additional time for a lock to expire after a fault, as a multiple of `--timeout`."""
 LATE_EFFECT_S: Final = 1.5
 """The time after a commit at which a missing effect ends the faults of a run."""
 _DESCRIPTIONS: Final = {
@@ -241,8 +238,6 @@ class _Sweep:
         self._run.ensure_started()
         # A service that backs off exponentially may sleep for as long again as the outage has lasted.
         is_handled = self._await_handled(trap, index, max(HOLD_S, lasted_s), is_recovery=True)
-        if not is_handled:
-            self._await_lock(trap, index)
         self._is_warm = is_pending and bool(trap.sizes(name))
         return is_handled and not self._waiter.has_duplicates()
 
@@ -275,19 +270,6 @@ class _Sweep:
             return False
         self._await_quiet(trap, lambda: index not in self._visible or index not in run.committed_inputs())
         return bool(run.instances)
-
-    def _await_lock(self, trap: Trap, index: int) -> None:
-        """Give more time to a service that keeps trying. It may wait for its own earlier lock to expire."""
-        run = self._run
-
-        def is_trying() -> bool:
-            # If the lock is not behind the proxy, only the repeated fetches of the input show the attempts.
-            reads = (e for e in reversed(run.events) if isinstance(e, Read) and e.topic == self._plan.topic)
-            fetched_s = next((read.at_ms / 1000 for read in reads), 0.0)
-            return time.monotonic() < trap.busy_s + HOLD_S or time.time() < fetched_s + HOLD_S
-
-        wait_s = LOCK_TIMEOUTS * run.service.timeout_s
-        run.until(lambda: index in run.committed_inputs() or not is_trying(), idle_s=wait_s)
 
     def _await_quiet(self, trap: Trap, may_pause: Callable[[], bool]) -> None:
         """Wait until the trap fires, or the service sends only routine requests.
