@@ -22,7 +22,7 @@ IDLE_WATCH_S: Final = 2.2
 BRIEF_STOP_S: Final = 2.0
 """The time that a service gets after SIGTERM if it is not expected to exit."""
 LOCK_TIMEOUTS: Final = 2
-"""The further time for a lock to expire after a restart, as a multiple of `--timeout`."""
+"""The further time for a lock to expire, as a multiple of `--timeout`."""
 LATE_EFFECT_SHARE: Final = 1 / 3
 """The share of `--timeout` for which an effect may follow its commit, as from an outbox or a retry topic."""
 LATE_EFFECT_SHARE_AFTER_LOSS: Final = 1 / 15
@@ -120,9 +120,10 @@ class Waiter:
             self._stop()
 
     def _outlasts_a_lock(self) -> bool:
-        """Wait longer for a restarted service that is alive, because a lock of its former process may yet expire."""
+        """Wait longer for a service that is alive, because a lock from before a kill or a lost reply may yet expire."""
         run = self.run
-        if not run.instances or "stop" not in run.faults or run.excused or run.baseline.stays_stuck:
+        may_have_lock = "stop" in run.faults or run.service.dependencies is not None
+        if not run.instances or not may_have_lock or run.excused or run.baseline.stays_stuck:
             return False
         run.baseline.stays_stuck = not run.until(self.is_resting, idle_s=LOCK_TIMEOUTS * run.service.timeout_s)
         return not run.baseline.stays_stuck
