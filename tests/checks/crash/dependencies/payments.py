@@ -10,13 +10,14 @@ import sys
 import time
 import uuid
 from contextlib import nullcontext
+from pathlib import Path
 from urllib.request import Request, urlopen
 
 import psycopg
 from confluent_kafka import Consumer
 
 bugs = sys.argv[1:]
-database_url = os.environ.get("OTHER_URL" if "other-variable" in bugs else "DATABASE_URL")
+database_url = Path(os.environ["URL_FILE"]).read_text() if "url-in-file" in bugs else os.environ.get("DATABASE_URL")
 api_url = os.environ.get("API_URL")
 database = None
 

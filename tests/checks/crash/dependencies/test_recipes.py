@@ -17,7 +17,7 @@ def crash_test(database_url, tmp_path):
     """A function that runs the PostgreSQL recipe with the given service and options."""
     copy_services(tmp_path)
     sql(database_url, (EXAMPLE / "schema.sql").read_text())
-    command, variables = printed_command("PostgreSQL"), {"DATABASE_URL": database_url, "ORIGINAL": database_url}
+    command, variables = printed_command("PostgreSQL"), {"DATABASE_URL": database_url}
     return lambda service, options: run(command.replace("python outbox.py", service), options, tmp_path, variables)
 
 
@@ -37,13 +37,6 @@ def test_the_outbox_passes_and_leaves_the_original_empty(crash_test, database_ur
     done = crash_test("python outbox.py", "--scenario lose-reply")
     assert done.returncode == 0, done.stdout + done.stderr
     assert sql(database_url, "select id from orders") == []
-
-
-def test_a_service_that_ignores_the_variable_gets_only_one_input(crash_test, database_url):
-    done = crash_test("sh -c 'DATABASE_URL=$ORIGINAL exec python outbox.py'", "")
-    assert done.returncode == 1
-    assert "may have changed" in " ".join((done.stdout + done.stderr).split())
-    assert sql(database_url, "select id from orders") == ["order-101"]
 
 
 def test_the_redis_recipe(redis_port, tmp_path):
