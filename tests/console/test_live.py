@@ -61,4 +61,5 @@ async def test_replicas_page_shows_leader_failover() -> None:
             )
             await surfer.until("/brokers", lambda page: "Broker 3 is offline." in page.main)
             page = await surfer.send(await surfer.get("/faults"), "Freeze clock")
-            assert page.main.count("(frozen)") == 2
+            assert "applied only on node(s) 1, 2" in page.main
+            assert (await surfer.get("/faults")).main.count("(frozen)") == 2
