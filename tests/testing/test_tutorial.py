@@ -16,8 +16,10 @@ from tests.helpers.own_network import has_network_namespaces, in_network_namespa
 from tests.testing.examples import Step, run_shell_examples, shell_steps
 
 ROOT = Path(__file__).parents[2]
-PROJECTS = sorted(path.parent for path in ROOT.glob("examples/*/README.md") if path.parent.name != "crash_test")
-"""The projects with pytest tests. test_crash_test.py runs the other one."""
+PROJECTS = sorted(
+    path.parent for path in ROOT.glob("examples/*/README.md") if path.parent.name not in ("crash_test", "outbox")
+)
+"""The projects with pytest tests. The tests of `crash-test` run the other two."""
 UNTESTED_PROJECTS = [project for project in PROJECTS if project.name != "avro_service"]  # see test_avro_example.py
 PAGES = [
     ROOT / "README.md",
