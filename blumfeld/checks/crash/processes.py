@@ -20,8 +20,8 @@ import tempfile
 import threading
 import time
 from collections import defaultdict
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack, suppress
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from typing import IO, Final
 
 import psutil
@@ -38,6 +38,25 @@ KILL_TIMEOUT_S: Final = 10.0
 POLL_S: Final = 0.01
 
 
+@contextmanager
+def _deferring_signals() -> Iterator[None]:
+    """Run the signal handlers only after a block. Python discards an exception that one raises in a hook of `fork`."""
+    received: list[int] = []
+    try:
+        with ExitStack() as restore:
+            for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
+                if (
+                    callable(handler := signal.getsignal(number))
+                    and threading.current_thread() is threading.main_thread()
+                ):
+                    restore.callback(signal.signal, number, handler)
+                    signal.signal(number, lambda arrived, _: received.append(arrived))
+            yield
+    finally:
+        for arrived in received:
+            signal.raise_signal(arrived)
+
+
 class Instance:
     """One start of the service's command, with all the processes that it creates."""
 
@@ -50,6 +69,7 @@ class Instance:
         self._known: list[psutil.Process] = []
         self._cleanup = ExitStack()
 
+    @_deferring_signals()
     def start(self, words: Sequence[str], environment: Mapping[str, str], on_line: Callable[[str], None]) -> None:
         """Start the command. Raises `NotChecked`. `kill` also works if Ctrl-C has interrupted this call."""
         guard = subprocess.Popen(

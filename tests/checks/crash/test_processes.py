@@ -80,6 +80,19 @@ def test_a_start_that_sigkill_interrupts_leaves_no_process():
         wait_until(lambda: psutil.Process(pid).status() == psutil.STATUS_ZOMBIE)
 
 
+SIGNALLED_DURING_THE_FORK = """
+import os, signal, sys
+from blumfeld.checks.crash.processes import Instance
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(7))
+os.register_at_fork(after_in_parent=lambda: signal.raise_signal(signal.SIGTERM))
+Instance().start(["true"], os.environ, print)
+"""
+
+
+def test_a_signal_during_the_fork_is_not_lost():
+    assert subprocess.run([sys.executable, "-c", SIGNALLED_DURING_THE_FORK]).returncode == 7
+
+
 @pytest.fixture
 def instance():
     created = Instance()
