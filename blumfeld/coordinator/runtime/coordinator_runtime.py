@@ -84,6 +84,8 @@ class CoordinatorRuntime(Generic[M]):
         self._shards: dict[int, Shard[M]] = {}
         self._to_load: dict[int, Shard[M]] = {}
         self._loader: asyncio.Task[None] | None = None
+        self._offsets_loaded = 0
+        self._offsets_left: dict[int, int] = {}
         self._deadlines = DeadlineQueue()
         self._timer: asyncio.TimerHandle | None = None
         self._timer_due = 0
@@ -108,6 +110,7 @@ class CoordinatorRuntime(Generic[M]):
             shard.activate()
             return
         self._to_load[index] = shard
+        self._offsets_left[index] = log.log_end_offset - log.log_start_offset
         if self._loader is None:
             self._loader = asyncio.get_running_loop().create_task(self._load_all())
 
@@ -115,6 +118,7 @@ class CoordinatorRuntime(Generic[M]):
         """Unload a partition that this broker no longer leads, and fail its pending requests."""
         shard = self._shards.pop(index, None)
         self._to_load.pop(index, None)
+        self._offsets_left.pop(index, None)
         if shard is not None:
             shard.close()
 
@@ -207,6 +211,14 @@ class CoordinatorRuntime(Generic[M]):
         return bool(self._to_load)
 
     @property
+    def load_progress(self) -> tuple[int, int]:
+        """The number of log offsets that this runtime has loaded, and that number plus the offsets still to load.
+
+        The first number never decreases, and grows with each read of a log.
+        """
+        return self._offsets_loaded, self._offsets_loaded + sum(self._offsets_left.values())
+
+    @property
     def led_partitions(self) -> list[int]:
         """The indexes of the partitions that this broker leads."""
         return sorted(self._shards)
@@ -268,6 +280,7 @@ class CoordinatorRuntime(Generic[M]):
                     shard.fail()
                 if self._to_load.get(index) is shard:
                     del self._to_load[index]
+                    del self._offsets_left[index]
         finally:
             self._loader = None
 
@@ -292,7 +305,11 @@ class CoordinatorRuntime(Generic[M]):
                 raise OSError(
                     f"no records found at offset {offset}, although the log end offset is {shard.log.log_end_offset}"
                 )
-            offset = await self._replay(shard, records, offset)
+            next_offset = await self._replay(shard, records, offset)
+            if self._shards.get(shard.index) is shard:
+                self._offsets_loaded += next_offset - offset
+                self._offsets_left[shard.index] = shard.log.log_end_offset - next_offset
+            offset = next_offset
 
     async def _replay(self, shard: Shard[M], records: Buffer, offset: int) -> int:
         machine, time_slice = shard.machine, TimeSlice(self._clock.monotonic, budgets.COORDINATOR_LOAD_SLICE_S)

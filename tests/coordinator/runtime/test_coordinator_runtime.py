@@ -457,6 +457,19 @@ async def test_loading_a_long_log_yields_to_the_event_loop(setup: Setup, monkeyp
     assert setup.machine().words == [f"w{n}" for n in range(500)]
 
 
+async def test_load_progress_counts_the_offsets_of_all_loading_partitions(setup: Setup) -> None:
+    for index in range(3):
+        log = FakeLog()
+        for _ in range(100):
+            log.append(build_batch([Record(0, 0, b"word", b"word")]), 0)
+        setup.lead(log, index)
+    assert setup.runtime.load_progress == (0, 300)
+    setup.runtime.resigned(2)
+    assert setup.runtime.load_progress == (0, 200)
+    await until(lambda: not setup.runtime.is_loading)
+    assert setup.runtime.load_progress == (200, 200)
+
+
 async def test_requested_partition_is_loaded_first(setup: Setup) -> None:
     logs = [filled(3) for _ in range(4)]
     for log in logs:
