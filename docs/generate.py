@@ -332,6 +332,10 @@ def plugin_blocks() -> Iterator[str]:
     ]
     yield "## Pytest options"
     yield table(("Option", "Description"), rows)
+    yield wrap(
+        "The ini options `blumfeld_env` and `blumfeld_broker` "
+        "[configure the shared broker](testing-rules.md#options-of-the-shared-broker)."
+    )
 
 
 def type_alias_blocks() -> Iterator[str]:

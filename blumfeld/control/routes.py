@@ -51,6 +51,7 @@ ENDPOINTS: Final[Mapping[str, str]] = {
     "replicas": "endpoints.replicas:list_replicas",
     "requests": "endpoints.requests:list_requests",
     "requests/clear": "endpoints.requests:clear",
+    "requests/session-timeout": "endpoints.requests:session_timeout",
     "cluster-faults": "endpoints.cluster_faults:list_faults",
     "cluster-faults/remove": "endpoints.cluster_faults:remove",
     "reset": "endpoints.state:reset",

@@ -39,13 +39,16 @@ _NO_RESTRICTIONS = (
 _USED_ONLY_BY = {"SSL": ("ssl.",), "SASL": ("sasl.", "delegation.token.", "connections.max.reauth.ms")}
 """The prefixes of the properties that have no effect unless a listener uses the protocol."""
 
+service_variables: set[str] = set()
+"""The variables of `blumfeld_env`, which are meant for the service even if one is named like a broker property."""
+
 _warn = functools.cache(warn_without_failing)
 """Issues each warning once per process, although every start of a broker reads the variables again."""
 
 
 def environment_of(plan: Plan) -> dict[str, str]:
     """Return the environment variables for a test cluster's brokers, based on this process's environment."""
-    environment = without_node(os.environ)
+    environment = without_node({name: value for name, value in os.environ.items() if name not in service_variables})
     environment |= {name: os.environ[name] for name in (CREATE_TOPICS, CREATE_TOPICS_SEPARATOR) if name in os.environ}
     if any(name.startswith(PREFIX) for name in environment):
         is_dispensable = functools.partial(_is_dispensable, plan)

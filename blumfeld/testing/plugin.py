@@ -20,6 +20,10 @@ from blumfeld.testing.helpers import notices
 from blumfeld.testing.pytest_support import audit, chaos, chaos_options, marks, mocks, options, run_notice, short_names
 from blumfeld.testing.pytest_support.cleanup import Cleanup
 from blumfeld.testing.pytest_support.isolation import Isolation
+from blumfeld.testing.pytest_support.session_timeouts import SessionTimeouts
+from blumfeld.testing.pytest_support.shared_broker import BUILTIN as BUILTIN
+from blumfeld.testing.pytest_support.shared_broker import INI_OPTIONS as SHARED_BROKER_OPTIONS
+from blumfeld.testing.pytest_support.shared_broker import SHARED_BROKER, SharedBroker
 from blumfeld.testing.pytest_support.summary import SummarySection
 from blumfeld.testing.pytest_support.unfired_faults import UnfiredFaults
 
@@ -36,7 +40,6 @@ def _seeds(text: str) -> list[int]:
     return [seed for first, _, last in ranges for seed in range(int(first), int(last or first) + 1)]
 
 
-BUILTIN = "builtin"
 OPTIONS: dict[str, dict[str, Any]] = {
     "": {
         "default": BUILTIN,
@@ -85,7 +88,7 @@ CLEANUP = pytest.StashKey[Cleanup]()
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
     _import_as_compiled(pluginmanager)
-    options.add(parser, short_names.LONG, OPTIONS, INI_OPTIONS)
+    options.add(parser, short_names.LONG, OPTIONS, INI_OPTIONS | SHARED_BROKER_OPTIONS)
     if any(str(name).endswith("conftest.py") for name, _ in pluginmanager.list_name_plugin()):
         # `pytest_load_initial_conftests` does not run if a conftest loads this plugin
         options.add(parser, short_names.SHORT, OPTIONS, INI_OPTIONS)
@@ -106,10 +109,16 @@ def pytest_configure(config: pytest.Config) -> None:
     try:
         if config.option.blumfeld_keep and getattr(config.option, "numprocesses", None):
             raise pytest.UsageError("--kafka-keep cannot pause tests that run in pytest-xdist workers: add -n 0")
-        for hooks in (audit, chaos, run_notice):
+        for hooks in (audit, chaos):
             hooks.configure(config, is_external=config.option.blumfeld != BUILTIN)
     except pytest.UsageError as error:
         raise pytest.UsageError(options.respell(config, str(error))) from None
+    notes = SummarySection(config, "blumfeld_notes", "Kafka notes")
+    if SHARED_BROKER not in config.stash:  # a conftest has loaded this plugin
+        config.stash[SHARED_BROKER] = SharedBroker(config)
+    config.stash[SHARED_BROKER].configure(notes)
+    run_notice.configure(config, notes)
+    config.pluginmanager.register(SessionTimeouts(notes), "blumfeld-session-timeouts")
     config.pluginmanager.register(options.ShortOptions(config), "blumfeld-short-options")
     short_names.register(config, sys.modules[__name__])
     if getattr(config.option, "verbose", 0) >= 2:
@@ -140,7 +149,7 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_load_initial_conftests(
     early_config: pytest.Config, parser: pytest.Parser, args: list[str]
 ) -> Generator[None, Any, None]:
-    """Add the short options after the other plugins and the initial conftests have added theirs.
+    """Apply `blumfeld_env` before the initial conftests load, and add the short options after they have added theirs.
 
     If seeds are given, also restart pytest with a fixed PYTHONHASHSEED. A simulation's seed does not determine the
     iteration order of sets of strings, so the seed alone would not reproduce a run.
@@ -149,6 +158,8 @@ def pytest_load_initial_conftests(
     chaos_options.separate_paths(args, "--blumfeld-chaos")
     known = parser.parse_known_args(options.without_short_options(parser, args, OPTIONS), copy(early_config.option))
     early_config.known_args_namespace.file_or_dir = known.file_or_dir
+    early_config.stash[SHARED_BROKER] = SharedBroker(early_config)
+    early_config.stash[SHARED_BROKER].set_variables(args)
     outcome = yield
     options.add(parser, short_names.SHORT, OPTIONS, INI_OPTIONS)
     if options.is_own(parser, "--kafka-chaos"):
@@ -245,12 +256,13 @@ def pytest_runtest_teardown() -> None:
 
 @pytest.fixture(scope="session")
 def blumfeld_broker(request: pytest.FixtureRequest) -> Iterator[Cluster]:
-    """A single-broker `Cluster` shared by the whole session, or by each worker under pytest-xdist."""
-    from blumfeld.testing.cluster import Cluster
+    """The `Cluster` shared by the whole session, or by each worker under pytest-xdist.
 
+    It has a single broker, unless the ini option `blumfeld_broker` gives it other arguments.
+    """
     if request.config.option.blumfeld != BUILTIN:
         pytest.skip("this test controls its broker, so it cannot use the external cluster given by --kafka")
-    with Cluster(requests=True) as cluster:
+    with request.config.stash[SHARED_BROKER].started() as cluster:
         yield cluster
 
 
@@ -313,15 +325,29 @@ def blumfeld_clients(request: pytest.FixtureRequest, _kafka_of_mark: Cluster | N
 
     if _kafka_of_mark is not None:
         return _kafka_of_mark.clients
+    if configured := _configured_broker(request):
+        return configured.clients
     return Clients(short_names.fixture_value(request, "blumfeld_bootstrap_servers"))
+
+
+def _configured_broker(request: pytest.FixtureRequest) -> Cluster | None:
+    """Return the shared broker if the ini option `blumfeld_broker` applies, because it can require credentials."""
+    is_configured = request.config.option.blumfeld == BUILTIN and request.config.stash[SHARED_BROKER].arguments
+    return request.getfixturevalue("blumfeld_broker") if is_configured else None
 
 
 @pytest.fixture(scope="session")
 def _kafka_session(request: pytest.FixtureRequest) -> Iterator[Kafka]:
     from blumfeld.client.errors import ClientError
-    from blumfeld.testing.kafka import Kafka
+    from blumfeld.testing.kafka import DEFAULT_TIMEOUT_S, Kafka
 
-    with Kafka(short_names.fixture_value(request, "blumfeld_bootstrap_servers")) as kafka:
+    servers = short_names.fixture_value(request, "blumfeld_bootstrap_servers")
+    if configured := _configured_broker(request):
+        timeout_s = request.config.stash[SHARED_BROKER].arguments.get("timeout_s", DEFAULT_TIMEOUT_S)
+        kafka = configured.kafka.with_timeout(timeout_s=timeout_s)  # a copy, because `Cluster.stop` closes its own
+    else:
+        kafka = Kafka(servers)
+    with kafka:
         if request.config.option.blumfeld != BUILTIN:
             try:
                 kafka.topics()

@@ -23,6 +23,16 @@ def clear(node: Node) -> None:
         listener.warnings.reset()
 
 
+def session_timeout(node: Node) -> dict[str, int | None]:
+    """Return the lowest session timeout that a classic consumer has requested since request logging started.
+
+    It is null unless the `test` profile sets `group.min.session.timeout.ms`. This call starts request logging.
+    """
+    lowest_ms = node.component(FaultInjector).log(RequestLog).lowest_session_timeout_ms
+    is_lowered = node.member.config.origin("group.min.session.timeout.ms") == "profile test"
+    return {"lowest_ms": lowest_ms if is_lowered else None}
+
+
 def list_requests(
     node: Node, *, client_id: str | None = None, api: str = "", topic: str | None = None, last: int | None = None
 ) -> Awaitable[list[dict[str, Any]]]:

@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Awaitable, Iterable
 from dataclasses import dataclass, field
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 from blumfeld.broker.context import OrderedResponse
 from blumfeld.control.injection.connection_activity import ConnectionActivity
@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from blumfeld.control.injection.fault import PartitionRef
     from blumfeld.env.clock import Clock
     from blumfeld.protocol.keys import ApiKey
+    from blumfeld.protocol.messages.join_group import JoinGroupRequest
     from blumfeld.security.principal import Principal
 
 MAX_ENTRIES: Final = 10_000
@@ -90,6 +91,8 @@ class RequestLog:
         self.entries: deque[RequestEntry] = deque(maxlen=MAX_ENTRIES)
         self.connections: dict[tuple[str, int], tuple[ClientIdentity, ConnectionActivity]] = {}
         """Each connection's identity and activity by (listener, connection ID), least recently active first."""
+        self.lowest_session_timeout_ms: int | None = None
+        """The lowest session timeout of any JoinGroup request, also of those that are no longer in `entries`."""
         self._clock: Clock
 
     def track(self, peer: Peer) -> ConnectionActivity:
@@ -127,6 +130,9 @@ class RequestLog:
             context.peer.client_information.client_id = entry.client_id
         entry.activity.record_request(entry, request)
         self.entries.append(entry)
+        if entry.api == "JOIN_GROUP":
+            timeout_ms = cast("JoinGroupRequest", request).session_timeout_ms
+            self.lowest_session_timeout_ms = min(timeout_ms, self.lowest_session_timeout_ms or timeout_ms)
         return entry
 
     def record_response(self, entry: RequestEntry, response: Any, version: int) -> Any:

@@ -40,13 +40,19 @@ def selects_cluster(item: pytest.Item) -> bool:
 
 def warn_about_unknown_properties(item: pytest.Item, arguments: dict[str, Any]) -> None:
     """Issue a pytest warning for each name in a mark's `config` that is not a broker property."""
+    for text in unknown_property_warnings(arguments, "@pytest.mark.kafka"):
+        item.warn(pytest.PytestWarning(text))
+
+
+def unknown_property_warnings(arguments: dict[str, Any], source: str) -> Iterator[str]:
+    """Yield a warning for each name in the `config` of `Cluster` arguments that is not a broker property."""
     from blumfeld.config.kafka_config import unknown_property_warning
     from blumfeld.config.options import BROKER_OPTIONS, is_known
 
     config = arguments.get("config")
     for name in config if isinstance(config, Mapping) else ():  # `Cluster` rejects other types
         if isinstance(name, str) and name not in BROKER_OPTIONS and not is_known(name):
-            item.warn(pytest.PytestWarning(unknown_property_warning(name, "@pytest.mark.kafka")))
+            yield unknown_property_warning(name, source)
 
 
 def cluster_key(arguments: dict[str, Any] | None) -> str:

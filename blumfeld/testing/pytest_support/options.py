@@ -49,11 +49,13 @@ def without_short_options(parser: pytest.Parser, args: Sequence[str], command_li
     return [
         word
         for previous, word in zip(["", *args], args, strict=False)
-        if previous not in with_value
-        or word.startswith("-")
-        or os.path.isdir(word)
-        or word.partition("::")[0].endswith(".py")
+        if previous not in with_value or word.startswith("-") or is_test_path(word)
     ]
+
+
+def is_test_path(word: str) -> bool:
+    """Return whether a word of the command line is a directory, a Python file or a test in one."""
+    return os.path.isdir(word) or word.partition("::")[0].endswith(".py")
 
 
 def ini_values(config: pytest.Config, suffix: str) -> list[Any]:

@@ -1,59 +1,59 @@
-"""Print a notice if pytest runs under `blumfeld run` but the fixtures start new brokers instead of using its cluster.
+"""Note in pytest's summary if the fixtures use another cluster than `blumfeld run`, or one that they cannot isolate.
 
-The fixtures never use $KAFKA_BOOTSTRAP_SERVERS, because it may point at production. The notice is not a warning, so
+The fixtures never use $KAFKA_BOOTSTRAP_SERVERS, because it may point at production. The notes are not warnings, so
 that suites with `-W error` keep passing.
 """
 
 from __future__ import annotations
 
 import os
-from collections.abc import Generator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
-from blumfeld.testing.pytest_support import options
+from blumfeld.testing.pytest_support import marks, options
+from blumfeld.testing.pytest_support.shared_broker import BUILTIN, SHARED_BROKER
+
+if TYPE_CHECKING:
+    from blumfeld.testing.pytest_support.summary import SummarySection
 
 _READY_FILE_VARIABLE: Final = "BLUMFELD_READY_FILE"
+_SERVERS_VARIABLE: Final = "KAFKA_BOOTSTRAP_SERVERS"
 
 
-def configure(config: pytest.Config, *, is_external: bool) -> None:
-    """Enable the notice that the fixtures start their own brokers and do not use the cluster of `blumfeld run`.
+def configure(config: pytest.Config, notes: SummarySection) -> None:
+    """Enable the note that applies to this run, if there is one."""
+    servers = os.environ.get(_SERVERS_VARIABLE)
+    if config.option.blumfeld != BUILTIN:
+        ignored = (
+            f", even with kafka_isolation = {marks.RESET}" if marks.default_isolation(config) == marks.RESET else ""
+        )
+        text = (
+            f"The tests are not isolated, because --kafka names an external cluster, which is never reset{ignored}. "
+            "A record of an earlier test can satisfy an assertion. Take unique names from kafka_topic and "
+            "kafka_group, or let the fixtures start their own broker, and name its variables in blumfeld_env."
+        )
+    elif servers and os.environ.get(_READY_FILE_VARIABLE) and not config.stash[SHARED_BROKER].variables:
+        text = (
+            f"The `kafka` fixtures and ${_SERVERS_VARIABLE} ({servers}) name different brokers, because the fixtures "
+            "ignore that variable and start their own brokers. To give the service the fixtures' broker, add "
+            f'blumfeld_env = ["{_SERVERS_VARIABLE}"] to [tool.pytest.ini_options], and run pytest without '
+            "`blumfeld run`."
+        )
+    else:
+        return
+    config.pluginmanager.register(_Note(options.respell(config, text), notes), "blumfeld-run-notice")
 
-    Do nothing if pytest does not run under `blumfeld run`, or if the fixtures use an external cluster.
-    """
-    servers = os.environ.get("KAFKA_BOOTSTRAP_SERVERS")
-    if servers and os.environ.get(_READY_FILE_VARIABLE) and not is_external:
-        config.pluginmanager.register(_RunNotice(servers), "blumfeld-run-notice")
 
+class _Note:
+    """The pytest plugin that adds a note once a test uses a cluster."""
 
-class _RunNotice:
-    def __init__(self, servers: str) -> None:
-        self._servers = servers
-        self._has_own_broker = False
+    def __init__(self, text: str, notes: SummarySection) -> None:
+        self._text = text
+        self._notes = notes
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_fixture_setup(self, fixturedef: Any) -> None:
         is_own = fixturedef.func.__module__ == "blumfeld.testing.plugin"
         if is_own and fixturedef.argname.startswith("blumfeld") and fixturedef.argname != "blumfeld_group":
-            self._has_own_broker = True
-
-    @pytest.hookimpl(hookwrapper=True)
-    def pytest_runtest_makereport(self) -> Generator[None, Any, None]:
-        outcome = yield
-        if outcome.excinfo is None:  # pytest-xdist sends extra attributes to the main process
-            outcome.get_result().kafka_has_own_broker = self._has_own_broker
-
-    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        self._has_own_broker |= getattr(report, "kafka_has_own_broker", False)
-
-    def pytest_terminal_summary(self, terminalreporter: Any) -> None:
-        if self._has_own_broker:
-            option = options.respell(terminalreporter.config, "--kafka")
-            terminalreporter.write_line(
-                f"Note: the `kafka` fixtures and $KAFKA_BOOTSTRAP_SERVERS ({self._servers}) name different brokers, "
-                "because the fixtures ignore that variable and start their own brokers.\n"
-                "Pass `kafka.bootstrap_servers` to the code under test, or use one cluster for both: "
-                f"blumfeld run -- sh -c 'pytest {option}=$KAFKA_BOOTSTRAP_SERVERS'",
-                yellow=True,
-            )
+            self._notes.add_once(self._text)

@@ -83,6 +83,18 @@ def fixture_value(request: pytest.FixtureRequest, long: str) -> Any:
     return request.getfixturevalue(long)
 
 
+def address_of(name: str, value: Any) -> str | None:
+    """Return the bootstrap servers in a fixture's value, or None if it is a project's fixture of another kind."""
+    is_override = _IS_OVERRIDE.get(name.replace(SHORT, LONG, 1))
+    if is_override is not None and not is_override(value):
+        return None
+    try:
+        address = value if name.endswith("_bootstrap_servers") else value.bootstrap_servers
+    except (AttributeError, RuntimeError):  # a cluster that is not started has no address
+        return None
+    return address if isinstance(address, str) else None
+
+
 def _alias(long: str, short: str, scope: Any, docstring: str | None) -> object:
     def alias(request: pytest.FixtureRequest) -> Any:
         return request.getfixturevalue(long)

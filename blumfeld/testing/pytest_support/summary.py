@@ -17,26 +17,44 @@ class SummarySection:
     def __init__(self, config: pytest.Config, attribute: str, title: str) -> None:
         self._attribute = attribute
         self._title = title
-        self._unreported: list[str] = []
-        self._lines: list[str] = []
+        self._unreported: list[tuple[str | None, str]] = []
+        """The lines that no report has carried yet, each with the key of `add_once`."""
+        self._reported: list[tuple[str | None, str]] = []
+        self._keys: set[str] = set()
         config.pluginmanager.register(self, attribute)
 
     def add(self, text: str) -> None:
         """Add a line about the current test."""
-        self._unreported.append(text)
+        self._unreported.append((None, text))
+
+    def add_once(self, text: str, key: str | None = None) -> None:
+        """Add a line about the whole run, unless any process has added one with this key, which defaults to `text`."""
+        key = key or text
+        if key not in self._keys:
+            self._keys.add(key)
+            self._unreported.append((key, text))
+
+    @property
+    def lines(self) -> list[str]:
+        """The section's lines so far."""
+        unique: dict[str | int, str] = {}
+        for position, (key, text) in enumerate(self._reported + self._unreported):
+            unique.setdefault(key or position, text)
+        return list(unique.values())
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_makereport(self, item: pytest.Item) -> Generator[None, Any, None]:
         outcome = yield
         if self._unreported and outcome.excinfo is None:
-            texts, self._unreported = self._unreported, []
-            setattr(outcome.get_result(), self._attribute, [f"{item.nodeid}: {text}" for text in texts])
+            lines = [(key, text if key else f"{item.nodeid}: {text}") for key, text in self._unreported]
+            self._unreported = []
+            setattr(outcome.get_result(), self._attribute, lines)
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        self._lines += getattr(report, self._attribute, ())
+        self._reported += getattr(report, self._attribute, ())
 
     def pytest_terminal_summary(self, terminalreporter: Any) -> None:
-        if lines := self._lines + self._unreported:
+        if lines := self.lines:
             terminalreporter.section(self._title, yellow=True)
             for line in lines:
                 terminalreporter.line(line)
