@@ -23,16 +23,24 @@ _M_TRIM_THRESHOLD: Final = -1
 """The value of M_TRIM_THRESHOLD in <malloc.h>."""
 _M_MMAP_THRESHOLD: Final = -3
 """The value of M_MMAP_THRESHOLD in <malloc.h>."""
+_M_ARENA_MAX: Final = -8
+"""The value of M_ARENA_MAX in <malloc.h>."""
 
 
 def set_mmap_threshold() -> bool:
     """Set the mmap and trim thresholds for the whole process. Return False if the platform does not support this."""
+    return _mallopt(_M_MMAP_THRESHOLD, MMAP_THRESHOLD_BYTES) and _mallopt(_M_TRIM_THRESHOLD, TRIM_THRESHOLD_BYTES)
+
+
+def use_one_arena() -> None:
+    """Make all threads share one heap. glibc otherwise reserves 64 MiB of address space for each thread."""
+    _mallopt(_M_ARENA_MAX, 1)
+
+
+def _mallopt(parameter: int, value: int) -> bool:
     try:
         import ctypes
 
-        mallopt = ctypes.CDLL(None).mallopt
-        return bool(
-            mallopt(_M_MMAP_THRESHOLD, MMAP_THRESHOLD_BYTES) and mallopt(_M_TRIM_THRESHOLD, TRIM_THRESHOLD_BYTES)
-        )
+        return bool(ctypes.CDLL(None).mallopt(parameter, value))
     except (ImportError, OSError, AttributeError, TypeError):  # Python lacks ctypes, or the C library is not glibc
         return False

@@ -27,8 +27,9 @@ class Env:
         return Env(SystemClock(), SystemEntropy(), RealDisk(), RealNetwork())
 
     @staticmethod
-    def in_memory(max_bytes: int | None = None) -> Env:
+    def in_memory(max_bytes: int | None = None, *, room_bytes: int | None = None) -> Env:
         """Return an environment with an in-memory disk and the real clock, randomness and network."""
         from blumfeld.env.memory_disk import MemoryDisk
 
-        return Env(SystemClock(), SystemEntropy(), MemoryDisk(max_bytes=max_bytes), RealNetwork())
+        disk = MemoryDisk(max_bytes=max_bytes, room_bytes=room_bytes)
+        return Env(SystemClock(), SystemEntropy(), disk, RealNetwork())

@@ -2,7 +2,7 @@
 
 File contents are stored in chunks that are never moved or resized. A read within one chunk returns a view instead of a
 copy, and the view stays valid after the file is truncated, removed or appended to. Thousands of files are cheap because
-chunks start small and double as the file grows, and preallocated zeros use no memory.
+each chunk adds only a quarter to the file's capacity, and preallocated zeros use no memory.
 
 Invariants:
 - The unwritten bytes of a chunk are zero.
@@ -27,6 +27,7 @@ _MIN_CHUNK_BYTES = 256
 _MAX_CHUNK_BYTES = 16 << 20
 _MMAP_THRESHOLD_BYTES = 256 << 10  # larger chunks are anonymous mmaps, whose pages are allocated on first write
 _UNLIMITED = 1 << 62
+_OUT_OF_MEMORY = "The process has run out of memory (lower blumfeld.memory.max.bytes, or use --data DIR)"
 
 
 def _new_chunk(size: int) -> memoryview:
@@ -36,7 +37,10 @@ def _new_chunk(size: int) -> memoryview:
 
     private = getattr(mmap, "MAP_PRIVATE", None)
     options: dict[str, Any] = {} if private is None else {"flags": private}
-    return memoryview(mmap.mmap(-1, size, **options))
+    try:
+        return memoryview(mmap.mmap(-1, size, **options))
+    except OSError as error:
+        raise OSError(error.errno, _OUT_OF_MEMORY) from error
 
 
 class MemoryNode(Node):
@@ -66,7 +70,7 @@ class MemoryNode(Node):
         end = position + size
         while end > self.capacity:
             missing = end - self.capacity
-            self._add_chunk(max(missing, min(max(self.capacity, _MIN_CHUNK_BYTES), _MAX_CHUNK_BYTES)))
+            self._add_chunk(max(missing, min(max(self.capacity // 4, _MIN_CHUNK_BYTES), _MAX_CHUNK_BYTES)))
         index = bisect_right(self.starts, position) - 1
         at = position - self.starts[index]
         chunk = self.chunks[index]
@@ -190,15 +194,19 @@ class MemoryFile:
 class MemoryDisk(TreeDisk[MemoryNode]):
     """An in-memory file system.
 
-    `max_bytes` limits the total bytes written to all files (None for no limit). `clock` provides modification times.
+    `max_bytes` limits the total bytes written to all files (None for no limit). `room_bytes` is a size that the disk
+    reports without enforcing it, so that compaction leaves enough memory. `clock` provides modification times.
     """
 
     volatile: Final = True
     """A flag that marks this disk as in-memory. Its `sync` never blocks, so callers need no worker thread."""
 
-    def __init__(self, *, max_bytes: int | None = None, clock: Clock | None = None) -> None:
+    def __init__(
+        self, *, max_bytes: int | None = None, room_bytes: int | None = None, clock: Clock | None = None
+    ) -> None:
         super().__init__()
         self.max_bytes = max_bytes
+        self._room_bytes = room_bytes or _UNLIMITED
         self._used = 0
         self._clock: Clock = clock if clock is not None else SystemClock()
         self._usage_lock = threading.Lock()
@@ -258,9 +266,9 @@ class MemoryDisk(TreeDisk[MemoryNode]):
         write_file_atomically(self, path, data, sync)
 
     def free_bytes(self, path: str) -> int:
-        del path
-        return _UNLIMITED if self.max_bytes is None else self.max_bytes - self._used
+        total = self.total_bytes(path)
+        return _UNLIMITED if total == _UNLIMITED else max(total - self._used, 0)
 
     def total_bytes(self, path: str) -> int:
         del path
-        return _UNLIMITED if self.max_bytes is None else self.max_bytes
+        return self._room_bytes if self.max_bytes is None else self.max_bytes

@@ -12,6 +12,7 @@ and stop the coordinators, replicas, Raft and logs.
 from __future__ import annotations
 
 import asyncio
+import errno
 import logging
 from collections.abc import Callable, Sequence
 from dataclasses import replace
@@ -81,10 +82,18 @@ class Node:
         config: The node's configuration.
         on_fault: Called with a description of a fatal error.
         env: The I/O environment. Defaults to the real one, with an in-memory disk if no log directory is configured.
+        room_bytes: The most that this in-memory disk can hold under the process's limits, if there are any.
     """
 
     def __init__(
-        self, plan: Plan, node_id: int, config: Config, on_fault: Callable[[str], None], env: Env | None = None
+        self,
+        plan: Plan,
+        node_id: int,
+        config: Config,
+        on_fault: Callable[[str], None],
+        env: Env | None = None,
+        *,
+        room_bytes: int | None = None,
     ) -> None:
         self._plan = plan
         self._config = config
@@ -92,7 +101,7 @@ class Node:
         self.cluster_id = plan.cluster_id
         self._on_fault = on_fault
         if env is None:
-            env = replace(Env.real(), disk=plan.disk) if config.keeps_data else Env.in_memory()
+            env = replace(Env.real(), disk=plan.disk) if config.keeps_data else Env.in_memory(room_bytes=room_bytes)
             if config.int("blumfeld.control.port") >= 0:
                 from blumfeld.env.watched_network import WatchedNetwork
 
@@ -390,7 +399,10 @@ class Node:
     def _directory_failed(self) -> None:
         """Handle a log directory failure. It is fatal if no directory remains online."""
         if not self._logs.directory_ids():
-            self._on_fault("all log directories are offline. Fix the errors logged above and restart the broker")
+            if (error := self._logs.directories[0].error) is not None and error.errno == errno.ENOMEM:
+                self._on_fault(str(error.strerror))
+            else:
+                self._on_fault("all log directories are offline. Fix the errors logged above and restart the broker")
         elif self.broker is not None:
             self.broker.directory_failed()
 

@@ -1,7 +1,8 @@
 """DescribeLogDirs (key 35), versions 1–5: report the size and lag of replicas per log directory (KIP-113).
 
 Later versions add a top-level error (3, KIP-784), volume sizes (4, KIP-827) and cordoned directories (5, KIP-1066). A
-replica that is being moved is listed twice, once as a future replica.
+replica that is being moved is listed twice, once as a future replica. The volume of an in-memory broker has the size of
+its memory limit.
 """
 
 from __future__ import annotations
@@ -63,12 +64,15 @@ def _describe(
             )
         )
         yield
+    total_bytes, usable_bytes = directory.disk.total_bytes(directory.path), directory.disk.free_bytes(directory.path)
+    if (bound := directory.memory) is not None:  # The bound of an injected full disk has no size of its own.
+        total_bytes, usable_bytes = bound.max_bytes or total_bytes, bound.usable_bytes
     return _Result(
         error_code=ErrorCode.NONE,
         log_dir=directory.absolute_path,
         topics=[_Result.Topic(name=name, partitions=partitions) for name, partitions in by_topic.items()],
-        total_bytes=directory.disk.total_bytes(directory.path),
-        usable_bytes=directory.disk.free_bytes(directory.path),
+        total_bytes=total_bytes,
+        usable_bytes=usable_bytes,
         is_cordoned=broker.image.features.has_cordoned_directories
         and broker.replicas.logs.placement.is_cordoned(directory),
     )

@@ -30,9 +30,9 @@ def command(servers: str | None, bootstrap: str, command_config: str | None, tim
     """Check that clients can connect to a cluster and that its partitions are replicated.
 
     The command resolves the host name, connects to the port, detects TLS and SASL, and tries every advertised listener.
-    It then reports dead brokers, offline and under-replicated partitions, internal topics with one replica, and share
-    groups whose dead letter queue is missing or unusable. Each problem is shown with its fix. The exit code is 1 if
-    there is a problem.
+    It then reports dead brokers, offline and under-replicated partitions, internal topics with one replica, brokers
+    whose memory or disk is full, and share groups whose dead letter queue is missing or unusable. Each problem is shown
+    with its fix. The exit code is 1 if there is a problem.
 
     It also compares this machine's clock with the active controller's. A difference is only a warning. A check that
     could not run is shown as UNKNOWN; with --json, it is reported on standard error.

@@ -1,8 +1,8 @@
 """Connectivity checks for `blumfeld doctor`, which connect step by step as a client would.
 
 The steps are DNS lookup, TCP connection, security protocol, authentication, cluster metadata, advertised listeners,
-replication, dead letter queues and clocks. Each step runs only if the previous one succeeds. Only the given addresses
-and those that the cluster advertises are contacted.
+replication, free space, dead letter queues and clocks. Each step runs only if the previous one succeeds. Only the given
+addresses and those that the cluster advertises are contacted.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from blumfeld import __version__
 from blumfeld.cli.doctor.clock_check import check_clock, not_checked
 from blumfeld.cli.doctor.dead_letter_checks import check_dead_letter_queues
 from blumfeld.cli.doctor.replication_checks import Problem, ReplicationChecks
+from blumfeld.cli.doctor.space_checks import check_space
 from blumfeld.client.admin.min_isr import check_min_isr
 from blumfeld.client.admin.nodes import quorum
 from blumfeld.client.admin.reassignments import list_reassignments
@@ -109,8 +110,8 @@ class Diagnosis:
                 continue
             if self._cluster_id is None:
                 self._cluster_id = metadata.cluster_id
-                await self._check_brokers(address, metadata, access)
-                await self._check_cluster(address, access)
+                reachable = await self._check_brokers(address, metadata, access)
+                await self._check_cluster(address, access, reachable)
             elif self._cluster_id != metadata.cluster_id:
                 self._report(
                     Finding(
@@ -267,15 +268,20 @@ class Diagnosis:
         self._report(Finding(address, "cluster", f"cluster {found.cluster_id} has {broker_count}"))
         return found
 
-    async def _check_brokers(self, bootstrap_address: str, metadata: MetadataResponse, access: ClientSecurity) -> None:
-        """Check that each broker is reachable at its advertised address."""
+    async def _check_brokers(
+        self, bootstrap_address: str, metadata: MetadataResponse, access: ClientSecurity
+    ) -> list[int]:
+        """Check that each broker is reachable at its advertised address, and return the IDs of those that are."""
+        reachable = []
         remaining = deque(sorted(metadata.brokers, key=lambda broker: broker.node_id))
         while remaining:
             batch = [remaining.popleft() for _ in range(min(MAX_CONCURRENT_CHECKS, len(remaining)))]
-            for finding in await asyncio.gather(
-                *(self._check_broker(bootstrap_address, broker, access) for broker in batch)
-            ):
+            checks = (self._check_broker(bootstrap_address, broker, access) for broker in batch)
+            for broker, finding in zip(batch, await asyncio.gather(*checks), strict=True):
                 self._report(finding)
+                if finding.status == "ok":
+                    reachable.append(broker.node_id)
+        return reachable
 
     async def _check_broker(
         self, bootstrap_address: str, broker: MetadataResponse.Broker, access: ClientSecurity
@@ -309,7 +315,7 @@ class Diagnosis:
             return Finding(address, "broker", other, cure)
         return Finding(address, "broker", f"{name} is reachable")
 
-    async def _check_cluster(self, address: str, access: ClientSecurity) -> None:
+    async def _check_cluster(self, address: str, access: ClientSecurity, reachable: list[int]) -> None:
         """Report the problems of the quorum, the brokers, the partitions and the queues, and then the clock."""
         timeout_s = self._timeout_ms / 1000
         options = command_options(address, self._command_config)
@@ -335,7 +341,8 @@ class Diagnosis:
                 await asyncio.sleep(RECHECK_INTERVAL_S)
             if found:
                 found += await _min_isr_problems(cluster, options)
-            problems += found + await check_dead_letter_queues(cluster, options)
+            problems += found + await check_space(cluster, reachable, options)
+            problems += await check_dead_letter_queues(cluster, options)
         except (ClientError, NodeConnectionError, ProtocolError) as error:
             cure = "check the log of this broker, or allow more time with --timeout"
             problems = [Problem("replication", f"could not read the state of the partitions: {error}", cure)]

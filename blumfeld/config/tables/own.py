@@ -13,7 +13,8 @@ OPTIONS = (
         Type.LONG,
         1 << 30,
         "The maximum amount of data that a broker without a data directory keeps in memory. Further "
-        "appends are rejected; -1 means no limit.",
+        "appends are rejected; -1 means no limit. The default is lowered, with a warning, if it does not fit into the "
+        "process's rlimits or cgroup.",
         Between(1, also=-1),
     ),
     Option(

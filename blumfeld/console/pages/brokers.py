@@ -32,7 +32,7 @@ class Disks(NamedTuple):
 
 
 MAX_VOLUME_BYTES = 1 << 60
-"""The largest plausible volume size in bytes. A broker that stores its logs in memory reports more."""
+"""The largest plausible volume size in bytes. A broker that stores its logs in memory without a limit reports more."""
 
 
 async def disks_of(cluster: ClusterClient, broker: int) -> Disks:

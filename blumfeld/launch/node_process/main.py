@@ -24,6 +24,7 @@ from blumfeld.env.platform import system
 from blumfeld.launch.healthcheck import READY_MESSAGE
 from blumfeld.launch.node_process import interpreter
 from blumfeld.launch.node_process.log_limit import LogRateLimiter
+from blumfeld.launch.node_process.memory_limit import bound_memory, find_room
 from blumfeld.launch.node_process.open_files import bound_open_files, raise_open_files
 from blumfeld.launch.services import IN_MEMORY, Services, print_banner
 from blumfeld.launch.shutdown_signals import install_shutdown_handlers
@@ -78,7 +79,9 @@ async def _serve(
     from blumfeld.node.formatting import metadata_directory
     from blumfeld.node.server import Node
 
-    config, saved = resolved.config, resolved.saved
+    config, saved, room_bytes = resolved.config, resolved.saved, None
+    if not config.keeps_data:  # after the imports, whose memory counts
+        config, room_bytes = bound_memory(config, find_room(len(resolved.plan.nodes)))
     stopping = asyncio.Event()
     faults: list[str] = []
 
@@ -87,7 +90,7 @@ async def _serve(
         stopping.set()
 
     install_shutdown_handlers(stopping, stop_with_stdin)
-    node = Node(resolved.plan, resolved.node_id, config, on_fault)
+    node = Node(resolved.plan, resolved.node_id, config, on_fault, room_bytes=room_bytes)
     try:
         is_up = await start_node(node, stopping)
     except start_failures() as error:

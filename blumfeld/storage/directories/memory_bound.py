@@ -1,7 +1,7 @@
 """Enforces `blumfeld.memory.max.bytes` for a broker that keeps its logs in memory.
 
 An append that would exceed the limit is rejected before anything is written. The log directory stays online, and
-appends succeed again once topics are deleted or records expire.
+appends succeed again once topics are purged or deleted, or records expire.
 
 Coordinators may exceed the limit by one eighth, so that consumers can still commit offsets. The metadata log is not
 limited, because deleting a topic requires a metadata record.
@@ -34,6 +34,14 @@ class MemoryBound:
         self.max_bytes = max_bytes
         self._used_bytes = used_bytes
         self._warned = False
+        self._rejected_bytes = 0
+        """The size of the latest append by a producer if it was rejected, and 0 otherwise."""
+
+    @property
+    def usable_bytes(self) -> int:
+        """The bytes that producers can still append. This is 0 while the latest append would be rejected again."""
+        free = self.max_bytes - self._used_bytes()
+        return free if free >= self._rejected_bytes else 0
 
     def rejects(self, size: int, *, reserve: bool = False) -> bool:
         """Return whether an append of `size` bytes would exceed the memory limit.
@@ -41,7 +49,10 @@ class MemoryBound:
         If `reserve` is true, the append may also use the extra memory that is reserved for coordinators.
         """
         used = self._used_bytes()
-        if used + size <= self.max_bytes:
+        fits = used + size <= self.max_bytes
+        if not reserve and size <= self.max_bytes:  # no purge would help a larger append
+            self._rejected_bytes = 0 if fits else size
+        if fits:
             if self._warned and used < self.max_bytes * _WARNING_RESET_RATIO:
                 self._warned = False
             return False
@@ -55,6 +66,6 @@ class MemoryBound:
         """The message that reports the exceeded memory limit. It is both logged and returned to producers."""
         return (
             "This broker keeps all data in memory and has reached "
-            f"blumfeld.memory.max.bytes={self.max_bytes}. Appends are rejected until topics are deleted or "
+            f"blumfeld.memory.max.bytes={self.max_bytes}. Appends are rejected until topics are purged or deleted, or "
             "records expire. Start the broker with --data DIR to keep data on disk, or raise the limit"
         )

@@ -36,6 +36,26 @@ _logger = logging.getLogger("blumfeld.storage.removal")
 
 
 def advance_log_start_offset(log: Log, offset: int) -> ErrorCode:
+    """Advance the log start offset like `move_log_start_offset`, and free the segments below it if they are in memory.
+
+    A partition in memory needs no checkpoint first, because it does not survive a crash.
+    """
+    error, log_dir = move_log_start_offset(log, offset), log.log_dir
+    if error is ErrorCode.NONE and log_dir.disk_is_memory and log_dir.id:
+        try:
+            if log.active.size and offset == log.log_end_offset:
+                log.roll()
+            delete_old_segments(
+                log, lambda _, after: after is not None and after.base_offset <= offset, DeletionCause.LOG_START_OFFSET
+            )
+        except OSError as failure:
+            log_dir.fail(failure, f"deleting records of {log.topic_partition}")
+            return ErrorCode.KAFKA_STORAGE_ERROR
+        log_dir.delete_due_files(log_dir.clock.time_ms())
+    return error
+
+
+def move_log_start_offset(log: Log, offset: int) -> ErrorCode:
     """Advance the log start offset to `offset`, never backwards, and return an error code.
 
     The code is OFFSET_OUT_OF_RANGE if `offset` is above the high watermark, and KAFKA_STORAGE_ERROR if the log
@@ -75,7 +95,7 @@ def delete_old_segments(log: Log, deletable: Callable[[Segment, Segment | None],
             log.roll()
         start = segments[count].base_offset
         assert start <= log.high_watermark, f"cannot delete the uncommitted records of {log} below offset {start}"
-        advance_log_start_offset(log, max(start, log.log_start_offset))
+        move_log_start_offset(log, max(start, log.log_start_offset))
         if log.extent is not None and log.extent.start_offset < start:
             extent.record(log)  # Retention never gets here, because it waits for a thread to record the offset.
         with log.files_lock:

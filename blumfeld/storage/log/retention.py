@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.concurrency import budgets
 from blumfeld.storage.causes import DeletionCause
+from blumfeld.storage.log.removal import move_log_start_offset
 from blumfeld.storage.segment.timestamp_check import TimestampCheck
 
 if TYPE_CHECKING:
@@ -61,7 +62,7 @@ def apply(
         if start > (before := log.log_start_offset):
             if start == log.log_end_offset:
                 log.roll()  # New records must not go into a segment that will be deleted.
-            log.advance_log_start_offset(start)
+            move_log_start_offset(log, start)
             if on_expiry is not None:
                 size = sum(old.size for old, new in pairwise(log.segments) if before < new.base_offset <= start)
                 on_expiry(Expiry(log.topic, name, limit, start - before, size))

@@ -24,6 +24,7 @@ class Directory:
 
     path = absolute_path = "/data"
     offline = False
+    memory = None
 
     def __init__(self, disk: Any) -> None:
         self.disk = disk

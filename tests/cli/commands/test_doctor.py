@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+from contextlib import ExitStack
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
@@ -20,9 +21,13 @@ from blumfeld.client.admin.nodes import Quorum, Replica
 from blumfeld.env.environment import Env
 from blumfeld.env.net import RealNetwork
 from blumfeld.node.ports import free_port
+from blumfeld.protocol.errors import ErrorCode
 from blumfeld.testing import Cluster
 from tests.cli.fake_server import fake_server
+from tests.helpers.raw import Raw
+from tests.launch.brokers import running
 from tests.launch.network.fake_names import KnownNames
+from tests.launch.node_process.test_limits import append
 
 HOST = "127.0.0.1"
 
@@ -43,6 +48,30 @@ def test_reachable_broker_passes_all_checks(kafka_broker: Cluster) -> None:
     text = CliRunner().invoke(cli, ["doctor", f"{HOST}:{port}"]).output
     assert f"ok      {HOST}:{port}  broker 1 is reachable" in text
     assert "blumfeld-doctor" not in "".join(kafka_broker.logs)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("brokers", [1, 3])
+def test_full_memory_is_reported_until_a_purge_frees_it(tmp_path: Path, brokers: int) -> None:
+    options = ["--brokers", str(brokers), "--set", "blumfeld.memory.max.bytes=2000000"]
+    with running(tmp_path, *options) as up:
+        servers, topic = up.kafka.bootstrap_servers, up.kafka.topic(replication_factor=brokers)
+        up.kafka.produce(topic, bytes(900_000))
+        assert "space" not in run_doctor(servers, healthy=True)
+        up.kafka.produce(topic, bytes(950_000))
+        assert run_doctor(servers, healthy=True)["space"]["status"] == "warning"
+
+        def append_to_each_broker() -> set[int]:
+            with ExitStack() as stack:
+                return {append(stack.enter_context(Raw(each)), topic, 900_000) for each in servers.split(",")}
+
+        assert ErrorCode.KAFKA_STORAGE_ERROR in append_to_each_broker()
+        problem = run_doctor(servers)["space"]
+        assert "in memory and is full" in problem["found"]
+        purge = problem["cure"].split("`")[1].replace("TOPIC", topic).split()[1:]
+        assert CliRunner().invoke(cli, purge).exit_code == 0
+        assert "space" not in run_doctor(servers, healthy=True), "the followers must free their copies too"
+        assert ErrorCode.NONE in append_to_each_broker()
 
 
 @pytest.mark.slow

@@ -1,0 +1,71 @@
+"""Lowers the default of `blumfeld.memory.max.bytes` to what fits into the process's rlimits and its cgroup.
+
+A broker without a data directory loses all its data when it runs out of memory, so it must reject appends before that.
+The room under the tightest limit is divided as follows:
+- Up to `_WORKING_BYTES` are left for requests, responses and the broker's other state.
+- The files get four fifths of the rest, because an in-memory file allocates up to a quarter more than it holds.
+- Producers get five sixths of that. The coordinators, the metadata log and the copies of compaction need the remainder.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import threading
+from typing import TYPE_CHECKING, Final
+
+from blumfeld.config.kafka_config import Layer
+from blumfeld.env.allocator import use_one_arena
+from blumfeld.env.platform.memory import Room, cgroup_rooms, rlimit_rooms
+
+if TYPE_CHECKING:
+    from blumfeld.config.kafka_config import Config
+
+_log = logging.getLogger("blumfeld")
+
+_OPTION: Final = "blumfeld.memory.max.bytes"
+_WORKING_BYTES: Final = 64 << 20
+_MIN_FILE_BYTES: Final = 6 << 20
+"""The room that the files get in any case, so that a crowded cgroup does not make the broker reject every append."""
+_STACK_BYTES: Final = 1 << 20
+_ALL_STACKS_BYTES: Final = 48 << 20
+"""The stacks of the threads that start later: about 16 of Python's, and libuv's four, which have 8 MiB each."""
+
+
+def find_room(nodes: int) -> Room | None:
+    """Return the room under the tightest limit, or None if there is no limit. Call this before any thread starts.
+
+    The `nodes` of one cluster share the cgroup, and so do the clusters of pytest-xdist's workers. Under an rlimit, this
+    also shrinks the stack and the heap that each thread reserves, which would otherwise be 72 MiB.
+    """
+    rooms = [Room(size - _ALL_STACKS_BYTES, limit) for size, limit in rlimit_rooms()]
+    if rooms:
+        threading.stack_size(_STACK_BYTES)
+        use_one_arena()
+    workers = os.environ.get("PYTEST_XDIST_WORKER_COUNT", "")
+    clusters = max(int(workers), 1) if workers.isdecimal() else 1
+    return min([*rooms, *cgroup_rooms(nodes * clusters)], default=None)
+
+
+def bound_memory(config: Config, room: Room | None) -> tuple[Config, int | None]:
+    """Return the configuration with a limit that fits into `room`, and the bytes that all files may have together.
+
+    A limit that the user has set is kept, with a warning if it does not fit.
+    """
+    if room is None:
+        return config, None
+    working_bytes = min(_WORKING_BYTES, room.size_bytes // 2)
+    file_bytes = max((room.size_bytes - working_bytes) * 4 // 5, _MIN_FILE_BYTES)
+    fitting, wanted = file_bytes * 5 // 6, config.int(_OPTION)
+    if 0 <= wanted <= fitting:
+        return config, file_bytes
+    if config.is_given(_OPTION):
+        message = (
+            "%s is %d, but only %d bytes fit into the %s. If the broker runs out of memory, it loses all its data. "
+            "Remove the property, or start the broker with --data DIR"
+        )
+        _log.warning(message, _OPTION, wanted, fitting, room.limit)
+        return config, None
+    message = "Lowered %s to %d (%d MiB) because of the %s. To store more, start the broker with --data DIR"
+    _log.warning(message, _OPTION, fitting, fitting >> 20, room.limit)
+    return config.with_layer(Layer(f"the {room.limit}", {_OPTION: str(fitting)})), file_bytes
