@@ -260,6 +260,11 @@ class ReplicaManager:
         partition = self.find_by_name(log.topic, log.partition)
         return partition is not None and partition.log is log and partition.is_leader
 
+    def has_full_isr(self, log: Log) -> bool:
+        """Return whether all replicas of the partition of `log` are in sync, according to the metadata."""
+        registration = self.image.topics.partition(log.topic_id or b"", log.partition)
+        return registration is not None and all(replica in registration.isr for replica in registration.replicas)
+
     def on_records_expired(self, log: Log) -> None:
         """Announce the new log start offset of a leader's log, which the followers of an idle partition would miss."""
         self.notify_waiters(self._by_name[log.topic][log.partition])
