@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from blumfeld.client.producer.partitioner import PARTITIONERS
 from blumfeld.client.producer.sender import NO_ACKS, Outcome, Sender
+from blumfeld.client.producer.splitting import RECORD_OVERHEAD_BYTES, Delivery
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.records import Header, Record
 
@@ -20,8 +21,6 @@ __all__ = ["NO_ACKS", "IdempotentProducer", "Message", "Outcome", "Producer", "R
 
 BATCH_BYTES: Final = 16 << 10
 BUFFER_BYTES: Final = 32 << 20
-RECORD_OVERHEAD_BYTES: Final = 64
-"""The estimated overhead of a record, in addition to its key and value."""
 DELIVERY_TIMEOUT_S: Final = 120.0
 METADATA_MAX_AGE_S: Final = 300.0
 
@@ -62,7 +61,7 @@ def _as_bytes(data: bytes | bytearray | memoryview | None) -> bytes | None:
 
 
 class Producer:
-    """A producer that sends the messages of each `send` call as one batch per partition.
+    """A producer that sends the messages of each `send` call as one batch per partition, or as several if needed.
 
     Keyed records are placed by `partitioner`, a name in `PARTITIONERS`. Within one call, all records without a key go
     to the same partition. Successive calls choose that partition round-robin. The default sender is not idempotent, so
@@ -92,9 +91,9 @@ class Producer:
         results: list[tuple[int, int]] = [(-1, -1)] * len(messages)
         for partition, positions in (await self.partitions_for(topic, messages)).items():
             chosen = [messages[position] for position in positions]
-            base = await self.append(topic, partition, chosen, now_ms=now_ms, acks=acks, codec=codec)
-            for delta, position in enumerate(positions):
-                results[position] = (partition, base + delta if base >= 0 else -1)
+            delivery = Delivery(self._cluster, self._sender, topic, partition, acks=acks, codec=codec)
+            for position, offset in zip(positions, await delivery.send(records_of(chosen, now_ms)), strict=True):
+                results[position] = (partition, offset)
         return results
 
     async def partitions_for(self, topic: str, messages: Sequence[Message]) -> dict[int, list[int]]:

@@ -40,6 +40,8 @@ A retry may succeed once an earlier batch has arrived.
 """
 NOT_WRITTEN: Final = frozenset({ErrorCode.NOT_ENOUGH_REPLICAS, ErrorCode.CORRUPT_MESSAGE, *SEQUENCE_ERRORS})
 """The retriable errors that guarantee that the batch was not written."""
+TOO_LARGE: Final = frozenset({ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_LARGE})
+"""The errors after which the records of a batch can be sent again in smaller batches."""
 
 
 class DeliveryStatus(Enum):
@@ -168,6 +170,11 @@ class PartitionQueue(Generic[B]):
         if code.retriable:
             batch.uncertain = batch.uncertain or code not in NOT_WRITTEN
             return None
+        if code in TOO_LARGE and not batch.uncertain and batch.order == self._order - 1:
+            # No later batch has a sequence number, so the next batch can reuse these. A gap would end a transaction.
+            self.in_flight.remove(batch)
+            self._next_sequence = batch.sequence
+            return DeliveryStatus.REJECTED
         batch.uncertain = batch.uncertain or code == ErrorCode.UNKNOWN_SERVER_ERROR
         return self.drop(batch)
 

@@ -18,6 +18,7 @@ from blumfeld.client.consumer.membership import Member as Member
 from blumfeld.client.errors import ClientError, check
 from blumfeld.client.producer.idempotence import ProducerIdAndEpoch
 from blumfeld.client.producer.sender import Sender
+from blumfeld.client.producer.splitting import Delivery
 from blumfeld.client.producing import Producer, records_of
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.messages.add_offsets_to_txn import AddOffsetsToTxnRequest
@@ -112,16 +113,18 @@ class TransactionalProducer:
                 await self._add_partitions(topic, [p for p in by_partition if (topic, p) not in self._added])
             self._added.update((topic, partition) for partition in by_partition)
             sent = [
-                self._sender.deliver(
-                    topic, partition, records_of([messages[position] for position in positions], now_ms), codec=codec
+                Delivery(self._cluster, self._sender, topic, partition, acks=-1, codec=codec).send(
+                    records_of([messages[position] for position in positions], now_ms)
                 )
                 for partition, positions in by_partition.items()
             ]
-            outcomes = await asyncio.gather(*sent)
-            for outcome, positions in zip(outcomes, by_partition.values(), strict=True):
-                partition, base = outcome.partition_and_offset()
-                for delta, position in enumerate(positions):
-                    results[position] = (partition, base + delta)
+            # Wait for every partition even if one fails, so that no batch is sent after the transaction's abort.
+            outcomes = await asyncio.gather(*sent, return_exceptions=True)
+            for outcome, (partition, positions) in zip(outcomes, by_partition.items(), strict=True):
+                if isinstance(outcome, BaseException):
+                    raise outcome
+                for position, offset in zip(positions, outcome, strict=True):
+                    results[position] = (partition, offset)
         except BaseException:
             self._failed = True
             raise

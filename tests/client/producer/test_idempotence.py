@@ -258,3 +258,24 @@ def test_log_has_no_duplicates_and_matches_delivery_outcomes() -> None:
     seen = [run_seed(seed) for seed in range(600)]
     for what in ("dropped by an epoch bump", "late request", "given up", *DeliveryStatus.__members__):
         assert sum(what in events for events in seen) > 10, what
+
+
+@pytest.mark.parametrize("code", [E.MESSAGE_TOO_LARGE, E.RECORD_LIST_TOO_LARGE])
+def test_sequence_of_the_last_batch_is_reused_if_it_is_too_large(code: E) -> None:
+    lane = known(2)
+    a, b = sendable(lane)
+    assert lane.on_response(b, code) is DeliveryStatus.REJECTED
+    assert lane.on_response(a, E.NONE) is DeliveryStatus.ACKNOWLEDGED
+    lane.waiting.append(Batch(count=5))
+    assert lane.bump_epoch_if_needed() == []
+    assert [(batch.identity, batch.sequence) for batch in sendable(lane)] == [(ME, b.sequence)]
+
+
+def test_sequence_of_a_large_batch_that_may_be_written_is_not_reused() -> None:
+    lane = known(1)
+    (batch,) = sendable(lane)
+    lane.on_no_response(batch, never_sent=False)
+    assert sendable(lane) == [batch]
+    assert lane.on_response(batch, E.MESSAGE_TOO_LARGE) is DeliveryStatus.UNKNOWN
+    lane.bump_epoch_if_needed()
+    assert lane.identity == ProducerIdAndEpoch(7, 1)
