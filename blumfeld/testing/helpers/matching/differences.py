@@ -43,6 +43,9 @@ MAX_VERBOSE_CHARS: Final = 100_000
 is_verbose = False
 """Whether values are shown up to `MAX_VERBOSE_CHARS`. The pytest plugin sets it for `-vv`."""
 _CONTEXT_CHARS: Final = 40
+_EXACT_TYPES: Final = (str, int, bool, type(None))
+"""The types for which `==` decides, if both values have the same one and no matcher is involved."""
+_is_certain: Final = operator.attrgetter("is_certain")
 _KINDS: Final = {
     "a boolean": bool,
     "a number": int | float | Decimal,
@@ -67,30 +70,40 @@ class Difference(NamedTuple):
     """One reason why a record does not match. `weight` estimates the number of fields that it affects."""
 
     path: str
-    text: str
+    reason: str | Callable[[], str]
+    """The text, or a function that returns it. Formatting costs more than comparing, and few texts are shown."""
     is_certain: bool = True
     weight: int = 1
     is_absent: bool = False
     """Whether the reason is that the record lacks a field."""
 
+    @property
+    def text(self) -> str:
+        return self.reason if isinstance(self.reason, str) else self.reason()
+
     def __str__(self) -> str:
         return f"{printable(self.path)}: {self.text}"  # the path can have a record's field names
 
 
-def parse_json(data: bytes) -> Any:
+def _read_number(digits: str) -> float:
+    parsed = forms.JsonNumber(digits)
+    parsed.digits = digits
+    return parsed
+
+
+_DECODER: Final = json.JSONDecoder(parse_float=_read_number)
+
+
+def parse_json(data: bytes | str) -> Any:
     """Parse JSON for `compare`. Raises ValueError or RecursionError."""
-
-    def number(digits: str) -> float:
-        parsed = forms.JsonNumber(digits)
-        parsed.digits = digits
-        return parsed
-
-    return json.loads(data, parse_float=number)
+    if isinstance(data, bytes):  # `json.loads` creates a decoder, which takes longer than parsing a small record
+        return _DECODER.decode(data.decode(json.detect_encoding(data), "surrogatepass"))
+    return json.loads(data, parse_float=_read_number)
 
 
 def is_mismatch(differences: Sequence[Difference]) -> bool:
     """Return whether differences prove that a record does not match."""
-    return any(difference.is_certain for difference in differences)
+    return any(map(_is_certain, differences))
 
 
 def distance(differences: Sequence[Difference]) -> tuple[int, int]:
@@ -111,6 +124,8 @@ def size(pattern: Any) -> int:
 def compare(pattern: Any, actual: Any, path: str, mode: Mode = Mode.PLAIN) -> list[Difference]:
     """Return the differences between a pattern and decoded data. An exception in a predicate propagates."""
     __tracebackhide__ = True
+    if type(pattern) is type(actual) and type(pattern) in _EXACT_TYPES and mode is Mode.PLAIN:
+        return [] if pattern == actual else [Difference(path, partial(contrast, pattern, actual))]
     is_named = isinstance(actual, NamedBranch)
     if isinstance(pattern, ByClass) and Mode.BY_CLASS in mode and is_named and actual.name != pattern.branch:
         return [Difference(path, f"expected the union branch {pattern.branch}, found {actual.name}")]
@@ -120,7 +135,7 @@ def compare(pattern: Any, actual: Any, path: str, mode: Mode = Mode.PLAIN) -> li
         return check(pattern, actual, path, mode=mode)
     if isinstance(pattern, Default):
         note = "; an omitted field must have its default value, unless partial=True"
-        return [each._replace(text=each.text + note) for each in compare(pattern.value, actual, path, mode)]
+        return [each._replace(reason=each.text + note) for each in compare(pattern.value, actual, path, mode)]
     if isinstance(pattern, Branch):
         if isinstance(actual, NamedBranch) and actual.name == pattern.name:
             return compare(pattern.value, actual.value, path, mode)
@@ -128,34 +143,10 @@ def compare(pattern: Any, actual: Any, path: str, mode: Mode = Mode.PLAIN) -> li
         return [Difference(path, f"expected the union branch {pattern.name}, found {other}", weight=size(pattern))]
     if isinstance(actual, NamedBranch):
         actual = actual.value
-    found: list[Difference] = []
     if isinstance(pattern, dict) and isinstance(actual, dict):
-        for name, item in pattern.items():
-            if item is IS_SET and name not in getattr(actual, "stored", actual):  # proto2 can give it a default
-                found += compare(item, None, f"{path}.{name}", mode)
-            elif name in actual:
-                found += compare(item, actual[name], f"{path}.{name}", mode)
-            elif not (item is None and isinstance(pattern, Fields) and pattern.may_omit_none):
-                text = f"expected {show(item)}, but the record has no such field"
-                found.append(Difference(f"{path}.{name}", text, weight=size(item), is_absent=True))
-        if not isinstance(pattern, SomeFields):
-            for name in [name for name in actual if name not in pattern]:
-                shown = _show_plain(actual[name])
-                text = f"found {shown}, but the expected value has no such field (partial=True ignores it)"
-                found.append(Difference(f"{path}.{name}", text))
-        return found
+        return _compare_objects(pattern, actual, path, mode)
     if isinstance(pattern, list) and isinstance(actual, list):
-        if len(pattern) != len(actual):
-            found.append(Difference(path, f"expected {len(pattern)} item(s), found {len(actual)}"))
-        for index, (item, other) in enumerate(zip(pattern, actual, strict=False)):
-            found += compare(item, other, f"{path}[{index}]", mode)
-        found += [
-            Difference(f"{path}[{i}]", f"{show(v)} is missing") for i, v in enumerate(pattern) if i >= len(actual)
-        ]
-        found += [
-            Difference(f"{path}[{i}]", f"{_show_plain(v)} is extra") for i, v in enumerate(actual) if i >= len(pattern)
-        ]
-        return found
+        return _compare_lists(pattern, actual, path, mode)
     actual = without_branch_names(actual)
     if _is_equal(pattern, actual):
         return []
@@ -171,7 +162,47 @@ def compare(pattern: Any, actual: Any, path: str, mode: Mode = Mode.PLAIN) -> li
         except forms.Undecided as error:
             doubt = doubt or str(error)
         doubt = doubt or binary_doubt(pattern, actual)
-    return [Difference(path, contrast(pattern, actual) + (f"; {doubt}" if doubt else ""), not doubt, size(pattern))]
+    note = f"; {doubt}" if doubt else ""
+    return [Difference(path, lambda: contrast(pattern, actual) + note, not doubt, size(pattern))]
+
+
+def _compare_objects(pattern: dict[str, Any], actual: dict[str, Any], path: str, mode: Mode) -> list[Difference]:
+    __tracebackhide__ = True
+    found: list[Difference] = []
+    for name, item in pattern.items():
+        if item is IS_SET and name not in getattr(actual, "stored", actual):  # proto2 can give it a default
+            found += compare(item, None, f"{path}.{name}", mode)
+        elif name in actual:
+            found += compare(item, actual[name], f"{path}.{name}", mode)
+        elif not (item is None and isinstance(pattern, Fields) and pattern.may_omit_none):
+            found.append(Difference(f"{path}.{name}", partial(_absent_field, item), weight=size(item), is_absent=True))
+    if not isinstance(pattern, SomeFields):
+        for name, item in actual.items():
+            if name not in pattern:
+                found.append(Difference(f"{path}.{name}", partial(_extra_field, item)))
+    return found
+
+
+def _absent_field(expected: Any) -> str:
+    return f"expected {show(expected)}, but the record has no such field"
+
+
+def _extra_field(actual: Any) -> str:
+    return f"found {_show_plain(actual)}, but the expected value has no such field (partial=True ignores it)"
+
+
+def _compare_lists(pattern: list[Any], actual: list[Any], path: str, mode: Mode) -> list[Difference]:
+    __tracebackhide__ = True
+    found: list[Difference] = []
+    if len(pattern) != len(actual):
+        found.append(Difference(path, f"expected {len(pattern)} item(s), found {len(actual)}"))
+    for index, (item, other) in enumerate(zip(pattern, actual, strict=False)):
+        found += compare(item, other, f"{path}[{index}]", mode)
+    for index in range(len(actual), len(pattern)):
+        found.append(Difference(f"{path}[{index}]", f"{show(pattern[index])} is missing"))
+    for index in range(len(pattern), len(actual)):
+        found.append(Difference(f"{path}[{index}]", f"{_show_plain(actual[index])} is extra"))
+    return found
 
 
 def check(
@@ -206,7 +237,7 @@ def check(
     if is_match:
         return []
     is_absent = any(found and all(each.is_absent for each in found) for found in inner)
-    return [Difference(path, f"expected {pattern}, found {show(plain)}", is_absent=is_absent)]
+    return [Difference(path, lambda: f"expected {pattern}, found {show(plain)}", is_absent=is_absent)]
 
 
 def _decide(answer: Callable[[bool], bool], inner: list[list[Difference]]) -> bool:

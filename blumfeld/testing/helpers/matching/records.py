@@ -181,7 +181,7 @@ class _Part:
             return check(pattern, actual, name)
         if isinstance(pattern, str | bytes | None):
             exact = pattern.encode() if isinstance(pattern, str) else pattern
-            return [] if raw == exact else [Difference(name, contrast(exact, raw))]
+            return [] if raw == exact else [Difference(name, bind(contrast, exact, raw))]
         if raw is None:
             if isinstance(pattern, Check):
                 return check(pattern, None, name)
@@ -202,16 +202,16 @@ class _Part:
             return [Difference(name, "the JSON is nested too deeply to be compared", is_certain=False)]
         except ValueError as error:
             problem = str(error)
+        if isinstance(pattern, dict | list | OneOf):
+            if document is _NOT_JSON:
+                return [Difference(name, f"{show(raw)} is not JSON: {problem}", weight=size(pattern) + 1)]
+            return compare(pattern, document, name)
         with suppress(ValueError):
             text = raw.decode()
         forms = [text] if document is _NOT_JSON else [text, document]
         if isinstance(pattern, Check):
             first, *others = reversed(forms) if isinstance(document, dict | list) else forms
             return check(pattern, first, name, [*others, raw])
-        if isinstance(pattern, dict | list | OneOf):
-            if document is _NOT_JSON:
-                return [Difference(name, f"{show(raw)} is not JSON: {problem}", weight=size(pattern) + 1)]
-            return compare(pattern, document, name)
         if doubt := binary_doubt(pattern, raw):
             return [Difference(name, doubt, is_certain=False)]
         return min([compare(pattern, form, name) for form in reversed(forms)], key=distance)
