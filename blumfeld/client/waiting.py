@@ -44,31 +44,56 @@ async def assigned(cluster: ClusterClient, group: str, members: int) -> Observat
     return Observation(description.state == "Stable" and count >= members, observed)
 
 
+class Progress:
+    """The checks of one wait for a group's progress in a topic.
+
+    A check remembers the last record that it finds in a partition, and does not fetch it again while the group's offset
+    is not past it. Compaction can remove that record, so call `forget` before the last check.
+    """
+
+    def __init__(self, cluster: ClusterClient, topic: str) -> None:
+        self._cluster = cluster
+        self._topic = topic
+        self._last_offsets: dict[int, int] = {}
+
+    def forget(self) -> None:
+        """Make the next check read the topic again."""
+        self._last_offsets.clear()
+
+    async def consumed(self, group: str, ends: Mapping[int, int]) -> Observation:
+        """Check whether the group has consumed the topic up to the given end offsets.
+
+        The check uses the committed offsets. Trailing transaction markers and aborted records need not be consumed.
+        """
+        offsets = await Groups(self._cluster).committed(group)
+        committed = {partition: offset for (name, partition), offset in offsets.items() if name == self._topic}
+        observed = f"the group has committed {committed or 'nothing'}"
+        for partition, end in ends.items():
+            if not await self.is_past_last_record(partition, committed.get(partition, 0), end):
+                return Observation(False, observed)
+        return Observation(True, observed)
+
+    async def is_past_last_record(self, partition: int, position: int, end: int) -> bool:
+        """Return whether only transaction markers and aborted records lie between `position` and `end`.
+
+        Comparing the two offsets is not enough: in a transactional topic, a marker follows the last record, so a
+        consumer's committed offset can stay below the end offset. The result is False if the range includes an open
+        transaction, or records that have been deleted.
+        """
+        if position >= end:
+            return True
+        consumer = Consumer(self._cluster, read_committed=True)
+        if (await consumer.offsets(self._topic, [partition], LATEST))[partition] < end:
+            return False
+        if position <= self._last_offsets.get(partition, -1):
+            return False
+        if (await consumer.offsets(self._topic, [partition], EARLIEST))[partition] > position:
+            return False
+        if found := await last_records(self._cluster, self._topic, partition, 1, start=position, end=end):
+            self._last_offsets[partition] = found[0].offset
+        return not found
+
+
 async def consumed(cluster: ClusterClient, group: str, topic: str, ends: Mapping[int, int]) -> Observation:
-    """Check whether the group has consumed a topic up to the given end offsets.
-
-    The check uses the group's committed offsets. Trailing transaction markers and aborted records need not be consumed.
-    """
-    committed = {p: offset for (name, p), offset in (await Groups(cluster).committed(group)).items() if name == topic}
-    observed = f"the group has committed {committed or 'nothing'}"
-    for partition, end in ends.items():
-        if not await is_past_last_record(cluster, topic, partition, committed.get(partition, 0), end):
-            return Observation(False, observed)
-    return Observation(True, observed)
-
-
-async def is_past_last_record(cluster: ClusterClient, topic: str, partition: int, position: int, end: int) -> bool:
-    """Return whether only transaction markers and aborted records lie between `position` and `end`.
-
-    Comparing the two offsets is not enough: in a transactional topic, a marker follows the last record, so a consumer's
-    committed offset can stay below the end offset. The result is False if the range includes an open transaction, or
-    records that have been deleted.
-    """
-    if position >= end:
-        return True
-    consumer = Consumer(cluster, read_committed=True)
-    if (await consumer.offsets(topic, [partition], LATEST))[partition] < end:
-        return False
-    if (await consumer.offsets(topic, [partition], EARLIEST))[partition] > position:
-        return False
-    return not await last_records(cluster, topic, partition, 1, start=position, end=end)
+    """Check once whether the group has consumed a topic up to the given end offsets."""
+    return await Progress(cluster, topic).consumed(group, ends)

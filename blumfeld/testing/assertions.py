@@ -9,7 +9,7 @@ An assertion that limits the number of records passes only if every other record
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
@@ -18,12 +18,12 @@ from blumfeld.client import waiting
 from blumfeld.client.consumer.blocked import blocked_records
 from blumfeld.client.consumer.consumer import LATEST, Consumer
 from blumfeld.client.errors import RequestFailed
-from blumfeld.protocol.errors import ErrorCode
 from blumfeld.rpc.errors import UnsupportedByPeer
 from blumfeld.testing.helpers.matching.differences import Difference, distance, is_mismatch
 from blumfeld.testing.helpers.notices import AssertionWarning as AssertionWarning
 from blumfeld.testing.helpers.notices import warn
 from blumfeld.testing.helpers.polling import blocked_loop_hint, poll
+from blumfeld.testing.watching import Watch
 
 if TYPE_CHECKING:
     from blumfeld.client.consumer.consumer import Consumed
@@ -38,28 +38,52 @@ class _Search:
     """A repeatable search of a topic for the records that an assertion expects."""
 
     def __init__(self, kafka: Kafka, topic: str, matcher: Matcher, read_committed: bool) -> None:
-        kafka._read_topics.add(topic)
         self._kafka = kafka
         self._topic = topic
         self._matcher = matcher
         self._read_committed = read_committed
-        self._records: Sequence[Consumed] = ()
+        self._watch = Watch(kafka, topic, read_committed=read_committed)
         self._undecided: list[tuple[Consumed, list[Difference]]] = []
-        self._missing_topic: RequestFailed | None = None
+        self._compared: dict[Consumed, list[Difference]] = {}
+        """The results for the new records of the current poll.
+
+        The fresh read that confirms a poll reuses them, because a predicate may accept a record only the first time.
+        """
         self.found: list[Consumed] = []
 
-    def count(self) -> int:
-        """Read the topic again and return the number of matching records."""
+    @property
+    def _records(self) -> list[Consumed]:
+        return self._watch.records
+
+    @property
+    def _missing_topic(self) -> RequestFailed | None:
+        return self._watch.missing_topic
+
+    def wait(self, is_done: Callable[[int], bool], timeout_s: float) -> None:
+        """Wait until `is_done` accepts the number of matching records, or until the timeout. A fresh read ends both."""
         __tracebackhide__ = True
-        try:
-            self._records = self._kafka.consume(self._topic, read_committed=self._read_committed)
-            self._missing_topic = None
-        except RequestFailed as error:
-            if error.code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-                raise
-            self._records, self._missing_topic = (), error
-        self._undecided = []
-        self.found = self._select(self._records)
+
+        def compare() -> bool:
+            __tracebackhide__ = True
+            return is_done(self._compare_latest())
+
+        def check() -> bool:
+            __tracebackhide__ = True
+            is_met = self._watch.check(compare)
+            self._compared.clear()
+            return is_met
+
+        poll(check, timeout_s, before_last=self._watch.rewind)
+
+    def _compare_latest(self) -> int:
+        """Compare the records of the last read, and return the number of all matching records."""
+        __tracebackhide__ = True
+        if self._watch.is_fresh:
+            self.found, self._undecided = [], []
+        else:
+            for record in self._watch.latest:
+                self._compared[record] = self._matcher.differences(record)
+        self.found += self._select(self._watch.latest)
         return len(self.found)
 
     def _select(self, records: Sequence[Consumed]) -> list[Consumed]:
@@ -67,7 +91,8 @@ class _Search:
         __tracebackhide__ = True
         found = []
         for record in records:
-            if not (differences := self._matcher.differences(record)):
+            differences = self._compared[record] if record in self._compared else self._matcher.differences(record)
+            if not differences:
                 found.append(record)
             elif not is_mismatch(differences):
                 self._undecided.append((record, differences))
@@ -79,7 +104,10 @@ class _Search:
         hidden: list[Consumed] = []
         if self._read_committed and self._missing_topic is None and len(self.found) == times:
             hidden = self._read_hidden()
-            self.count()  # this read comes second, so that it sees the records of a transaction that ends in between
+            # This read comes second, so that it sees the records of a transaction that ends in between.
+            self._watch.rewind()
+            self._watch.read()
+            self._compare_latest()
         if len(self.found) != times or (needs_topic and self._missing_topic is not None):
             raise self.failure(times)
         seen = {(record.partition, record.offset) for record in self._records}
@@ -149,9 +177,9 @@ class _Search:
         return (_timed_out if is_short else AssertionError)("\n".join(lines))
 
     def _explain_missing(self) -> Iterator[str]:
-        compared = [(record, self._matcher.differences(record, is_complete=True)) for record in reversed(self._records)]
-        if others := [(record, differences) for record, differences in compared if differences]:
-            record, differences = min(others, key=lambda pair: distance(pair[1]))
+        compared = ((record, self._matcher.differences(record, is_complete=True)) for record in reversed(self._records))
+        if closest := min((pair for pair in compared if pair[1]), key=lambda pair: distance(pair[1]), default=None):
+            record, differences = closest
             yield f"the closest {'other ' if self.found else ''}record, {record.partition}:{record.offset}, differs in:"
             yield from _indented(differences, 2)
         if self._read_committed:
@@ -211,9 +239,9 @@ def assert_produced(
     """
     __tracebackhide__ = True  # pytest's traceback should end in the test
     search = _Search(kafka, topic, matcher, read_committed)
-    poll(lambda: search.count() >= (1 if times is None else times), timeout_s)
+    search.wait(lambda count: count >= (1 if times is None else times), timeout_s)
     if quiet_s and len(search.found) == times:
-        poll(lambda: search.count() != times, quiet_s)
+        search.wait(lambda count: count != times, quiet_s)
     if times is not None:
         search.prove_count(times, needs_topic=False)  # a dead letter topic may be created only on first use
     elif not search.found:
@@ -229,7 +257,7 @@ def assert_not_produced(kafka: Kafka, topic: str, matcher: Matcher, *, timeout_s
     """
     __tracebackhide__ = True
     search = _Search(kafka, topic, matcher, read_committed)
-    poll(search.count, timeout_s)
+    search.wait(lambda count: count > 0, timeout_s)
     search.prove_count(0, needs_topic=True)
     search.warn_about_mistakes(has_watched=timeout_s > 0)
 
@@ -245,6 +273,7 @@ def assert_committed(kafka: Kafka, group: str, topic: str, offset: int | None, p
     end = kafka.offsets(topic).get(partition) if offset is None else offset
     if end is None:
         raise AssertionError(f"{topic} has no partition {partition}")
+    progress = waiting.Progress(kafka._cluster, topic)
 
     def is_reached() -> bool:
         offsets.clear()
@@ -252,9 +281,9 @@ def assert_committed(kafka: Kafka, group: str, topic: str, offset: int | None, p
         position = offsets.get((topic, partition))
         if position is None or offset is not None:
             return position is not None and position >= end
-        return kafka._run(waiting.is_past_last_record(kafka._cluster, topic, partition, position, end))
+        return kafka._run(progress.is_past_last_record(partition, position, end))
 
-    has_reached = poll(is_reached, timeout_s)
+    has_reached = poll(is_reached, timeout_s, before_last=progress.forget)
     found = offsets.get((topic, partition))
     if has_reached and found is not None and found <= end:
         return found
@@ -275,13 +304,14 @@ def assert_consumed(kafka: Kafka, group: str, topic: str, timeout_s: float) -> N
     __tracebackhide__ = True
     ends = dict(sorted(kafka.offsets(topic).items()))
     status = waiting.Observation(False, "")
+    progress = waiting.Progress(kafka._cluster, topic)
 
     def is_consumed() -> bool:
         nonlocal status
-        status = kafka._run(waiting.consumed(kafka._cluster, group, topic, ends))
+        status = kafka._run(progress.consumed(group, ends))
         return status.is_met
 
-    if not poll(is_consumed, timeout_s):
+    if not poll(is_consumed, timeout_s, before_last=progress.forget):
         observed = status.observed + kafka._similar_groups(group)
         raise _timed_out(f"expected group {group} to consume {topic} up to offsets {ends}, but {observed}")
     if not any(ends.values()):

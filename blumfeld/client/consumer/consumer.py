@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Sequence
 
     from blumfeld.client.cluster import ClusterClient
+    from blumfeld.protocol.messages.metadata import MetadataResponse
     from blumfeld.protocol.primitives import Buffer
     from blumfeld.rpc.node_client import NodeClient
 
@@ -97,21 +98,27 @@ class Consumer:
         requested = None if partitions is None else list(partitions)
 
         async def attempt() -> dict[int, int]:
-            metadata = await self._cluster.topic(topic, leading=requested)
-            by_index = {p.partition_index: p for p in metadata.partitions}
-            chosen = sorted(by_index) if requested is None else requested
-            _check_partitions(topic, chosen, by_index)
-            result: dict[int, int] = {}
-            for leader in {by_index[p].leader_id for p in chosen}:
-                led = [index for index in chosen if by_index[index].leader_id == leader]
-                request = list_offsets_request([(topic, led)], timestamp, read_committed=bool(self._isolation))
-                response = await self._cluster.broker(leader, request)
-                for entry in response.topics[0].partitions:
-                    check(entry.error_code, f"offsets of {topic}-{entry.partition_index}")
-                    result[entry.partition_index] = entry.offset
-            return result
+            return await self.offsets_now(await self._cluster.topic(topic, leading=requested), requested, timestamp)
 
         return await self._cluster.retry(attempt)
+
+    async def offsets_now(
+        self, metadata: MetadataResponse.Topic, partitions: Sequence[int] | None, timestamp: int
+    ) -> dict[int, int]:
+        """Return the offsets as `offsets` does, but from the leaders in `metadata` and without retrying."""
+        topic = metadata.name or ""
+        by_index = {p.partition_index: p for p in metadata.partitions}
+        chosen = sorted(by_index) if partitions is None else partitions
+        _check_partitions(topic, chosen, by_index)
+        result: dict[int, int] = {}
+        for leader in {by_index[p].leader_id for p in chosen}:
+            led = [index for index in chosen if by_index[index].leader_id == leader]
+            request = list_offsets_request([(topic, led)], timestamp, read_committed=bool(self._isolation))
+            response = await self._cluster.broker(leader, request)
+            for entry in response.topics[0].partitions:
+                check(entry.error_code, f"offsets of {topic}-{entry.partition_index}")
+                result[entry.partition_index] = entry.offset
+        return result
 
     def records(
         self, topic: str, positions: dict[int, int], *, stop_at: dict[int, int] | None = None

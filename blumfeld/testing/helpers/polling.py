@@ -13,15 +13,17 @@ T = TypeVar("T")
 POLL_S: Final = 0.02
 
 
-def poll(condition: Callable[[], T], timeout_s: float) -> T:
+def poll(condition: Callable[[], T], timeout_s: float, before_last: Callable[[], None] = lambda: None) -> T:
     """Call `condition` until its result is true or the timeout expires, and return the last result.
 
     Once the deadline has passed, `condition` is called one last time. A condition that becomes true just before the
-    deadline is therefore noticed even if the calls are slow.
+    deadline is therefore noticed even if the calls are slow. `before_last` runs before that call, so that a condition
+    can discard what it remembers of earlier calls.
     """
     deadline = real_time.monotonic() + timeout_s
     while True:
-        is_last = real_time.monotonic() >= deadline
+        if is_last := real_time.monotonic() >= deadline:
+            before_last()
         if (result := condition()) or is_last:
             return result
         sleep(POLL_S)

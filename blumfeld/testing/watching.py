@@ -1,0 +1,72 @@
+"""Wait for a condition on a topic's records without reading the whole topic at every poll.
+
+A poll reads only the new records. They never decide a result, because an earlier record may have been compacted away,
+and a predicate's answer for it may have changed. If the condition seems to hold, and at the last poll, the topic is
+therefore read again from the start.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from blumfeld.client.consumer.cursor import Cursor
+from blumfeld.client.errors import RequestFailed
+from blumfeld.protocol.errors import ErrorCode
+
+if TYPE_CHECKING:
+    from blumfeld.client.consumer.consumer import Consumed
+    from blumfeld.testing.kafka import Kafka
+
+
+class Watch:
+    """The records of a topic that one call has read. The arguments are those of `Kafka.consume`.
+
+    Attributes:
+        records: All records that were read since the last start.
+        latest: The records of the last read.
+        is_fresh: Whether the last read started at the beginning.
+        missing_topic: The error of the last read if the topic did not exist.
+    """
+
+    def __init__(
+        self, kafka: Kafka, topic: str, partition: int | None = None, offset: int | None = None, *, read_committed: bool
+    ) -> None:
+        kafka._read_topics.add(topic)
+        self._kafka = kafka
+        self._topic = topic
+        self._cursor = Cursor(kafka._cluster, topic, partition, offset, read_committed=read_committed)
+        self.records: list[Consumed] = []
+        self.latest: list[Consumed] = []
+        self.is_fresh = False
+        self.missing_topic: RequestFailed | None = None
+
+    def rewind(self) -> None:
+        """Make the next read start at the beginning."""
+        self._cursor.rewind()
+
+    def read(self) -> None:
+        """Read the records that have arrived since the last read."""
+        __tracebackhide__ = True
+        try:
+            self.latest, self.is_fresh = self._kafka._run(self._kafka._with_topic(self._topic, self._cursor.read()))
+            self.missing_topic = None
+        except RequestFailed as error:
+            if error.code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                raise
+            self.latest, self.is_fresh, self.missing_topic = [], True, error
+            self.rewind()
+        if self.is_fresh:
+            self.records = []
+        self.records += self.latest
+
+    def check(self, condition: Callable[[], bool]) -> bool:
+        """Read the new records and return whether `condition` holds. Only a fresh read can make the result true."""
+        __tracebackhide__ = True
+        self.read()
+        is_met = condition()
+        if not is_met or self.is_fresh:
+            return is_met
+        self.rewind()
+        self.read()
+        return condition()

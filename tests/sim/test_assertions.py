@@ -1,0 +1,353 @@
+"""Compares the waiting assertions with a list model, on seeded histories of a topic in a simulated broker.
+
+The topic changes between the polls of a wait. The model looks at the whole topic at every poll, so a call must reach
+the model's verdict, and reach it at the same poll.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections import Counter
+from contextlib import nullcontext, suppress
+from dataclasses import dataclass, field
+from types import SimpleNamespace
+from typing import NamedTuple
+
+import pytest
+
+from blumfeld.client.admin.purge import purge_topic
+from blumfeld.client.cluster import ClusterClient
+from blumfeld.client.consumer import consumer
+from blumfeld.client.producing import Producer
+from blumfeld.testing import Kafka, assertions
+from blumfeld.testing.helpers import polling
+from blumfeld.testing.simulation.cluster import SimulatedCluster
+from blumfeld.testing.simulation.universe import Universe
+
+TOPIC = "orders"
+VALUES = (b"tea", b"coffee", b"cake", b"soup", b"toast", b"juice", b"salad", b"pie")
+SEEDS = range(3)
+CALLS_PER_SEED = 60
+
+
+class SimulatedKafka(Kafka):
+    """A `Kafka` client of a simulated broker. A wait polls once a second, and `between_polls` runs in each pause."""
+
+    def __init__(self, universe, monkeypatch):
+        # Patching the standard library at every request is slow, and the broker and the client do not need it.
+        monkeypatch.setattr(universe.library, "applied", nullcontext)
+        self.universe = universe
+        self.pauses = 0
+        self.between_polls = lambda: None
+        cluster = SimulatedCluster(universe, brokers=1, properties={"log.cleaner.backoff.ms": "1000"})
+        universe.run(cluster.start())
+        super().__init__(cluster.bootstrap_servers)
+        monkeypatch.setattr(polling, "real_time", SimpleNamespace(monotonic=lambda: self.pauses))
+        monkeypatch.setattr(polling, "sleep", self._pause)
+
+    def _connect(self):
+        self._env = self.universe.host("world").env()
+        self._cluster = ClusterClient(self._env, self.bootstrap_servers, timeout_s=60)
+        self._producer = Producer(self._cluster)
+
+    def _run(self, coroutine):
+        return self.universe.run(coroutine)
+
+    def _now_ms(self):
+        return self._env.clock.time_ms()
+
+    def _pause(self, _):
+        self.pauses += 1
+        self.between_polls()
+
+
+@pytest.fixture
+def seed():
+    return 0
+
+
+@pytest.fixture
+def client(seed, monkeypatch):
+    universe = Universe(seed)
+    try:
+        yield SimulatedKafka(universe, monkeypatch)
+    finally:
+        universe.close()
+
+
+@dataclass
+class Entry:
+    partition: int
+    offset: int
+    value: bytes
+    state: str
+    is_deleted: bool = False
+
+
+class View(NamedTuple):
+    """The (partition, offset, value) of the records that each kind of reader sees at one moment."""
+
+    uncommitted: list
+    committed: list
+    hidden: list
+    """The committed records behind an open transaction."""
+
+
+@dataclass
+class History:
+    """Applies random changes both to the topic and to a list."""
+
+    kafka: SimulatedKafka
+    rng: random.Random
+    partitions: int = 0
+    entries: list = field(default_factory=list)
+    open: dict = field(default_factory=dict)
+    transactions: int = 0
+
+    def create(self):
+        self.partitions, self.entries = self.rng.choice([2, 2, 3]), []
+        self.kafka.topic(TOPIC, partitions=self.partitions)
+
+    def change(self):
+        changes = [self.produce, self.produce_in_transaction, self.end_transaction, self.delete_records, self.recreate]
+        for change in self.rng.choices(changes, weights=[12, 6, 2, 2, 1], k=self.rng.randrange(3)):
+            change()
+
+    def produce(self, producer=None):
+        partition, values = self.rng.randrange(self.partitions), self.rng.choices(VALUES, k=self.rng.randint(1, 2))
+        places = (producer or self.kafka).produce(TOPIC, *values, partition=partition)
+        state = "open" if producer else "committed"
+        entries = [Entry(*place, value, state) for place, value in zip(places, values, strict=True)]
+        self.entries += entries
+        return entries
+
+    def produce_in_transaction(self):
+        if len(self.open) < self.rng.randint(1, 2):
+            self.transactions += 1
+            self.open[self.kafka.transaction(f"transaction-{self.transactions}", timeout=900)] = []
+        transaction = self.rng.choice(list(self.open))
+        self.open[transaction] += self.produce(transaction)
+
+    def end_transaction(self):
+        if self.open:
+            transaction, state = self.rng.choice(list(self.open)), self.rng.choice(["committed", "aborted"])
+            (transaction.commit if state == "committed" else transaction.abort)()
+            for entry in self.open.pop(transaction):
+                entry.state = state
+
+    def delete_records(self):
+        if self.entries:
+            last = self.rng.choice(self.entries)
+            self.kafka._run(purge_topic(self.kafka._cluster, TOPIC, [last.partition], before_offset=last.offset + 1))
+            for entry in self.entries:
+                entry.is_deleted |= entry.partition == last.partition and entry.offset <= last.offset
+
+    def recreate(self):
+        while self.open:
+            self.end_transaction()
+        self.kafka.delete_topic(TOPIC)
+        self.create()
+        for _ in range(self.rng.randrange(3)):
+            self.produce()
+
+    def view(self):
+        view, blocked = View([], [], []), set()
+        for entry in self.entries:
+            record = entry.partition, entry.offset, entry.value
+            if entry.state == "open":
+                blocked.add(entry.partition)
+            if not entry.is_deleted:
+                view.uncommitted.append(record)
+                if entry.state == "committed":
+                    (view.hidden if entry.partition in blocked else view.committed).append(record)
+        return view
+
+
+@dataclass
+class Call:
+    """A waiting call with random arguments, and its result according to the model. A failure's result is None."""
+
+    method: str
+    value: bytes
+    read_committed: bool
+    times: int | None
+    timeout: int
+    quiet: int
+
+    @classmethod
+    def choose(cls, rng, view):
+        only_hidden = {value for _, _, value in view.hidden} - {value for _, _, value in view.committed}
+        if only_hidden and rng.random() < 0.5:  # the hardest case, which a uniform choice would rarely reach
+            return cls("assert_not_produced", rng.choice(sorted(only_hidden)), True, 0, rng.randrange(2), 0)
+        method = rng.choice(
+            ["assert_produced", "assert_produced", "assert_not_produced", "assert_not_produced", "consume"]
+        )
+        call = cls(method, rng.choice(VALUES), rng.random() < 0.7, 0, rng.randrange(4), 0)
+        if method == "consume":
+            call.times = len(call.visible(view)) + rng.randrange(4)
+        elif method == "assert_produced":
+            call.times = rng.choice([None, max(1, len(call.matches(view)) + rng.randrange(2))])
+            call.quiet = rng.randrange(4) if call.times else 0
+        return call
+
+    def run(self, kafka):
+        options = {"read_committed": self.read_committed, "timeout": self.timeout}
+        try:
+            if self.method == "consume":
+                found = kafka.consume(TOPIC, count=self.times, **options)
+            elif self.method == "assert_produced":
+                found = kafka.assert_produced(TOPIC, self.value, times=self.times, quiet=self.quiet, **options)
+            else:
+                found = kafka.assert_not_produced(TOPIC, self.value, **options) or []
+        except (AssertionError, TimeoutError):
+            return None
+        return sorted((record.partition, record.offset, record.value) for record in found)
+
+    def visible(self, view):
+        return sorted(view.committed if self.read_committed else view.uncommitted)
+
+    def matches(self, view):
+        return [record for record in self.visible(view) if record[2] == self.value]
+
+    def predict(self, views):
+        """Return the result and the number of pauses, given the topic's contents at each poll."""
+
+        def wait(first, polls, is_done):
+            last = min(first + polls, len(views))
+            return next((index for index in range(first, last) if is_done(views[index])), first + polls)
+
+        if self.method == "consume":
+            end = wait(0, self.timeout, lambda view: len(self.visible(view)) >= self.times)
+            records = self.visible(views[-1])
+            return records[: self.times] if len(records) >= self.times else None, end
+        end = wait(0, self.timeout, lambda view: len(self.matches(view)) >= (self.times or 1))
+        if end < len(views) and len(self.matches(views[end])) == self.times:
+            end = wait(end, self.quiet, lambda view: len(self.matches(view)) != self.times)
+        found = self.matches(views[-1])
+        if self.times is None:
+            return found or None, end
+        is_hidden = self.read_committed and any(value == self.value for _, _, value in views[-1].hidden)
+        return found if len(found) == self.times and not is_hidden else None, end
+
+
+def compare_with_the_model(kafka, seed):
+    rng = random.Random(seed)
+    history = History(kafka, rng)
+    history.create()
+    views = []
+
+    def change():
+        history.change()
+        views.append(history.view())
+
+    kafka.between_polls = change
+    for _ in range(CALLS_PER_SEED):
+        views.clear()
+        change()
+        call = Call.choose(rng, views[0])
+        result = call.run(kafka)
+        expected, pauses = call.predict(views)
+        assert len(views) - 1 == pauses, f"{call} ended at the wrong poll: {views}"
+        if call.method == "consume" and result is not None and expected is not None:
+            # The order of partitions is not defined, so any of them may be cut short.
+            assert len(result) == len(expected)
+            assert set(result) <= set(call.visible(views[-1])), f"{call} returned the wrong records: {views}"
+        else:
+            assert result == expected, f"{call} has the wrong result: {views}"
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_waits_agree_with_the_model(client, seed):
+    compare_with_the_model(client, seed)
+
+
+def test_the_model_finds_a_record_that_is_overlooked_behind_an_open_transaction(client, seed, monkeypatch):
+    # With this bug, hidden records are read only if every partition has an open transaction.
+    monkeypatch.setattr(assertions, "all", any, raising=False)
+    with pytest.raises(AssertionError, match=r"'assert_not_produced'.* has the wrong result"):
+        compare_with_the_model(client, seed)
+
+
+def produce_at(client, pause, *values, **options):
+    client.between_polls = lambda: client.pauses == pause and client.produce(TOPIC, *values, **options)
+
+
+def test_a_wait_compares_old_records_twice_and_the_awaited_one_once(client):
+    client.produce(TOPIC, "tea", "cake")
+    produce_at(client, 20, "coffee")
+    compared = Counter()
+    client.assert_produced(TOPIC, lambda value: compared.update([value]) or value == b"coffee", timeout=50)
+    assert (client.pauses, compared) == (20, {b"tea": 2, b"cake": 2, b"coffee": 1})
+
+
+@pytest.mark.parametrize("timeout", [0, 20])
+def test_an_assertion_that_holds_at_once_compares_each_record_once(client, timeout):
+    client.produce(TOPIC, "tea", "cake")
+    compared = []
+    client.assert_produced(TOPIC, lambda value: compared.append(value) or value == b"tea", timeout=timeout)
+    assert compared == [b"tea", b"cake"]
+
+
+def test_a_predicate_that_changes_its_answer_is_asked_again_at_the_end(client):
+    client.produce(TOPIC, "tea")
+    client.assert_produced(TOPIC, lambda _: client.pauses > 2, timeout=5)
+    with pytest.raises(AssertionError, match="has one record"):
+        client.assert_not_produced(TOPIC, lambda _: client.pauses > 7, timeout=5)
+
+
+def test_a_compacted_record_does_not_count(client):
+    config = {"cleanup.policy": "compact", "max.compaction.lag.ms": 1000, "min.cleanable.dirty.ratio": 0}
+    client.topic(TOPIC, config=config)
+    client.produce(TOPIC, "tea", key="table 1")
+
+    def change():
+        if client.pauses == 1:
+            client.produce(TOPIC, "cake", key="table 1")
+        elif client.pauses in (3, 5):
+            client.produce(TOPIC, "tea", key=f"table {client.pauses}")
+        client._run(asyncio.sleep(30))
+
+    client.between_polls = change
+    found = client.assert_produced(TOPIC, "tea", times=2, timeout=10)
+    assert (client.pauses, [record.key for record in found]) == (5, [b"table 3", b"table 5"])
+
+
+def test_a_wait_starts_again_in_a_recreated_topic(client):
+    client.produce(TOPIC, "tea", "cake")
+
+    def recreate():
+        client.delete_topic(TOPIC)
+        client.produce(TOPIC, "coffee", "cake")
+
+    client.between_polls = lambda: client.pauses == 2 and recreate()
+    client.assert_produced(TOPIC, "coffee")
+    assert client.pauses == 2
+
+
+def test_a_wait_finds_a_topic_that_is_created_later(client):
+    produce_at(client, 2, "tea")
+    client.assert_produced(TOPIC, "tea", times=1)
+    assert client.pauses == 2
+
+
+WAITS = {
+    "assert_not_produced": lambda client: client.assert_not_produced(TOPIC, "soup", timeout=20),
+    "assert_produced": lambda client: client.assert_produced(TOPIC, "soup", timeout=20),
+    "quiet": lambda client: client.assert_produced(TOPIC, "tea", times=1, quiet=20),
+    "assert_consumed": lambda client: client.assert_consumed("billing", TOPIC, timeout=20),
+    "assert_committed": lambda client: client.assert_committed("billing", TOPIC, timeout=20),
+}
+
+
+@pytest.mark.parametrize("name", WAITS)
+def test_polls_do_not_decode_old_records_again(client, name, monkeypatch):
+    client.produce(TOPIC, "tea", "cake")
+    with client.transaction("commit") as transaction:
+        transaction.commit_offsets("billing", {(TOPIC, 0): 1})
+    batches, read_records = [], consumer.read_records
+    monkeypatch.setattr(consumer, "read_records", lambda batch: batches.append(batch) or read_records(batch))
+    with suppress(AssertionError, TimeoutError):
+        WAITS[name](client)
+    assert client.pauses == 20
+    assert 2 <= len(batches) <= 3
