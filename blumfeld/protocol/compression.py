@@ -6,8 +6,8 @@ frame formats. cramjam is imported on first use.
 `decompress_produced` accepts exactly the data that Apache Kafka accepts. `decompress` reads stored batches, so it also
 accepts what only the library can read. `compression_framing.py` lists the differences.
 
-Invariant: decompression stops at the size limit, so a small batch cannot expand to gigabytes. Every output buffer is
-allocated with a fixed size before decompression starts.
+Invariant: decompression stops at the size limit, so a small batch cannot expand to gigabytes. zlib is given the
+remaining size, and every output buffer for cramjam is allocated with a fixed size before decompression starts.
 """
 
 from __future__ import annotations
@@ -15,7 +15,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from enum import IntEnum
-from struct import Struct
 from typing import Any, Final
 
 from blumfeld.protocol import compression_framing
@@ -38,14 +37,17 @@ class Codec(IntEnum):
 
 
 _SNAPPY_BLOCK: Final = 32 * 1024
-_LITTLE_SIZE: Final = Struct("<I")
+_GZIP_WINDOW_BITS: Final = 31
+"""The value with which zlib reads a gzip header and trailer, and accepts the largest window."""
+_GZIP_LATER_STEP_BYTES: Final = 4096
+"""The compressed size that is inflated at a time after the first member. zlib copies what follows each member."""
 
 DEFAULT_DECOMPRESSED_BYTES: Final = 64 << 20
 """The decompressed size up to which a broker accepts a batch, unless its configuration sets another limit."""
 MAX_DECOMPRESSED_BYTES: Final = 256 << 20
 """The highest limit that max.message.bytes can select. Stored batches are read up to it, even if that is lowered."""
 
-_MAX_RATIO: Final = {Codec.GZIP: 1040, Codec.LZ4: 256, Codec.ZSTD: 65536}
+_MAX_RATIO: Final = {Codec.LZ4: 256, Codec.ZSTD: 65536}
 """The maximum compression ratio of each codec. For zstd, this is the ratio that a normal encoder reaches on zeros."""
 _SLACK: Final = 64 * 1024
 _INITIAL_RATIO_GUESS: Final = 4
@@ -162,6 +164,8 @@ def _decompress_standard(codec: int, data: Buffer, max_bytes: int) -> Buffer:
         return data
     if codec is Codec.SNAPPY:
         return _decompress_snappy(memoryview(data), max_bytes)
+    if codec is Codec.GZIP:
+        return _decompress_gzip(memoryview(data), max_bytes)
     return _decompress_framed(codec, data, max_bytes)
 
 
@@ -198,7 +202,7 @@ def _library(codec: Codec) -> Any:
 
 
 def _decompress_framed(codec: Codec, data: Buffer, max_bytes: int) -> Buffer:
-    """Decompress gzip, lz4 or zstd data into a buffer whose size is estimated in advance.
+    """Decompress lz4 or zstd data into a buffer whose size is estimated in advance.
 
     If the buffer is too small, retry with larger ones up to the size limit.
     """
@@ -206,7 +210,7 @@ def _decompress_framed(codec: Codec, data: Buffer, max_bytes: int) -> Buffer:
 
     library = _library(codec)
     ceiling = min(max_bytes, len(data) * _MAX_RATIO[codec] + _SLACK)
-    size = min(ceiling, _estimated_size(codec, data))
+    size = min(ceiling, max(_SLACK, len(data) * _INITIAL_RATIO_GUESS))
     while True:
         target = _allocate(size)
         try:
@@ -224,16 +228,32 @@ def _decompress_framed(codec: Codec, data: Buffer, max_bytes: int) -> Buffer:
         return memoryview(target)[:written]
 
 
-def _estimated_size(codec: Codec, data: Buffer) -> int:
-    """Estimate the decompressed size of `data`, for use as the initial buffer size.
+def _decompress_gzip(data: memoryview, max_bytes: int) -> bytes:
+    """Decompress one or more gzip members with zlib, in steps that let other threads run.
 
-    For gzip, the size is read from the trailer. For other codecs, the estimate is a fixed multiple of the compressed
-    size.
+    cramjam before 2.14 inflates all of the data before it compares the size with its output buffer.
     """
-    if codec is Codec.GZIP and len(data) >= 18:
-        size: int = _LITTLE_SIZE.unpack_from(data, len(data) - 4)[0]
-        return size
-    return max(_SLACK, len(data) * _INITIAL_RATIO_GUESS)
+    import zlib
+
+    pieces: list[bytes] = []
+    position, remaining, step_bytes = 0, max_bytes, _PIECE_BYTES
+    inflater = zlib.decompressobj(_GZIP_WINDOW_BITS)
+    while not inflater.eof or position < len(data):
+        if inflater.eof:
+            inflater, step_bytes = zlib.decompressobj(_GZIP_WINDOW_BITS), _GZIP_LATER_STEP_BYTES
+        compressed = data[position : position + step_bytes]
+        if not compressed:
+            raise CorruptCompression("gzip: a member is truncated")
+        try:
+            piece = inflater.decompress(compressed, min(remaining + 1, _MAX_INCREMENTAL_BYTES))
+        except zlib.error as error:
+            raise CorruptCompression(f"gzip: {error}") from None
+        remaining -= len(piece)
+        if remaining < 0:
+            raise size_limit_error(max_bytes)
+        pieces.append(piece)
+        position += len(compressed) - len(inflater.unused_data if inflater.eof else inflater.unconsumed_tail)
+    return b"".join(pieces)
 
 
 def _snappy_pieces(data: Buffer) -> Iterator[bytes]:
