@@ -14,8 +14,7 @@ from starlette.datastructures import MutableHeaders
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import PlainTextResponse, RedirectResponse, Response
-from starlette.routing import Mount, Route
-from starlette.staticfiles import StaticFiles
+from starlette.routing import Route
 
 from blumfeld.console.failures import Failure
 from blumfeld.console.templating import STATIC, url
@@ -23,6 +22,8 @@ from blumfeld.console.visit import Visit
 from blumfeld.web.origin import HEADERS
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
     from blumfeld.console.console import Console
@@ -31,6 +32,7 @@ _log = logging.getLogger(__name__)
 
 _PUBLIC_PATHS = ("/login", "/static/")
 """The path prefixes that are served without authentication."""
+_MEDIA_TYPES = {".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"}
 
 
 def make_app(console: Console) -> ASGIApp:
@@ -48,12 +50,26 @@ def make_app(console: Console) -> ASGIApp:
 
     routes = [
         Route("/", index),
-        Mount("/static", StaticFiles(directory=STATIC)),
+        *(_static_route(file) for file in STATIC.iterdir() if file.suffix in _MEDIA_TYPES),
         *(route for page in console.pages for route in page.routes),
     ]
     app = Starlette(routes=routes, exception_handlers={HTTPException: http_error})
     app.state.console = console
     return _SecurityMiddleware(app, console)
+
+
+def _static_route(file: Path) -> Route:
+    """Return a route that serves one static file from memory.
+
+    Static files need no login, and `StaticFiles` is vulnerable in some supported versions of Starlette: it follows
+    crafted paths before 1.1, and parses the Range header in quadratic time from 0.39 to 0.49.0.
+    """
+    content = file.read_bytes()
+
+    async def send_file(request: Request) -> Response:
+        return Response(content, media_type=_MEDIA_TYPES[file.suffix])
+
+    return Route(f"/static/{file.name}", send_file)
 
 
 class _SecurityMiddleware:

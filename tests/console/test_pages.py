@@ -11,6 +11,7 @@ from starlette.requests import Request
 from blumfeld.client.admin.configs import ConfigResourceType, Configs
 from blumfeld.console import forms
 from blumfeld.console.page import READ_ONLY
+from blumfeld.console.templating import STATIC
 from blumfeld.testing import Cluster, Kafka, unique_name
 from tests.cli.shell import commit
 from tests.console.surfer import ORIGIN, Surfer
@@ -137,6 +138,16 @@ async def test_missing_static_files_are_not_cached(surfer: Surfer) -> None:
     style = (await surfer.get("/topics")).soup.select_one("link[rel=stylesheet]")["href"]
     assert "immutable" in (await surfer.get(style)).headers["cache-control"]
     assert (await surfer.get("/static/console.cs?x")).headers["cache-control"] == "no-store"
+
+
+async def test_static_files_are_served_whole_and_only_by_name(surfer: Surfer) -> None:
+    media_types = {".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"}
+    for file in STATIC.iterdir():
+        page = await surfer.get(f"/static/{file.name}", range="bytes=0-1,5-6")
+        assert (page.status, page.html) == (200, file.read_bytes().decode())
+        assert page.headers["content-type"].partition(";")[0] == media_types[file.suffix]
+    for name in ("%2e%2e/app.py", "%2e%2e/static/console.css", str(STATIC / "console.css")):
+        assert (await surfer.get(f"/static/{name}")).status == 404
 
 
 async def test_broker_pages_show_brokers_quorum_and_configs(surfer: Surfer) -> None:
