@@ -67,6 +67,9 @@ class _Server(uvicorn.Server):
     def capture_signals(self) -> Generator[None, None, None]:
         yield
 
+    def install_signal_handlers(self) -> None:
+        """Do nothing. Before version 0.29, uvicorn calls this method instead of `capture_signals`."""
+
 
 async def serve_app(
     app: ASGIApp,

@@ -254,9 +254,11 @@ def new_selector() -> BaseSelector:
 
 def run_server(main: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine and return its result, using uvloop if it is installed and asyncio otherwise."""
+    from asyncio import Runner
+
     try:
-        from uvloop import run
+        from uvloop import new_event_loop  # `uvloop.run` needs version 0.18
     except ImportError:
-        from asyncio import run
-    result: T = run(main)
-    return result
+        new_event_loop = None
+    with Runner(loop_factory=new_event_loop) as runner:
+        return runner.run(main)

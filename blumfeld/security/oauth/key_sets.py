@@ -208,6 +208,8 @@ async def verify_token(token: str, keys: KeySet) -> Mapping[str, Any]:
         header = jwt.get_unverified_header(token)
     except jwt.PyJWTError as error:
         raise InvalidTokenError("the token is not a JSON Web Token") from error
+    if header.get("crit", ["b64"]) != ["b64"]:  # RFC 7515, section 4.1.11; PyJWT checks this only from version 2.12
+        raise InvalidTokenError("the token's 'crit' header requires an extension that is not supported")
     algorithm, key_id = header.get("alg"), header.get("kid")
     if not isinstance(algorithm, str) or algorithm not in KEY_TYPES:
         raise InvalidTokenError(

@@ -82,8 +82,8 @@ def _decrypt(algorithm: Element, data: bytes, password: str) -> bytes:
         return rc2.decrypt_cbc(_derive(1, _RC2_KEY_BYTES[kind], *seed), vector, data)
     try:
         from cryptography.hazmat.decrepit.ciphers.algorithms import TripleDES
-    except ImportError as error:
-        raise ValueError("3DES decryption requires version 43 or newer of the cryptography package") from error
+    except ImportError:  # cryptography before version 43
+        from cryptography.hazmat.primitives.ciphers.algorithms import TripleDES
     return bytes(Cipher(TripleDES(_derive(1, 24, *seed)), modes.CBC(vector)).decryptor().update(data))
 
 

@@ -114,6 +114,18 @@ async def test_invalid_token_is_rejected_without_being_logged(keys: Path, text: 
     assert not any(part in said for part in text.split(".") if len(part) > 20)
 
 
+@pytest.mark.parametrize("critical", [["policy"], ["b64", "policy"], [], "b64", None])
+async def test_unknown_critical_header_is_rejected(
+    keys: Path, critical: object, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """PyJWT before 2.12 ignores the `crit` header."""
+    monkeypatch.setattr("jwt.PyJWS._validate_headers", lambda *arguments, **options: None)
+    text = token(headers={"kid": "rsa", "crit": critical, "policy": "strict"})
+    said, told = await Listener({URL: f"file://{keys}", **EXPECTED}).authenticate(text)
+    assert "'crit' header requires an extension" in said
+    assert told == '{"status":"invalid_token"}'
+
+
 async def test_subject_claim_name_and_clock_skew_are_configurable(keys: Path) -> None:
     names = {"sasl.oauthbearer.sub.claim.name": "client", "sasl.oauthbearer.clock.skew.seconds": "90"}
     listener = Listener({URL: f"file://{keys}", **names})
