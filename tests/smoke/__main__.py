@@ -21,6 +21,8 @@ ROOT = HERE.parents[1]
 EXTRAS = ("tls", "oauth")
 TEST_TOOLS = ("confluent-kafka", "freezegun", "pytest-timeout")
 DEBIAN_12_PYTEST = ("pytest==7.2.1", "pluggy==1.0.0")
+OLD_INDIRECT_DEPENDENCIES = ("h11==0.12.0", "markupsafe==2.1.2")
+FASTAPI_SERVICE = ("fastapi==0.100.0", "starlette==0.27.0", "uvicorn==0.22.0", "anyio==3.7.1")
 NOBODY = {"user": 65534, "group": 65534, "extra_groups": []}
 WITH_MACOS_FILE_LIMIT = ("sh", "-c", 'ulimit -Sn 256 && exec "$@"', "sh")
 WINDOWS_PYTHON = "3.12"
@@ -57,11 +59,12 @@ def new_environment(directory: Path, python: str = sys.executable) -> Path:
     return directory / ("venv/Scripts/python.exe" if os.name == "nt" else "venv/bin/python")
 
 
-def run_tests(directory: Path, suite: str, *python: object, **options: Any) -> None:
-    """Run one suite outside the source tree, where only the installed package can be imported."""
-    work = directory / suite
+def run_tests(directory: Path, suites: list[str], *python: object, **options: Any) -> None:
+    """Run suites outside the source tree, where only the installed package can be imported."""
+    work = directory / suites[0]
     work.mkdir()
-    shutil.copy(HERE / f"{suite}.py", work / f"test_{suite}.py")
+    for suite in suites:
+        shutil.copy(HERE / f"{suite}.py", work / f"test_{suite}.py")
     shutil.copy(ROOT / "README.md", work)
     if "user" in options:
         os.chown(work, options["user"], options["group"])
@@ -81,18 +84,23 @@ def unprivileged_python() -> str:
 
 
 def minimal(directory: Path, wheel: Path) -> None:
-    """The lowest dependencies and a regular user: first without extras, then with macOS's calls and file limit."""
+    """The lowest dependencies and a regular user: without extras, with them as on macOS, and beside FastAPI 0.100."""
     is_root = os.getuid() == 0
     python = new_environment(directory, unprivileged_python() if is_root else sys.executable)
     user = {**NOBODY, "env": {"PATH": os.defpath, "LANG": "C.UTF-8"}} if is_root else {}
-    pip("install", wheel, *lowest(requirements()), *DEBIAN_12_PYTEST, *TEST_TOOLS, "gevent", python=python)
-    run_tests(directory, "plain_install", python, **user)
-    pip("install", *lowest(requirements(*EXTRAS)), python=python)
+    floors = (*lowest(requirements()), *OLD_INDIRECT_DEPENDENCIES, *DEBIAN_12_PYTEST)
+    pip("install", wheel, *floors, *TEST_TOOLS, "gevent", python=python)
+    run_tests(directory, ["plain_install", "web_servers"], python, **user)
+    pip("install", *floors, *lowest(requirements(*EXTRAS, "patterns", "postgres", "schemas")), python=python)
     [packages] = directory.glob("venv/lib/python*/site-packages")
     shutil.copy(HERE / "no_linux_calls.py", packages)
     (packages / "no_linux_calls.pth").write_text("import no_linux_calls\n")
     run(python, "-c", "import select; assert not hasattr(select, 'epoll')")
-    run_tests(directory, "every_platform", *WITH_MACOS_FILE_LIMIT, python, **user)
+    run_tests(directory, ["every_platform", "extras"], *WITH_MACOS_FILE_LIMIT, python, **user)
+    # The resolver fails if the wheel does not accept the service's pins.
+    pip("install", wheel, *FASTAPI_SERVICE, python=python)
+    run(python, "-c", "import fastapi; fastapi.FastAPI()")
+    run_tests(directory, ["web_servers"], python, **user)
 
 
 def latest(directory: Path, wheel: Path) -> None:
@@ -100,14 +108,14 @@ def latest(directory: Path, wheel: Path) -> None:
     python = new_environment(directory)
     pip("install", f"{ROOT}[{','.join(EXTRAS)}]", "pytest", *TEST_TOOLS, python=python, BLUMFELD_KERNEL="compiled")
     run(python, "-I", "-c", "from blumfeld.kernel import IS_COMPILED; assert IS_COMPILED")
-    run_tests(directory, "every_platform", python)
+    run_tests(directory, ["every_platform"], python)
 
 
 def native(directory: Path, wheel: Path) -> None:
     """The pure Python wheel with this Python and the newest dependencies. It also runs on macOS and Windows."""
     python = new_environment(directory)
     pip("install", f"{wheel}[{','.join(EXTRAS)}]", "pytest", *TEST_TOOLS, python=python)
-    run_tests(directory, "every_platform", python)
+    run_tests(directory, ["every_platform"], python)
 
 
 def conda(directory: Path, wheel: Path) -> None:
@@ -118,7 +126,7 @@ def conda(directory: Path, wheel: Path) -> None:
     run(python, "--version")
     # An older pip may not run on this Python, so its own pip is used.
     run(python, "-m", "pip", "--quiet", "install", f"{wheel}[{','.join(EXTRAS)}]", "pytest", *TEST_TOOLS)
-    run_tests(directory, "every_platform", python)
+    run_tests(directory, ["every_platform"], python)
 
 
 def wine(directory: Path, wheel: Path) -> None:
@@ -148,7 +156,7 @@ def wine(directory: Path, wheel: Path) -> None:
         target = ("--platform", "win_amd64", "--python-version", WINDOWS_PYTHON, "--only-binary", ":all:")
         pip(*install, *target, *needed, "colorama", "pytest", *TEST_TOOLS)
         pip(*install, "--no-deps", "--upgrade", wheel)
-        run_tests(directory, "every_platform", *piped, directory / "venv/Scripts/python.exe", env=environment)
+        run_tests(directory, ["every_platform"], *piped, directory / "venv/Scripts/python.exe", env=environment)
     finally:
         subprocess.run(["wineserver", "--kill"], env=environment, check=False)  # affects only this prefix
 

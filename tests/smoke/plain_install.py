@@ -1,6 +1,7 @@
 """Tests for an installation without extras. The development extras would hide these faults."""
 
 import importlib.util
+import os
 import re
 import subprocess
 import sys
@@ -39,6 +40,28 @@ def test_every_codec_on_a_compacted_topic(kafka):
         producer.produce(topic, b"x" * 1000, key=codec)
         assert producer.flush(60) == 0
     assert [record.key for record in kafka.consume(topic)] == [b"gzip", b"snappy", b"lz4", b"zstd"]
+
+
+def test_tables_and_log_dumps(kafka_cluster, tmp_path):
+    cluster = kafka_cluster(data=tmp_path, timeout_s=60)
+    cluster.kafka.produce(cluster.kafka.topic("orders"), "tea")
+    assert "orders" in output_of("topics", "list", "-b", cluster.bootstrap_servers, FORCE_COLOR="1")
+    [segment] = tmp_path.rglob("orders-0/*.log")
+    assert "tea" in output_of("dump-log", "--records", segment)
+
+
+def output_of(*arguments, **variables):
+    command = [sys.executable, "-m", "blumfeld", *arguments]
+    return subprocess.check_output(command, env={**os.environ, **variables}, text=True, timeout=120)
+
+
+def test_a_service_gets_the_address_before_its_import(tmp_path):
+    (tmp_path / "pytest.ini").write_text("[pytest]\nblumfeld_env = BROKERS\n")
+    (tmp_path / "conftest.py").write_text("import os\nos.environ['AT_IMPORT'] = os.environ['BROKERS']\n")
+    (tmp_path / "test_address.py").write_text(
+        "import os\ndef test(kafka):\n    assert os.environ['AT_IMPORT'] == kafka.bootstrap_servers\n"
+    )
+    subprocess.run([sys.executable, "-m", "pytest", "-q"], cwd=tmp_path, check=True, timeout=120)
 
 
 def test_three_brokers_with_authentication(kafka_cluster):
