@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar, overload
 
 from blumfeld.client import waiting
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consumer
+from blumfeld.client.consumer.consumer import LATEST, Consumed, Consumer
 from blumfeld.client.errors import ClientError, NoBroker, RequestFailed
 from blumfeld.client.groups import Groups
 from blumfeld.client.producing import Message as WireMessage
@@ -32,6 +32,7 @@ from blumfeld.testing.helpers import arguments
 from blumfeld.testing.helpers.arguments import Configs, Headers, Key, Message, Seconds, Timestamp, Value
 from blumfeld.testing.helpers.names import unique_name
 from blumfeld.testing.helpers.polling import POLL_S, blocked_loop_hint, poll
+from blumfeld.testing.watching import Watch
 
 if TYPE_CHECKING:
     from blumfeld.client.admin.transactions import Transaction
@@ -354,6 +355,8 @@ class Kafka:
     ) -> list[tuple[int, int]]:
         """Produce one record for each value, all with the same key and headers.
 
+        The records are sent as one batch, or as several in order if one would exceed the topic's `max.message.bytes`.
+
         Args:
             topic: The topic's name.
             *values: The record values as bytes or text, as dicts, lists, dataclasses or pydantic models to encode as
@@ -519,17 +522,16 @@ class Kafka:
         __tracebackhide__ = True
         partition = None if partition is None else arguments.number("partition", partition)
         offset = None if offset is None else arguments.number("offset", offset)
-
-        def read() -> list[Consumed]:
-            self._read_topics.add(topic)
-            return self._run(self._with_topic(topic, self._consume(topic, partition, offset, read_committed)))
-
+        watch = Watch(self, topic, partition, offset, read_committed=read_committed)
         if count is not None:
-            records = self._wait_for_records(topic, read, arguments.count("count", count), timeout)
+            records = self._wait_for_records(topic, watch, arguments.count("count", count), timeout)
         else:
             if timeout is not None:
                 poll(lambda: False, arguments.seconds("timeout", timeout))
-            records = read()
+            watch.read()
+            if watch.missing_topic is not None:
+                raise watch.missing_topic
+            records = watch.records
         if not decode:
             return records
         if self._registry is not None:
@@ -538,38 +540,16 @@ class Kafka:
 
         return [decode_record(None, record, is_strict=True) for record in records]
 
-    def _wait_for_records(
-        self, topic: str, read: Callable[[], list[Consumed]], count: int, timeout: Seconds | None
-    ) -> list[Consumed]:
+    def _wait_for_records(self, topic: str, watch: Watch, count: int, timeout: Seconds | None) -> list[Consumed]:
         __tracebackhide__ = True
-        records: list[Consumed] = []
-        details = ""
-
-        def has_enough() -> bool:
-            nonlocal records, details
-            try:
-                records = read()
-            except RequestFailed as error:
-                if error.code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-                    raise
-                details = str(error)
-                return False
-            details = f"the topic has {len(records)} record(s)"
-            return len(records) >= count
-
-        self._wait(has_enough, f"{topic} has {count} record(s)", timeout, lambda: details)
-        return records[:count]
-
-    async def _consume(
-        self, topic: str, partition: int | None, offset: int | None, read_committed: bool
-    ) -> list[Consumed]:
-        consumer = Consumer(self._cluster, read_committed=read_committed)
-        partitions = None if partition is None else [partition]
-        positions = await consumer.offsets(topic, partitions, EARLIEST)
-        if offset is not None:
-            positions = dict.fromkeys(positions, offset)
-        ends = await consumer.offsets(topic, partitions, LATEST)
-        return [record async for record in consumer.records(topic, positions, stop_at=ends)]
+        self._wait(
+            lambda: watch.check(lambda: watch.missing_topic is None and len(watch.records) >= count),
+            f"{topic} has {count} record(s)",
+            timeout,
+            lambda: str(watch.missing_topic or f"the topic has {len(watch.records)} record(s)"),
+            watch.rewind,
+        )
+        return watch.records[:count]
 
     def offsets(self, topic: str, timestamp: Timestamp = LATEST) -> dict[int, int]:
         """Return the end offset of each partition, or the offsets for a timestamp.
@@ -814,7 +794,8 @@ class Kafka:
         __tracebackhide__ = True
         ends = self.offsets(topic)
         description = f"group {group} has committed the end offsets {ends} of {topic}"
-        self._wait_for_status(lambda: waiting.consumed(self._cluster, group, topic, ends), group, description, timeout)
+        progress = waiting.Progress(self._cluster, topic)
+        self._wait_for_status(lambda: progress.consumed(group, ends), group, description, timeout, progress.forget)
 
     def wait_until(
         self, condition: Callable[[], object], what: str = "the condition holds", timeout: Seconds | None = None
@@ -839,6 +820,7 @@ class Kafka:
         group: str,
         description: str,
         timeout: Seconds | None,
+        before_last: Callable[[], None] = lambda: None,
     ) -> None:
         __tracebackhide__ = True
         status = waiting.Observation(False, "")
@@ -848,14 +830,21 @@ class Kafka:
             status = self._run(check())
             return status.is_met
 
-        self._wait(is_satisfied, description, timeout, lambda: status.observed + self._similar_groups(group))
+        self._wait(
+            is_satisfied, description, timeout, lambda: status.observed + self._similar_groups(group), before_last
+        )
 
     def _wait(
-        self, condition: Callable[[], object], description: str, timeout: Seconds | None, get_details: Callable[[], str]
+        self,
+        condition: Callable[[], object],
+        description: str,
+        timeout: Seconds | None,
+        get_details: Callable[[], str],
+        before_last: Callable[[], None] = lambda: None,
     ) -> None:
         __tracebackhide__ = True
         limit = self._timeout_s if timeout is None else arguments.seconds("timeout", timeout)
-        if not (found := poll(condition, limit)):
+        if not (found := poll(condition, limit, before_last)):
             parts = [f"Timed out after {limit:g} s waiting until {description}", get_details(), blocked_loop_hint()]
             raise TimeoutError("; ".join(filter(None, parts)))
         if inspect.iscoroutine(found):

@@ -335,6 +335,8 @@ WAITS = {
     "assert_not_produced": lambda client: client.assert_not_produced(TOPIC, "soup", timeout=20),
     "assert_produced": lambda client: client.assert_produced(TOPIC, "soup", timeout=20),
     "quiet": lambda client: client.assert_produced(TOPIC, "tea", times=1, quiet=20),
+    "consume": lambda client: client.consume(TOPIC, count=3, timeout=20),
+    "wait_until_consumed": lambda client: client.wait_until_consumed("billing", TOPIC, timeout=20),
     "assert_consumed": lambda client: client.assert_consumed("billing", TOPIC, timeout=20),
     "assert_committed": lambda client: client.assert_committed("billing", TOPIC, timeout=20),
 }
