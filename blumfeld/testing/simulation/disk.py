@@ -5,11 +5,14 @@ An operation blocks its caller, whether that is the event loop or a thread.
 
 from __future__ import annotations
 
+from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from blumfeld.env.faulty_disk import FaultyDisk, PowerCut
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from blumfeld.testing.simulation.host import Host
 
 SYNC_S = 0.002
@@ -27,6 +30,15 @@ class SimulatedDisk(FaultyDisk):
         """The maximum duration of a flush."""
         self.call_s = 0.0
         """The maximum duration of any operation other than a flush."""
+
+    @contextmanager
+    def instant_flushes(self) -> Iterator[None]:
+        """Let flushes take no time within the context, because the caller has already waited for them."""
+        sync_s, self.sync_s = self.sync_s, 0.0
+        try:
+            yield
+        finally:
+            self.sync_s = sync_s
 
     def check(self, operation: str, path: str) -> bool:
         universe = self._universe

@@ -2,6 +2,10 @@
 
 A work item's result is delivered after a further delay. A pool has the requested number of threads, so a single-thread
 pool runs its work in order. A blocking wait (`Future.result`, `Executor.shutdown`) runs the work immediately.
+
+A broker flushes its logs in the storage pool. A flush must take effect when it ends, so that a request or a power
+failure during the flush finds the records unflushed. Each work item of that pool therefore first waits for the duration
+of a flush, and then runs without waiting for further flushes.
 """
 
 from __future__ import annotations
@@ -10,6 +14,7 @@ import asyncio
 from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Executor, Future
+from contextlib import nullcontext
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -20,6 +25,8 @@ USUAL_DELAY_S = 0.0005
 """The usual maximum delay before a work item starts, and before its result is delivered."""
 TAIL_DELAY_S = 0.03
 """The maximum thread delay when the simulated machine is busy."""
+STORAGE_POOL = "storage"
+"""The name of the log manager's pool."""
 
 
 class SimulatedThreads:
@@ -67,6 +74,7 @@ class SimulatedPool(Executor):
         self._universe = loop.universe
         self._idle = count
         self._name = name
+        self._disk = loop.host.disk if name == STORAGE_POOL else None
         self._waiting: deque[_Work] = deque()
         self._active: dict[_Work, None] = {}
         self._is_shut = False
@@ -105,7 +113,8 @@ class SimulatedPool(Executor):
             self._idle -= 1
             work = self._waiting.popleft()
             self._active[work] = None
-            self._universe.after(self._delay_s(), self._step, work)
+            flush_s = 0.0 if self._disk is None else self._disk.sync_s * self._universe.random.random()
+            self._universe.after(self._delay_s() + flush_s, self._step, work)
 
     def _delay_s(self) -> float:
         random = self._universe.random.random
@@ -121,7 +130,8 @@ class SimulatedPool(Executor):
         self._universe.record_event(self._loop.host.number << 8 | 2, self._name)
         if work.outcome is None:
             outer, self._universe.current = self._universe.current, self._loop
-            self._run(work)
+            with nullcontext() if self._disk is None else self._disk.instant_flushes():
+                self._run(work)
             self._universe.current = outer
             if not work.cancelled():
                 self._universe.after(self._delay_s(), self._step, work)

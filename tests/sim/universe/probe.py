@@ -7,12 +7,13 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.protocol.messages.produce import ProduceRequest
+from blumfeld.protocol.messages.produce import ProduceRequest, ProduceResponse
 from blumfeld.protocol.records import Record, build_batch
 from tests.sim.universe.clients import Client
 from tests.sim.universe.history import Partition, Violation
 
 if TYPE_CHECKING:
+    from blumfeld.client.cluster import ClusterClient
     from tests.sim.universe.world import World
 
 PRODUCE_BY_NAME = 12
@@ -22,6 +23,18 @@ PRODUCE_BY_NAME = 12
 class Identity(NamedTuple):
     producer_id: int
     epoch: int
+
+
+def produce_request(
+    topic_partition: Partition, batch: bytes, acks: int, timeout_ms: int, transactional_id: str | None = None
+) -> ProduceRequest:
+    data = [ProduceRequest.Topic.Partition(index=topic_partition[1], records=batch)]
+    return ProduceRequest(
+        transactional_id=transactional_id,
+        acks=acks,
+        timeout_ms=timeout_ms,
+        topic_data=[ProduceRequest.Topic(name=topic_partition[0], partition_data=data)],
+    )
 
 
 class Probe(Client):
@@ -76,20 +89,29 @@ class Probe(Client):
         version: int = PRODUCE_BY_NAME,
     ) -> tuple[ErrorCode, int]:
         """Send one batch once. Return the error code and the base offset."""
-        data = [ProduceRequest.Topic.Partition(index=topic_partition[1], records=batch)]
-        request = ProduceRequest(
-            transactional_id=transactional_id,
-            acks=acks,
-            timeout_ms=timeout_ms,
-            topic_data=[ProduceRequest.Topic(name=topic_partition[0], partition_data=data)],
-        )
+        request = produce_request(topic_partition, batch, acks, timeout_ms, transactional_id)
         leader = await self.leader_of(topic_partition)
         del self._leaders[topic_partition]
-        response = await self.cluster.broker(leader, request, timeout_ms=timeout_ms + 1000, max_version=version)
-        result = response.responses[0].partition_responses[0]
+        result = await self.send_produce(self.cluster, leader, request, version)
         if result.error_code in (ErrorCode.NONE, ErrorCode.REQUEST_TIMED_OUT):
             self._leaders[topic_partition] = leader
         return ErrorCode(result.error_code), result.base_offset
+
+    async def send_produce(
+        self, cluster: ClusterClient, node_id: int, request: ProduceRequest, version: int = PRODUCE_BY_NAME
+    ) -> ProduceResponse.Topic.Partition:
+        """Send a request for one partition. Raise Violation if it is acknowledged before a flush that is required."""
+        topic_partition = (request.topic_data[0].name, request.topic_data[0].partition_data[0].index)
+        log = self.world.log_on(node_id, topic_partition)
+        generation = log and log.generation
+        response = await cluster.broker(node_id, request, timeout_ms=request.timeout_ms + 1000, max_version=version)
+        result = response.responses[0].partition_responses[0]
+        # A restart, a move or a truncation since the response was sent may have lowered the recovery point.
+        is_same_log = log and log is self.world.log_on(node_id, topic_partition) and log.generation == generation
+        must_be_flushed = self.world.flushes_each_write and result.error_code == ErrorCode.NONE and is_same_log
+        if must_be_flushed and log.recovery_point <= result.base_offset:
+            raise Violation(f"{self.name}: offset {result.base_offset} of {log} was acknowledged before its flush")
+        return result
 
     def acknowledged(self, topic_partition: Partition, base_offset: int, values: Sequence[bytes]) -> None:
         """Record a response to acks=all."""

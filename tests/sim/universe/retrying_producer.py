@@ -10,13 +10,14 @@ from collections import deque
 from functools import partial
 from typing import NamedTuple
 
+from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import check
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.delete_records import DeleteRecordsRequest
 from blumfeld.protocol.messages.init_producer_id import InitProducerIdRequest
 from tests.sim.universe.clients import EVENTS, TRANSIENT_ERRORS
 from tests.sim.universe.history import Violation
-from tests.sim.universe.probe import Identity, Probe
+from tests.sim.universe.probe import Identity, Probe, produce_request
 from tests.sim.universe.producer_model import SEQUENCES
 
 PLACE = (EVENTS, 0)
@@ -32,6 +33,7 @@ class RetryingProducer(Probe):
     """Writes one batch at a time and retries it until it is acknowledged."""
 
     async def live(self) -> None:
+        self._second_client = ClusterClient(self.host.env(), self.world.cluster.bootstrap_servers, timeout_s=2)
         await self._start_over()
         probes = (self._repeat, self._repeat, self._skip, self._use_old_epoch, self._initialize, self._delete_records)
         while not self.world.is_ending:
@@ -39,6 +41,7 @@ class RetryingProducer(Probe):
                 await self._write()
             await self.attempt_once(self.random.choice(probes) if self.random.random() < 0.7 else self._repeat)
             await self.rest()
+        await self._second_client.close()
 
     async def _initialize(self) -> None:
         request = InitProducerIdRequest(transactional_id=None, transaction_timeout_ms=0)
@@ -65,6 +68,8 @@ class RetryingProducer(Probe):
             else:
                 await asyncio.sleep(0.3)
 
+        if self.world.flushes_each_write and self.random.random() < 0.5:
+            await self.attempt_once(partial(self._send_on_two_connections, batch))
         # The first timeout is often too short, so that the retry arrives before the batch is committed.
         await self.attempt_once(partial(attempt, self.random.choice((1, 200, 1500))))
         while not offsets:
@@ -72,6 +77,13 @@ class RetryingProducer(Probe):
         self.acknowledged(PLACE, offsets[0], values)
         self._recent.append(_Acknowledged(batch, offsets[0]))
         self._sequence = (self._sequence + len(values)) % SEQUENCES
+
+    async def _send_on_two_connections(self, batch: bytes) -> None:
+        """Send a batch twice at once, so that the duplicate arrives while the original is being flushed."""
+        leader, request = await self.leader_of(PLACE), produce_request(PLACE, batch, 1, 1500)
+        await self._second_client.metadata([])
+        sends = [partial(self.send_produce, client, leader, request) for client in (self.cluster, self._second_client)]
+        await asyncio.gather(*map(self.attempt_once, sends))
 
     async def _repeat(self) -> None:
         earlier = self.random.choice(self._recent)

@@ -157,6 +157,10 @@ class World:
             voters = range(brokers + 1, brokers + controllers + 1) or self.brokers
             properties["controller.quorum.voters"] = ",".join(f"{n}@kafka-{n}:{CONTROLLER_PORT}" for n in voters)
         self._compacts_payments = self.is_small and variant.random() < 0.5
+        self.flushes_each_write = Random(f"flushes {seed}").random() < 0.3
+        """Whether all topics have flush.messages=1."""
+        if self.flushes_each_write:
+            properties["log.flush.interval.messages"] = "1"
         self.directories = Random(f"disks {seed}").choice((("/data",), ("/data/a", "/data/b")))
         """The log directories of each broker."""
         properties["log.dirs"] = ",".join(self.directories)
@@ -248,6 +252,11 @@ class World:
         Such a broker may respond from outdated state to requests that write nothing.
         """
         return self.universe.elapsed_s - self.monitor.replicas.deposed_at_s(topic_partition) < DEPOSED_MEMORY_S
+
+    def log_on(self, node_id: int, topic_partition: Partition) -> Log | None:
+        """Return a node's log of a partition, or None if it has none."""
+        replica = _replica_on(self.cluster.nodes[node_id], topic_partition)
+        return None if replica is None else replica.log
 
     def tell(self, text: str) -> None:
         self.universe.tell(text)
