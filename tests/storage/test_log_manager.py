@@ -485,7 +485,7 @@ def test_a_sealed_segment_is_flushed(office: LogManagerHarness) -> None:
 def test_waiting_for_a_flush(office: LogManagerHarness) -> None:
     log = office.manager.create("t", 0, ID_A, {"flush.messages": "1"})
     result = log.append_as_leader(batch(), 1, now_ms=office.clock.time_ms())
-    assert result.must_flush
+    assert log.is_flush_due()
     assert office.manager.maintenance.request_flush(log, result.last_offset + 1).result(0) == 1
 
 

@@ -3,9 +3,10 @@
 Supported features, with their first versions: KIP-98 transactions (3), KIP-110 zstd (7), KIP-467 record errors (8),
 KIP-951 leader hints (10), KIP-890 transaction checks (11, 12) and KIP-516 topic IDs (13).
 
-Requests with acks=0 or acks=1 normally complete synchronously, without a task or future. With acks=all, the whole
-request is one waiter in the purgatory. Large requests are appended in parts (`broker/produce/sliced_produce.py`), and
-transactional requests may need verification by the coordinator first (`broker/produce/txn_verification.py`).
+Requests with acks=0 or acks=1 normally complete synchronously, without a task or future. A request that waits for
+replication or a flush is one waiter in the purgatory (`cluster/replica/acknowledgement.py`). Large requests are
+appended in parts (`broker/produce/sliced_produce.py`), and transactional requests may need verification by the
+coordinator first (`broker/produce/txn_verification.py`).
 Compressed and large batches are validated first (`broker/produce/record_validation.py`).
 
 Differences from Apache Kafka:
@@ -15,8 +16,7 @@ Differences from Apache Kafka:
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Awaitable, Hashable
+from collections.abc import Awaitable
 from functools import partial
 from struct import Struct
 from typing import TYPE_CHECKING, Final
@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Final
 from blumfeld.broker.metadata.leader_hints import leader_of, node_endpoints
 from blumfeld.broker.produce.record_validation import Reply, Validated, is_small, validate_and_append
 from blumfeld.broker.produce.sliced_produce import is_large, produce_in_parts
-from blumfeld.cluster.replica.purgatory import EXPIRED
+from blumfeld.cluster.replica.acknowledgement import PendingAppends, flush_if_due
 from blumfeld.protocol.batch import is_torn
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.produce import (
@@ -39,8 +39,6 @@ from blumfeld.protocol.messages.produce import (
 )
 
 if TYPE_CHECKING:
-    from concurrent.futures import Future
-
     from blumfeld.broker.context import Broker, Context
     from blumfeld.broker.produce.txn_verification import VerificationResult
     from blumfeld.cluster.replica.partition import Partition
@@ -87,9 +85,9 @@ TRANSACTIONAL: Final = 0x10
 
 
 class _ProduceOperation:
-    """The state of one Produce request that is waiting for its appends to be replicated or flushed."""
+    """The state of one Produce request during its appends."""
 
-    __slots__ = ("appended", "flushes", "hints", "response", "uncommitted", "validated", "verification")
+    __slots__ = ("appended", "hints", "pending", "response", "validated", "verification")
 
     def __init__(
         self, response: ProduceResponse, verification: VerificationResult | None, validated: Validated
@@ -98,29 +96,8 @@ class _ProduceOperation:
         self.verification = verification
         self.validated = validated
         self.appended: list[Partition] = []
-        self.uncommitted: dict[Hashable, list[tuple[Partition, int, ProduceResponsePartition]]] = {}
-        """The appends that wait for replication, with their end offsets, by their partition's purgatory key."""
-        self.flushes: list[tuple[Future[int], ProduceResponsePartition]] = []
+        self.pending: PendingAppends[ProduceResponse] | None = None
         self.hints = False
-
-    def try_commit(self, key: Hashable) -> ProduceResponse | None:
-        """Return the Produce response if no append is still waiting for replication, and None otherwise.
-
-        The purgatory calls this method. When the request expires, the appends that are still waiting get
-        REQUEST_TIMED_OUT.
-        """
-        for changed in [*self.uncommitted] if key is EXPIRED else (key,):
-            waiting = []
-            for append in self.uncommitted.pop(changed, ()):
-                partition, end, partition_response = append
-                state = partition.commit_state(end)
-                if state is None and key is not EXPIRED:
-                    waiting.append(append)
-                elif state is not _NONE:
-                    _set_error(partition_response, state or ErrorCode.REQUEST_TIMED_OUT)
-            if waiting:
-                self.uncommitted[changed] = waiting
-        return None if self.uncommitted else self.response
 
 
 def produce(
@@ -180,8 +157,8 @@ def _append(
         return None
     if operation.hints and context.api_version >= HINTS_VERSION:
         _add_hints(broker, context, response)
-    if operation.uncommitted or operation.flushes:
-        return _wait(broker, request, operation)
+    if operation.pending is not None:
+        return operation.pending.wait(broker.purgatory, request.timeout_ms) or response
     return response
 
 
@@ -254,16 +231,12 @@ def _track_append(
     if not result.duplicate:
         operation.appended.append(partition)
     end = result.last_offset + 1
-    if result.must_flush:
-        flush = broker.replicas.logs.maintenance.request_flush(partition.log, end)
-        if acks != NO_ACKS:
-            operation.flushes.append((flush, partition_response))
-    if acks == ALL_ACKS:
-        state = partition.commit_state(end)
-        if state is None:
-            operation.uncommitted.setdefault(partition.committed, []).append((partition, end, partition_response))
-        elif state is not _NONE:
-            _set_error(partition_response, state)
+    if acks == NO_ACKS:
+        flush_if_due(broker.replicas, partition)
+    elif partition.commit_state(end, acks) is not _NONE:
+        if operation.pending is None:
+            operation.pending = PendingAppends(broker.replicas, acks, operation.response)
+        operation.pending.add(partition, end, partial(_set_error, partition_response))
 
 
 def _check(
@@ -316,8 +289,8 @@ def _missing_partition_error(broker: Broker, topic: ProduceRequestTopic, index: 
     return ErrorCode.UNKNOWN_TOPIC_ID if known is None else broker.replicas.missing_partition_error(known.name, index)
 
 
-def _set_error(partition_response: ProduceResponsePartition, error: ErrorCode) -> None:
-    partition_response.error_code = error
+def _set_error(partition_response: ProduceResponsePartition, error: ErrorCode, message: str | None) -> None:
+    partition_response.error_code, partition_response.error_message = error, message
     partition_response.base_offset = partition_response.log_append_time_ms = partition_response.log_start_offset = -1
 
 
@@ -355,30 +328,3 @@ def _add_hints(broker: Broker, context: Context, response: ProduceResponse) -> N
         ProduceResponseNodeEndpoint(node_id=n.node_id, host=n.host, port=n.port, rack=n.rack)
         for n in node_endpoints(broker, context, leaders)
     ]
-
-
-def _wait(broker: Broker, request: ProduceRequest, operation: _ProduceOperation) -> Awaitable[ProduceResponse]:
-    replicated = None
-    if operation.uncommitted:  # register now; a coroutine would miss changes made before it starts
-        replicated = broker.purgatory.wait(operation.uncommitted, request.timeout_ms, operation.try_commit)
-        if not operation.flushes:
-            return replicated
-    return _wait_for_disk(operation, replicated)
-
-
-async def _wait_for_disk(
-    operation: _ProduceOperation, replicated: asyncio.Future[ProduceResponse] | None
-) -> ProduceResponse:
-    """Wait for the flushes that the flush policy requires, and for replication, then return the response."""
-    try:
-        flushes = [asyncio.wrap_future(flush) for flush, _ in operation.flushes]
-        outcomes = await asyncio.gather(*flushes, return_exceptions=True)
-        response = operation.response if replicated is None else await replicated
-    finally:
-        if replicated is not None:
-            replicated.cancel()
-    for (_, partition_response), outcome in zip(operation.flushes, outcomes, strict=True):
-        if isinstance(outcome, BaseException):
-            _set_error(partition_response, ErrorCode.KAFKA_STORAGE_ERROR)
-            partition_response.error_message = f"The records could not be flushed to disk: {outcome}"
-    return response

@@ -284,7 +284,7 @@ class FollowerFetchState:
             self._delay(partition, now)
             return False
         state.backoff = None
-        if result.must_flush and self._flush is not None:
+        if log.log_end_offset != end and log.is_flush_due() and self._flush is not None:
             state.ready_at = float("inf")
             self._session.remove(partition)
             self._flush(partition, result.last_offset + 1)

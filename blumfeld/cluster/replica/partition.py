@@ -17,6 +17,7 @@ Invariants:
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from enum import IntEnum
 from typing import TYPE_CHECKING, Final
@@ -81,6 +82,7 @@ class Partition:
     __slots__ = (
         "__weakref__",
         "confirmed_epoch",
+        "flush",
         "index",
         "leader_epoch",
         "leader_id",
@@ -120,6 +122,8 @@ class Partition:
         self.leader_state = LeaderState(self, membership, max_lag_s, min_in_sync)
         self.notified = NotifiedState()
         self.watchers: tuple[PartitionWatcher, ...] = ()
+        self.flush: asyncio.Future[int] | None = None
+        """The running flush that acknowledgements wait for (`acknowledgement.py`)."""
 
     def __repr__(self) -> str:
         return (
@@ -138,7 +142,7 @@ class Partition:
     def committed(self) -> Signal:
         """The purgatory key that is signalled when the high watermark, the ISR or the leadership changes.
 
-        It is also signalled when the last stable offset or a replica's log start offset changes.
+        It is also signalled when the last stable offset or a replica's log start offset changes, and when `flush` ends.
         """
         if self.notified.committed is None:
             self.notified.committed = Signal(f"{self.topic}-{self.index} committed")
@@ -320,15 +324,28 @@ class Partition:
             return ErrorCode.INVALID_PRODUCER_EPOCH
         return producers.start_verification(producer_id, epoch, sequence, now_ms, bumped=bumped)
 
-    def commit_state(self, offset: int) -> ErrorCode | None:
-        """Return the error code for an acks=all append, or None if its records are not committed yet.
+    def acknowledgeable_offset(self, acks: int) -> int:
+        """Return the offset up to which appends may be acknowledged.
+
+        An acknowledgement must leave fewer than flush.messages records unflushed, up to and including its own. With
+        acks=all, its records must also be below the high watermark.
+        """
+        log = self.log
+        offset = log.high_watermark if acks == ACKS_ALL else log.log_end_offset
+        flushed, flush_messages = log.recovery_point, log.config.flush_messages
+        return offset if offset - flushed < flush_messages else flushed + flush_messages - 1
+
+    def commit_state(self, offset: int, acks: int = ACKS_ALL) -> ErrorCode | None:
+        """Return the error code for an append, or None if it must wait for a flush or for replication.
 
         `offset` is the offset after the append's last record. The code is NONE on success, and NOT_LEADER_OR_FOLLOWER
         if this replica has lost the leadership.
         """
         if self.role is not _LEADER:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER
-        return self.leader_state.commit_state(offset)
+        if offset > self.acknowledgeable_offset(acks):
+            return None
+        return self.leader_state.commit_state(offset) if acks == ACKS_ALL else _NONE
 
     def delete_records(self, offset: int) -> tuple[ErrorCode, int]:
         """Advance the log start offset to `offset`, or to the high watermark if `offset` is -1.

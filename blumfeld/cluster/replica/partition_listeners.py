@@ -36,7 +36,8 @@ class PartitionWatcher(Protocol):
     def on_commit(self, partition: Partition) -> None:
         """Handle a change of the partition's offsets or of the leader's ISR.
 
-        The offsets are the high watermark, the last stable offset and the log start offset.
+        The offsets are the high watermark, the last stable offset and the log start offset. A flush that
+        acknowledgements wait for also causes this call when it ends.
         """
         ...
 

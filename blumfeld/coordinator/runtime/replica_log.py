@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
+from blumfeld.cluster.replica.acknowledgement import flush_if_due
 from blumfeld.concurrency.executor import run_in_thread
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.log.results import AppendResult
@@ -46,7 +47,9 @@ class ReplicaLog:
 
     @property
     def high_watermark(self) -> int:
-        return self._partition.high_watermark
+        partition = self._partition
+        flush_if_due(self._replicas, partition)  # A new leader can have unflushed records that it did not append.
+        return partition.acknowledgeable_offset(_ALL_IN_SYNC)
 
     @property
     def leader_epoch(self) -> int:
@@ -71,11 +74,7 @@ class ReplicaLog:
             verification=verification,
             transaction_version=transaction_version,
         )
-        if result.error is ErrorCode.NONE and result.must_flush:
-            try:
-                partition.log.flush(result.last_offset + 1)
-            except OSError:  # The log directory is now offline.
-                return AppendResult(ErrorCode.KAFKA_STORAGE_ERROR)
+        flush_if_due(self._replicas, partition)
         return result
 
     def notify_waiters(self) -> None:
@@ -121,7 +120,7 @@ class ReplicaLog:
         """Do nothing, because a coordinator waits only for records to be committed, not for appends."""
 
     def on_commit(self, partition: Partition) -> None:
-        """Call the callback registered with `watch`, because the high watermark has advanced."""
+        """Call the callback registered with `watch`, because more records may be committed."""
         if self._on_commit is not None:
             self._on_commit()
 

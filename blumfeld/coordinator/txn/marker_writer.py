@@ -7,16 +7,15 @@ go through the group coordinator, because they make pending offsets visible.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Hashable, Mapping
+from collections.abc import Awaitable, Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol, TypeAlias
 
+from blumfeld.cluster.replica.acknowledgement import PendingAppends
 from blumfeld.cluster.replica.partition import ACKS_ALL
-from blumfeld.cluster.replica.purgatory import EXPIRED
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
-    from concurrent.futures import Future
-
     from blumfeld.cluster.replica.partition import Partition
     from blumfeld.cluster.replica.purgatory import Purgatory
     from blumfeld.cluster.replica.replica_manager import ReplicaManager
@@ -67,9 +66,9 @@ class MarkerWriter:
     def write(self, markers: Markers) -> Errors | Awaitable[Errors]:
         """Write the marker to each partition and return the error codes.
 
-        The result is available once replication has finished or failed.
+        The result is available once every marker is replicated and flushed as required, or has failed.
         """
-        writes = _MarkerWrites()
+        writes = _MarkerWrites(self._replicas)
         batch = markers.batch(self._clock.time_ms())
         for topic_partition in markers.partitions:
             partition = self._replicas.find_by_name(*topic_partition)
@@ -79,12 +78,10 @@ class MarkerWriter:
                 self._end_offsets(topic_partition, markers, writes)
             else:
                 self._append(topic_partition, partition, batch, markers.transaction_version, writes)
-        if not writes.uncommitted and not writes.flushes and not writes.offsets:
+        appended = writes.appends.wait(self._purgatory, self._timeout_ms)
+        if appended is None and not writes.offsets:
             return writes.errors
-        keys = [partition.committed for partition, _ in writes.uncommitted.values()]
-        # Register the wait now, because the coroutine could start too late and miss a high watermark update.
-        replicated = self._purgatory.wait(keys, self._timeout_ms, writes.try_commit) if keys else None
-        return asyncio.ensure_future(_finish(writes, replicated))
+        return asyncio.ensure_future(_finish(writes, appended))
 
     def _append(
         self, topic_partition: TopicPartition, partition: Partition, batch: bytes, version: int, writes: _MarkerWrites
@@ -102,14 +99,7 @@ class MarkerWriter:
         if result.error is not ErrorCode.NONE:
             return
         self._replicas.notify_waiters(partition)
-        end = result.last_offset + 1
-        if result.must_flush:
-            writes.flushes[topic_partition] = self._replicas.logs.maintenance.request_flush(partition.log, end)
-        state = partition.commit_state(end)
-        if state is None:
-            writes.uncommitted[topic_partition] = (partition, end)
-        else:
-            writes.errors[topic_partition] = state
+        writes.appends.add(partition, result.last_offset + 1, partial(writes.fail, topic_partition))
 
     def _end_offsets(self, topic_partition: TopicPartition, markers: Markers, writes: _MarkerWrites) -> None:
         reply = self._groups.end_transaction(topic_partition[1], markers)
@@ -126,45 +116,24 @@ Errors: TypeAlias = "Mapping[TopicPartition, ErrorCode]"
 class _MarkerWrites:
     """The progress of one transaction's marker writes."""
 
-    __slots__ = ("errors", "flushes", "offsets", "uncommitted")
+    __slots__ = ("appends", "errors", "offsets")
 
-    def __init__(self) -> None:
+    def __init__(self, replicas: ReplicaManager) -> None:
         self.errors: dict[TopicPartition, ErrorCode] = {}
-        self.uncommitted: dict[TopicPartition, tuple[Partition, int]] = {}
-        self.flushes: dict[TopicPartition, Future[int]] = {}
+        self.appends: PendingAppends[Errors] = PendingAppends(replicas, ACKS_ALL, self.errors)
         self.offsets: dict[TopicPartition, Awaitable[ErrorCode]] = {}
 
-    def try_commit(self, key: Hashable) -> bool | None:
-        """Return True if no marker is still waiting for replication, and None otherwise.
-
-        The purgatory calls this method to check for completion. The method also records an error for each append that
-        has failed or timed out.
-        """
-        for topic_partition, (partition, end) in list(self.uncommitted.items()):
-            state = partition.commit_state(end)
-            if state is None and key is EXPIRED:
-                state = ErrorCode.REQUEST_TIMED_OUT
-            if state is not None:
-                if self.errors[topic_partition] is ErrorCode.NONE:
-                    self.errors[topic_partition] = state
-                del self.uncommitted[topic_partition]
-        return None if self.uncommitted else True
+    def fail(self, topic_partition: TopicPartition, error: ErrorCode, message: str | None) -> None:
+        """Record that the marker in a partition cannot be acknowledged."""
+        del message  # A WriteTxnMarkers response has no error messages.
+        self.errors[topic_partition] = error
 
 
-async def _finish(writes: _MarkerWrites, replicated: asyncio.Future[bool] | None) -> Errors:
-    try:
-        for topic_partition, reply in writes.offsets.items():
-            writes.errors[topic_partition] = _as_leader(await reply)
-        for topic_partition, flush in writes.flushes.items():
-            try:
-                await asyncio.wrap_future(flush)
-            except OSError:  # The log directory is now offline.
-                writes.errors[topic_partition] = ErrorCode.KAFKA_STORAGE_ERROR
-        if replicated is not None:
-            await replicated
-    finally:
-        if replicated is not None:
-            replicated.cancel()
+async def _finish(writes: _MarkerWrites, appended: Awaitable[Errors] | None) -> Errors:
+    if appended is not None:
+        await appended
+    for topic_partition, reply in writes.offsets.items():
+        writes.errors[topic_partition] = _as_leader(await reply)
     return writes.errors
 
 

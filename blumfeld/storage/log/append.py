@@ -292,8 +292,7 @@ def _write(log: Log, data: Buffer, batches: list[RecordBatch], staged: _Staged, 
         # directory offline; recovery rebuilds the index from the markers.
         log.log_dir.fail(error, f"writing the transaction index of {log.topic_partition}")
         return storage_error(log)
-    must_flush = last + 1 - log.recovery_point >= log.config.flush_messages
-    return AppendResult(ErrorCode.NONE, first, last, -1, log.log_start_offset, must_flush=must_flush)
+    return AppendResult(ErrorCode.NONE, first, last, -1, log.log_start_offset)
 
 
 def _update_producer_state(log: Log, segment: Segment, batches: list[RecordBatch], staged: _Staged) -> None:
@@ -397,8 +396,7 @@ def _append_plain_fetched(log: Log, records: memoryview, now_ms: int) -> AppendR
     if not log.unflushed:
         log.mark_unflushed(now_ms)
     replay_plain(log.producers, by_producer)
-    must_flush = expected - log.recovery_point >= log.config.flush_messages
-    return AppendResult(ErrorCode.NONE, first, expected - 1, -1, log.log_start_offset, None, False, must_flush)
+    return AppendResult(ErrorCode.NONE, first, expected - 1, -1, log.log_start_offset)
 
 
 def _split_fetched(log: Log, records: Buffer) -> tuple[list[RecordBatch], int]:

@@ -25,7 +25,6 @@ class AppendResult:
         log_append_time: For a duplicate, the original batch's max timestamp. Otherwise the append time, or -1 if the
             topic does not use LogAppendTime.
         record_errors: The batch index and error message of each invalid record.
-        must_flush: Whether the flush policy requires flushing up to `last_offset + 1` before acknowledging.
     """
 
     __slots__ = (
@@ -36,7 +35,6 @@ class AppendResult:
         "log_append_time",
         "log_start_offset",
         "message",
-        "must_flush",
         "record_errors",
     )
 
@@ -49,7 +47,6 @@ class AppendResult:
         log_start_offset: int = -1,
         message: str | None = None,
         duplicate: bool = False,
-        must_flush: bool = False,
         record_errors: tuple[tuple[int, str], ...] = (),
     ) -> None:
         self.error = error
@@ -59,7 +56,6 @@ class AppendResult:
         self.log_start_offset = log_start_offset
         self.message = message
         self.duplicate = duplicate
-        self.must_flush = must_flush
         self.record_errors = record_errors
 
     def __repr__(self) -> str:

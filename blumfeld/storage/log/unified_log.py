@@ -75,7 +75,6 @@ class Log:
         "__weakref__",
         "_client_fast_path",
         "_coordinator_fast_path",
-        "_flush_messages",
         "_latest_epoch",
         "compacted_to",
         "config",
@@ -300,7 +299,6 @@ class Log:
         self._coordinator_fast_path = (
             config.compression_type in ("producer", "uncompressed") and not config.log_append_time
         )
-        self._flush_messages = config.flush_messages
         for segment in self.segments:
             segment.config = config
 
@@ -409,15 +407,18 @@ class Log:
             log_dir.appending = False
         if leader_epoch != self._latest_epoch:
             self.assign_epoch(leader_epoch, base)
-        self.log_end_offset = self.producers.end_offset = end = last + 1
+        self.log_end_offset = self.producers.end_offset = last + 1
         if producer is not None:
             producer.add(
                 header[PRODUCER_EPOCH], (header[BASE_SEQUENCE] + delta) & 0x7FFFFFFF, last, delta, max_timestamp
             )
         if not self.unflushed:
             self.mark_unflushed(now_ms)
-        must_flush = end - self.recovery_point >= self._flush_messages
-        return AppendResult(_NONE, base, last, -1, self.log_start_offset, None, False, must_flush)
+        return AppendResult(_NONE, base, last, -1, self.log_start_offset)
+
+    def is_flush_due(self) -> bool:
+        """Return whether the log has at least flush.messages unflushed records."""
+        return self.log_end_offset - self.recovery_point >= self.config.flush_messages
 
     def prefetch_tail(self) -> None:
         """Prefetch the last page of the active segment, so that the next append does not wait for the disk."""

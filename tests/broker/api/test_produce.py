@@ -196,23 +196,94 @@ def with_flush_policy(world: FakeCluster, *indexes: int) -> None:
         world[1].partition(index).log.update_config(LogConfig(flush_messages=1))
 
 
-async def test_flush_policy_delays_the_response_until_the_flush(world: FakeCluster) -> None:
+async def start(world: FakeCluster, records: bytearray, **fields: int) -> asyncio.Future[ProduceResponse]:
+    """Send a request that must wait."""
+    asked = asyncio.ensure_future(call_produce(world, request((0, records), **fields)))
+    await settle()
+    assert not asked.done()
+    return asked
+
+
+async def settle() -> None:
+    for _ in range(10):
+        await asyncio.sleep(0)
+
+
+async def end_flush(world: FakeCluster) -> None:
+    world[1].logs.flush()
+    await settle()
+
+
+def outcome(asked: asyncio.Future[ProduceResponse]) -> tuple[int, int]:
+    (data,) = partition_responses(asked.result())
+    return data.error_code, data.base_offset
+
+
+@pytest.mark.parametrize("acks", [1, -1])
+async def test_batch_and_its_retry_wait_for_one_flush_beyond_their_timeout(world: FakeCluster, acks: int) -> None:
+    purgatory = world[1].with_purgatory()
     world.create_topic([1])
     with_flush_policy(world, 0)
-    for acks in (1, -1):
-        asked = asyncio.ensure_future(call_produce(world, request((0, batch("a")), acks=acks)))
-        await asyncio.sleep(0)
-        assert not asked.done()
-        world[1].logs.flush()
-        (data,) = partition_responses(await asyncio.wait_for(asked, 60))
-        log = world[1].partition().log
-        assert (data.error_code, data.base_offset) == (ErrorCode.NONE, log.recovery_point - 1)
-    assert call_produce(world, request((0, batch("a")), acks=0)) is None, "acks=0 does not wait"
+    producer = {"producer_id": 7, "producer_epoch": 0, "base_sequence": 0}
+    both = [await start(world, batch("a", **producer), acks=acks, timeout_ms=1000) for _ in range(2)]
+    for _ in range(2):
+        world.clock.advance(100)
+        purgatory.expire()
+        await settle()
+    assert not any(asked.done() for asked in both)
+    assert len(world[1].logs.flushes) == 1
+    await end_flush(world)
+    assert [outcome(asked) for asked in both] == [(ErrorCode.NONE, 0)] * 2
+    assert (len(purgatory), world[1].logs.flushes) == (0, [])
+
+
+async def test_retry_starts_the_flush_that_nobody_has_requested(world: FakeCluster) -> None:
+    world[1].with_purgatory()
+    world.create_topic([1])
+    producer = {"producer_id": 7, "producer_epoch": 0, "base_sequence": 0}
+    call_produce(world, request((0, batch("a", **producer))))
+    with_flush_policy(world, 0)  # After a restart, too, the recovery point can be below a stored batch.
+    retry = await start(world, batch("a", **producer), acks=1)
+    await end_flush(world)
+    assert outcome(retry) == (ErrorCode.NONE, 0)
+
+
+async def test_only_the_append_that_reaches_flush_messages_waits(world: FakeCluster) -> None:
+    world[1].with_purgatory()
+    world.create_topic([1])
+    world[1].partition().log.update_config(LogConfig(flush_messages=3))
+    for first in (0, 3):
+        assert partition_responses(call_produce(world, request((0, batch("a", "b")))))[0].base_offset == first
+        third = await start(world, batch("c"))
+        await end_flush(world)
+        assert outcome(third) == (ErrorCode.NONE, first + 2)
+
+
+async def test_acks_0_is_flushed_without_waiting(world: FakeCluster) -> None:
+    world.create_topic([1])
+    with_flush_policy(world, 0)
+    log = world[1].partition().log
+    assert call_produce(world, request((0, batch("a")), acks=0)) is None
     world[1].logs.flush()
-    assert log.recovery_point == log.log_end_offset == 3, "the records are still flushed"
+    assert call_produce(world, request((0, batch("b")), acks=0)) is None  # The first flush has missed this record.
+    await settle()
+    await end_flush(world)
+    assert log.recovery_point == log.log_end_offset == 2
+
+
+async def test_replication_times_out_during_a_flush(world: FakeCluster) -> None:
+    purgatory = world[1].with_purgatory()
+    world.create_topic([1, 2])
+    with_flush_policy(world, 0)
+    asked = await start(world, batch("a"), acks=-1, timeout_ms=1000)
+    world.clock.advance(1)
+    purgatory.expire()
+    await settle()
+    assert outcome(asked) == (ErrorCode.REQUEST_TIMED_OUT, -1)
 
 
 async def test_failed_flush_fails_only_the_affected_partition(world: FakeCluster) -> None:
+    world[1].with_purgatory()
     world.create_topic([1], partitions=2)
     with_flush_policy(world, 1)
     asked = asyncio.ensure_future(call_produce(world, request((0, batch("a")), (1, batch("b")))))
@@ -223,6 +294,7 @@ async def test_failed_flush_fails_only_the_affected_partition(world: FakeCluster
     assert (failed.error_code, failed.base_offset) == (ErrorCode.KAFKA_STORAGE_ERROR, -1)
     assert failed.error_message is not None
     assert "Input/output" in failed.error_message
+    assert world[1].logs.flushes == [], "a failed flush is not repeated"
 
 
 async def test_replication_may_finish_before_the_response_is_awaited(world: FakeCluster) -> None:
@@ -247,7 +319,8 @@ async def test_disconnect_during_flush_cancels_all_waiters(world: FakeCluster) -
     await asyncio.wait([asked])
     await asyncio.sleep(0)
     assert len(purgatory) == 0
-    assert [flush.cancelled() for _, flush in world[1].logs.flushes] == [True]
+    await end_flush(world)
+    assert world[1].partition().log.recovery_point == 1
 
 
 # --- acks=all -----------------------------------------------------------------------------------------------------

@@ -37,6 +37,8 @@ class Step(NamedTuple):
     alongside: "Step | None" = None
     """Another member's request, which is sent first and completed by this one."""
     is_retried: bool = True
+    then: Sequence[str] = ()
+    """The logs that a coordinator writes to after the response, in order."""
 
 
 def write_and_retry(log, key, fields, version=None, retry_error=None):
@@ -193,7 +195,7 @@ def share_state(name):
 def _produce(transactional_id=None, **producer):
     records = build_batch([Record(offset, 0, None, b"") for offset in range(3)], **producer)
     data = [{"topic_id": TOPIC, "partition_data": [{"index": 0, "records": records}]}]
-    return {"transactional_id": transactional_id, "acks": -1, "topic_data": data}
+    return {"transactional_id": transactional_id, "acks": -1, "timeout_ms": 500, "topic_data": data}
 
 
 def acknowledgements(name):
@@ -238,7 +240,7 @@ def transaction_version_1(name):
 
 def transaction_version_2(name):
     producer = _producer(name, (yield Step(A.INIT_PRODUCER_ID, _init(name))))
-    yield Step(A.PRODUCE, _produce(**producer, base_sequence=0, transactional=True), writes=[TRANSACTIONS])
+    yield Step(A.PRODUCE, _produce(**producer, base_sequence=0, transactional=True), writes=[TRANSACTIONS, TOPIC])
     for committed in (True, False):
         yield Step(A.TXN_OFFSET_COMMIT, producer | {"group_id": name} | OFFSETS, writes=[TRANSACTIONS, GROUPS])
         ended = yield from write_and_retry(TRANSACTIONS, A.END_TXN, producer | {"committed": committed})
@@ -263,8 +265,29 @@ def producer_fencing(name):
 def transaction_marker(name):
     response = yield Step(A.INIT_PRODUCER_ID, _init(name))
     yield Step(A.TXN_OFFSET_COMMIT, _producer(name, response) | {"group_id": name} | OFFSETS)
-    marker = {"producer_id": response.producer_id, "topics": [{"name": GROUPS, "partition_indexes": [0]}]}
-    yield Step(A.WRITE_TXN_MARKERS, {"markers": [marker]}, writes=[GROUPS])
+    for topic in (GROUPS, TOPIC):
+        marker = {"producer_id": response.producer_id, "topics": [{"name": topic, "partition_indexes": [0]}]}
+        yield Step(A.WRITE_TXN_MARKERS, {"markers": [marker]}, writes=[topic])
+
+
+def transaction_completion(name):
+    """End transactions of one partition each. The next state may be written only after the marker is committed."""
+    producer = _producer(name, (yield Step(A.INIT_PRODUCER_ID, _init(name))))
+    for committed in (True, False):
+        for topic in (TOPIC, GROUPS):
+            if topic == TOPIC:
+                yield Step(A.PRODUCE, _produce(**producer, base_sequence=0, transactional=True))
+            else:
+                yield Step(A.TXN_OFFSET_COMMIT, producer | {"group_id": name} | OFFSETS)
+            end = producer | {"committed": committed}
+            producer = _producer(name, (yield Step(A.END_TXN, end, writes=[TRANSACTIONS], then=[topic, TRANSACTIONS])))
+
+
+def idempotent_produce(name):
+    del name
+    response = yield Step(A.INIT_PRODUCER_ID, _init(None))
+    batch = _produce(producer_id=response.producer_id, producer_epoch=0, base_sequence=0)
+    yield Step(A.PRODUCE, batch, writes=[TOPIC])
 
 
 SCRIPTS = (
@@ -283,4 +306,6 @@ SCRIPTS = (
     transaction_version_2,
     producer_fencing,
     transaction_marker,
+    transaction_completion,
+    idempotent_produce,
 )

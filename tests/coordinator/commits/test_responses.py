@@ -1,10 +1,12 @@
 """Checks that no coordinator response, and no later write, gets ahead of a write that it depends on.
 
-Each script runs on a whole broker whose internal topics commit only when the test allows it. It is then repeated with
-each kind of failure at each of its writes. Neither the request nor its retry may then succeed.
+Each script runs on a whole broker whose logs commit only when the test allows it, once by holding the high watermark
+and once by holding the flush. It is then repeated with each kind of failure at each of its writes. Neither the request
+nor its retry may then succeed.
 """
 
 import asyncio
+from concurrent.futures import Future
 from itertools import count
 from types import SimpleNamespace
 
@@ -12,14 +14,15 @@ import pytest
 
 from blumfeld.broker.api_table import SERVED
 from blumfeld.cluster.replica.leader_state import LeaderState
-from blumfeld.coordinator.runtime import replica_log
+from blumfeld.cluster.replica.partition import Partition
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey, request_class
+from blumfeld.storage.log.results import AppendResult
 from tests.coordinator.commits import scripts
 from tests.coordinator.commits.scripts import GROUPS, SCRIPTS, SHARES, TOPIC, TRANSACTIONS
 from tests.helpers.simulated_broker import SETTLE_S, errors_in, simulated_broker
 
-LOGS = (GROUPS, TRANSACTIONS, SHARES)
+LOGS = (GROUPS, TRANSACTIONS, SHARES, TOPIC)
 PRUNE_INTERVAL_S = 10
 PROPERTIES = {
     "offsets.commit.timeout.ms": "500",
@@ -43,29 +46,28 @@ NEVER_WAIT = {
 
 
 class Logs:
-    """Controls the appends and commits of the internal topics."""
+    """Controls the appends and commits of the internal topics and of one other topic."""
 
     def __init__(self, broker, monkeypatch):
         self._components = broker.components
         self._partitions = {log: broker.partition(log) for log in LOGS}
-        self._data = broker.partition(TOPIC)
-        self._advance, append = LeaderState.advance_high_watermark, replica_log.ReplicaLog.append
+        self._advance, append = LeaderState.advance_high_watermark, Partition.append_as_leader
         self._last_offsets = {log: [] for log in LOGS}
         self.is_held = False
         self.rejecting = None
 
         def advance_unless_held(state, now):
-            return (state.log is self._data.log or not self.is_held) and self._advance(state, now)
+            return not self.is_held and self._advance(state, now)
 
-        def append_unless_rejected(log, *arguments, **options):
-            if log._partition.topic == self.rejecting:
-                return replica_log.AppendResult(ErrorCode.NOT_ENOUGH_REPLICAS)
-            result = append(log, *arguments, **options)
-            self._last_offsets[log._partition.topic].append(result.last_offset)
+        def append_unless_rejected(partition, *arguments, **options):
+            if partition.topic == self.rejecting:
+                return AppendResult(ErrorCode.NOT_ENOUGH_REPLICAS)
+            result = append(partition, *arguments, **options)
+            self._last_offsets[partition.topic].append(result.last_offset)
             return result
 
         monkeypatch.setattr(LeaderState, "advance_high_watermark", advance_unless_held)
-        monkeypatch.setattr(replica_log.ReplicaLog, "append", append_unless_rejected)
+        monkeypatch.setattr(Partition, "append_as_leader", append_unless_rejected)
 
     def uncommitted(self):
         return {log for log, each in self._partitions.items() if each.high_watermark < each.log_end_offset}
@@ -84,6 +86,8 @@ class Logs:
 
     def reload(self, log):
         """End the coordinator's leadership of a log, and start a new one that finds the uncommitted records."""
+        if log == TOPIC:
+            return  # It has no coordinator, so its write times out.
         self._coordinator(log).on_resigned(log, 0, None)
         self._coordinator(log).on_elected(self._partitions[log])
 
@@ -96,6 +100,33 @@ class Logs:
     def _coordinator(self, log):
         parts = self._components
         return {GROUPS: parts.groups, TRANSACTIONS: parts.transactions, SHARES: parts.shares.coordinator}[log]
+
+
+class FlushedLogs(Logs):
+    """Logs with flush.messages=1 whose high watermarks advance at once, but whose flushes end on command."""
+
+    def __init__(self, broker, monkeypatch):
+        super().__init__(broker, monkeypatch)
+        self._flushes = {}
+        monkeypatch.setattr(LeaderState, "advance_high_watermark", self._advance)
+        monkeypatch.setattr(broker.components.replicas.logs.maintenance, "request_flush", self._request_flush)
+
+    def _request_flush(self, log, offset):
+        self._flushes[log.topic] = flush = Future()
+        if not self.is_held:
+            self.commit(log.topic, offset)
+        return flush
+
+    def uncommitted(self):
+        return {log for log, each in self._partitions.items() if each.log.recovery_point < each.log_end_offset}
+
+    def commit(self, log, end_offset):
+        if log in self._flushes:
+            self._flushes.pop(log).set_result(self._partitions[log].log.flush(end_offset))
+
+    def commit_all_but_one_record_of_next_batch(self, log):
+        recovery_point = self._partitions[log].log.recovery_point
+        self.commit(log, next(offset for offset in self._last_offsets[log] if offset >= recovery_point))
 
 
 class Runner:
@@ -128,6 +159,9 @@ class Runner:
             self.logs.commit(log, self.logs.end_offset(log))
         responses = await asyncio.gather(*requests)
         assert [errors_in(response) for response in responses] == [{step.error} - {None}] * len(responses)
+        for log in step.then if logs else ():
+            await self._check_withheld([], log)
+            self.logs.commit(log, self.logs.end_offset(log))
         await self.logs.restore()
         return responses[-1]
 
@@ -221,6 +255,14 @@ def test_every_api_that_names_a_group_or_transaction_is_in_a_script():
 @pytest.mark.parametrize("script", SCRIPTS)
 def test_response_is_withheld_until_the_write_is_committed(runner, script):
     runner.broker.run(runner.run_script(script))
+
+
+def test_response_is_withheld_until_the_write_is_flushed(monkeypatch):
+    with simulated_broker(PROPERTIES | {"log.flush.interval.messages": "1"}) as broker:
+        broker.run(broker.create_topics(TOPIC))
+        runner = Runner(broker, FlushedLogs(broker, monkeypatch))
+        for script in SCRIPTS:
+            broker.run(runner.run_script(script))
 
 
 @pytest.mark.parametrize("failure", ["rejected append", "timeout", "lost leadership"])

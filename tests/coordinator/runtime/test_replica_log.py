@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 import threading
 from collections.abc import Callable
-from typing import Any
 
 import pytest
 
-from blumfeld.cluster.replica.partition import Partition
 from blumfeld.coordinator.group.group_coordinator import OFFSETS_TOPIC
 from blumfeld.coordinator.runtime.replica_log import ReplicaLog
 from blumfeld.protocol.batch import RecordBatch
@@ -63,30 +62,24 @@ async def test_a_read_that_compaction_overtook_is_repeated(make_brokers: Make, m
     assert bytes(await log.read(0, 1_000)) == bytes(BATCH)
 
 
-async def test_flush_policy_is_applied(make_brokers: Make, monkeypatch: pytest.MonkeyPatch) -> None:
-    append = Partition.append_as_leader
-    flushed: list[int] = []
-
-    def append_and_ask_for_flush(*args: Any, **kwargs: Any) -> Any:
-        result = append(*args, **kwargs)
-        result.must_flush = True
-        return result
-
-    monkeypatch.setattr(Partition, "append_as_leader", append_and_ask_for_flush)  # as flush.messages=1 does
-    monkeypatch.setattr(Log, "flush", lambda _, up_to: flushed.append(up_to))
-    assert log_of(make_brokers()).append(BATCH, 7).error is ErrorCode.NONE
-    assert flushed == [1]
-
-
-async def test_failed_flush_gives_a_storage_error(make_brokers: Make, monkeypatch: pytest.MonkeyPatch) -> None:
-    def fail(log: Log, up_to: int) -> int:
-        raise OSError(5, "Input/output error")
-
+@pytest.mark.parametrize("error", [None, OSError(5, "Input/output error")])
+@pytest.mark.parametrize("is_inherited", [False, True])
+async def test_records_are_committed_when_a_thread_has_flushed_them(
+    make_brokers: Make, error: OSError | None, is_inherited: bool
+) -> None:
     brokers = make_brokers()
-    partition = brokers.world[1].partition(0, OFFSETS_TOPIC)
+    log, partition, seen = log_of(brokers), brokers.world[1].partition(0, OFFSETS_TOPIC), []
+    log.watch(lambda: seen.append(log.high_watermark))
+    if is_inherited:
+        log.append(BATCH, 7)
     partition.log.update_config(LogConfig(flush_messages=1))
-    monkeypatch.setattr(Log, "flush", fail)
-    assert log_of(brokers).append(BATCH, 7).error is ErrorCode.KAFKA_STORAGE_ERROR
+    if not is_inherited:
+        log.append(BATCH, 7)
+    assert (partition.high_watermark, log.high_watermark, partition.log.recovery_point) == (1, 0, 0)
+    brokers.world[1].logs.flush(error=error)
+    await asyncio.wait([partition.flush])
+    assert seen == [0 if error else 1]
+    assert brokers.world[1].logs.flushes == []
 
 
 async def test_removed_replica_rejects_appends_and_reads(make_brokers: Make) -> None:

@@ -8,8 +8,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Protocol
 
+from blumfeld.broker.api import produce
 from blumfeld.cluster.raft.core import election
-from blumfeld.cluster.replica.partition import Partition
+from blumfeld.cluster.replica.partition import ACKS_ALL, Partition
 from blumfeld.coordinator.group.offsets import Offsets
 from blumfeld.coordinator.runtime.coordinator_runtime import CoordinatorRuntime
 from blumfeld.coordinator.runtime.replica_log import ReplicaLog
@@ -29,10 +30,23 @@ class Patcher(Protocol):
 def acknowledge_before_replication(patch: Patcher) -> None:
     """Acknowledge an acks=all write as soon as the leader has appended it."""
 
-    def commit_state(self: Partition, offset: int) -> ErrorCode | None:
-        return ErrorCode.NONE if self.is_leader else ErrorCode.NOT_LEADER_OR_FOLLOWER
+    def commit_state(self: Partition, offset: int, acks: int) -> ErrorCode | None:
+        return original(self, offset, 1)
 
+    original = Partition.commit_state
     patch.setattr(Partition, "commit_state", commit_state)
+
+
+def acknowledge_retries_before_flush(patch: Patcher) -> None:
+    """Acknowledge the retry of a batch without waiting for the flush of the original."""
+
+    def track_append(broker: Any, partition: Partition, result: Any, response: Any, acks: int, operation: Any) -> None:
+        is_replicated = acks != ACKS_ALL or partition.high_watermark > result.last_offset
+        if not (result.duplicate and is_replicated):
+            original(broker, partition, result, response, acks, operation)
+
+    original = produce._track_append
+    patch.setattr(produce, "_track_append", track_append)
 
 
 def respond_before_commit(patch: Patcher) -> None:
@@ -102,6 +116,7 @@ def truncate_without_a_copy(patch: Patcher) -> None:
 
 PLANTS: dict[Callable[[Patcher], None], int] = {
     acknowledge_before_replication: 1,
+    acknowledge_retries_before_flush: 6,
     respond_before_commit: 1,
     coordinate_without_loading: 0,
     read_above_high_watermark: 0,

@@ -215,11 +215,14 @@ def test_an_index_entry_every_four_kibibytes(bench: LogHarness) -> None:
         assert RecordBatch(records, position).last_offset == last_offset
 
 
-def test_append_result_reports_that_a_flush_is_due(bench: LogHarness) -> None:
+def test_log_reports_that_a_flush_is_due(bench: LogHarness) -> None:
     bench.configure(flush_messages=3)
-    assert [bench.append().must_flush for _ in range(3)] == [False, False, True]
+    for is_due in (False, False, True):
+        bench.append()
+        assert bench.log.is_flush_due() == is_due
     bench.log.flush()
-    assert not bench.append().must_flush
+    bench.append()
+    assert not bench.log.is_flush_due()
 
 
 def test_a_preallocated_segment_has_its_full_size_until_it_is_sealed(bench: LogHarness) -> None:
