@@ -32,20 +32,26 @@ _Partition: TypeAlias = DescribeShareGroupOffsetsResponse.Group.Topic.Partition
 NO_START_OFFSET: Final = -1
 UNKNOWN: Final = -1
 LAG_VERSION: Final = 1
+OWN_CLIENT_SOFTWARE: Final = "blumfeld"
+"""The software name that Blumfeld's client sends in ApiVersions. Some other clients fail on `IN_DELIVERY_TAG`."""
 
 
 async def describe_share_group_offsets(
     broker: Broker, context: Context, request: DescribeShareGroupOffsetsRequest
 ) -> DescribeShareGroupOffsetsResponse | EncodedResponse:
     """Return the start offsets of the requested share groups and, from version 1, their lag."""
-    groups = [await _describe(broker, group, with_lag=context.api_version >= LAG_VERSION) for group in request.groups]
+    with_lag = context.api_version >= LAG_VERSION
+    with_tag = context.peer.client_information.software == OWN_CLIENT_SOFTWARE
+    groups = [await _describe(broker, group, with_lag=with_lag, with_tag=with_tag) for group in request.groups]
     response = DescribeShareGroupOffsetsResponse(groups=groups)
     if sum(len(topic.partitions) for group in groups for topic in group.topics) > budgets.SHARE_DESCRIBE_PARTITIONS:
         return await broker.response_cache.encode(response, context.api_version)
     return response
 
 
-async def _describe(broker: Broker, group: DescribeShareGroupOffsetsRequest.Group, *, with_lag: bool) -> _Group:
+async def _describe(
+    broker: Broker, group: DescribeShareGroupOffsetsRequest.Group, *, with_lag: bool, with_tag: bool
+) -> _Group:
     result = _Group(group_id=group.group_id, topics=[], error_code=ErrorCode.NONE)
     if not broker.image.features.level(SHARE_VERSION):
         result.error_code = ErrorCode.UNSUPPORTED_VERSION
@@ -83,7 +89,7 @@ async def _describe(broker: Broker, group: DescribeShareGroupOffsetsRequest.Grou
         async for index in yield_every(indexes, budgets.SHARE_DESCRIBE_PARTITIONS):
             key = ShareKey(group.group_id, topic_id, index)
             part = _describe_one(summaries[key], ends.get((topic_id, index)))
-            delivering = broker.shares.acquired_count(key)
+            delivering = broker.shares.acquired_count(key) if with_tag else None
             if delivering is not None:
                 part.unknown_tagged_fields = {IN_DELIVERY_TAG: delivering.to_bytes(4, "big")}
             parts.append(part)

@@ -403,9 +403,9 @@ class FetchOperation:
         name = entry.topic
         if self._by_id:
             known = self._broker.replicas.image.topics.get_by_id(entry.topic_id)
-            if known is None:
+            name = entry.resolved_name if known is None else known.name
+            if not name:
                 return True  # the client gets UNKNOWN_TOPIC_ID, which reveals nothing
-            name = known.name
         return access.may_read(name)
 
     def _is_throttled(self, throttle: ReplicationThrottle, entry: FetchEntry, partition: Partition) -> bool:
@@ -432,9 +432,14 @@ class FetchOperation:
         if not self._by_id:
             return replicas.missing_partition_error(entry.topic, entry.index)
         known = replicas.image.topics.get_by_id(entry.topic_id)
-        return (
-            ErrorCode.UNKNOWN_TOPIC_ID if known is None else replicas.missing_partition_error(known.name, entry.index)
-        )
+        if known is not None:
+            return replicas.missing_partition_error(known.name, entry.index)
+        if not entry.resolved_name:
+            return ErrorCode.UNKNOWN_TOPIC_ID
+        # The session has outlived its topic. Like Apache Kafka, look for a new topic with the same name.
+        if replicas.find_by_name(entry.resolved_name, entry.index) is not None:
+            return ErrorCode.INCONSISTENT_TOPIC_ID
+        return replicas.missing_partition_error(entry.resolved_name, entry.index)
 
     # Waiting.
 
@@ -615,13 +620,14 @@ class FetchOperation:
         return log.last_stable_offset if self._request.isolation_level == READ_COMMITTED else log.high_watermark
 
     def _partition_response(self, entry: FetchEntry, result: PartitionReadResult) -> FetchResponsePartition:
+        is_missing = entry.partition is None and result.error is not ErrorCode.INCONSISTENT_TOPIC_ID
         partition_response = FetchResponsePartition(
             partition_index=entry.index,
             error_code=result.error,
             high_watermark=result.high_watermark,
             last_stable_offset=result.last_stable_offset,
             log_start_offset=result.log_start_offset,
-            aborted_transactions=[] if entry.partition is None else None,
+            aborted_transactions=[] if is_missing else None,
             preferred_read_replica=result.preferred_read_replica,
             records=result.records if result.blocking_read is None else b"",
         )

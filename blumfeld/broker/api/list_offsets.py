@@ -98,6 +98,8 @@ class _ListOffsets:
             for data in topic.partitions:
                 if counts[topic.name, data.partition_index] > 1:
                     partition_response = _error_response(data, ErrorCode.INVALID_REQUEST)
+                elif data.timestamp < 0 and self._version < SINCE_VERSION.get(data.timestamp, 1 << 15):
+                    partition_response = _error_response(data, ErrorCode.UNSUPPORTED_VERSION)
                 else:
                     partition_response = self._partition_response(topic_response, data)
                 topic_response.partitions.append(partition_response)
@@ -148,8 +150,6 @@ class _ListOffsets:
         The result may be an error. Return None if the log must be searched.
         """
         request, timestamp = self._request, data.timestamp
-        if timestamp < 0 and self._version < SINCE_VERSION.get(timestamp, 1 << 15):
-            return _error_response(data, ErrorCode.UNSUPPORTED_VERSION)
         if data.current_leader_epoch < NO_EPOCH:
             return _error_response(data, ErrorCode.FENCED_LEADER_EPOCH)
         error = partition.check_epoch(data.current_leader_epoch, must_lead=request.replica_id != DEBUGGING_CONSUMER)

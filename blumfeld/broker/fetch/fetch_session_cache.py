@@ -67,6 +67,7 @@ class FetchEntry:
         "partition",
         "reported_high_watermark",
         "reported_log_start",
+        "resolved_name",
         "seen_bytes",
         "sent_high_watermark",
         "session",
@@ -77,6 +78,8 @@ class FetchEntry:
     def __init__(self, topic: str, topic_id: bytes, requested: FetchRequestPartition) -> None:
         self.topic = topic
         self.topic_id = topic_id
+        self.resolved_name = ""
+        """The name that `topic_id` had when a session first found it in the metadata. It outlives the topic."""
         self.index = requested.partition
         self.partition: Partition | None = None
         self.session: FetchSession | None = None
@@ -100,6 +103,9 @@ class FetchEntry:
         known = self.partition
         if known is not None and known.role is not _OFFLINE:
             return known
+        if by_id and self.session is not None and not self.resolved_name:
+            topic = replicas.image.topics.get_by_id(self.topic_id)
+            self.resolved_name = "" if topic is None else topic.name
         found = replicas.find(self.topic_id, self.index) if by_id else replicas.find_by_name(self.topic, self.index)
         if found is not self.partition:
             self.unwatch(replicas)

@@ -145,8 +145,10 @@ def _find_first_writes(
             producers.add((producer_id, epoch))
             if adds or partition.log.config.verify_transactions:
                 guard = partition.start_verification(producer_id, epoch, sequence, now_ms, bumped=adds)
-                # on an error, the append itself rejects the batch
-                if guard is not None and not isinstance(guard, ErrorCode):
+                if guard is ErrorCode.INVALID_PRODUCER_EPOCH:
+                    message = f"Producer {producer_id} sent epoch {epoch}, which is lower than its current epoch"
+                    verified.rejected[partition] = AppendResult(guard, message=message)
+                elif guard is not None and not isinstance(guard, ErrorCode):  # The append reports other errors.
                     verified.guards[partition] = guard
     return producers
 

@@ -7,7 +7,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, Int64, String, Uuid
 
 IN_DELIVERY_TAG = 20_932
-"""The tag of a Blumfeld-specific field that other implementations ignore.
+"""The tag of a Blumfeld-specific field that a broker sends only to Blumfeld's own client.
 
 The field holds the number of records that members have currently acquired, for a partition that this broker leads.
 """

@@ -56,11 +56,8 @@ class _View(Protocol):
         """Return the largest record timestamp in a segment, or -1 if there is none."""
         ...
 
-    def search(self, segment: Segment, timestamp: int) -> TimestampOffset | None:
-        """Return the segment's first record at or after `timestamp`, or None.
-
-        Records below the log start offset are skipped.
-        """
+    def search(self, segment: Segment, timestamp: int, earliest: int) -> TimestampOffset | None:
+        """Return the segment's first record at or after both `timestamp` and the offset `earliest`, or None."""
         ...
 
 
@@ -74,6 +71,8 @@ def offset_for_timestamp(log: Log, timestamp: int) -> LookupResult:
 
 def offset_of_max_timestamp(log: Log) -> LookupResult:
     """Find the record with the largest timestamp in a log.
+
+    As in Apache Kafka, this can be a record below the log start offset, until its segment is deleted.
 
     If the lookup would block, the result holds a `blocking_read` function to call in a thread.
     """
@@ -89,7 +88,7 @@ def _look_up(log: Log, timestamp: int | None) -> LookupResult:
     if log.log_dir.error is not None:
         return LookupResult(error=ErrorCode.KAFKA_STORAGE_ERROR)
     try:
-        return LookupResult(_find(log.segments, _InlineView(log), timestamp))
+        return LookupResult(_find(log.segments, _InlineView(log), timestamp, log.log_start_offset))
     except WouldBlock:
         return LookupResult(blocking_read=_ThreadLookup(log, timestamp).run)
     except OSError as error:
@@ -98,11 +97,11 @@ def _look_up(log: Log, timestamp: int | None) -> LookupResult:
         return _damaged(log, error)
 
 
-def _find(segments: Iterable[Segment], view: _View, timestamp: int | None) -> TimestampOffset | None:
+def _find(segments: Iterable[Segment], view: _View, timestamp: int | None, log_start: int) -> TimestampOffset | None:
     if timestamp is not None:
         for segment in segments:
             if view.max_timestamp(segment) >= timestamp:
-                found = view.search(segment, timestamp)
+                found = view.search(segment, timestamp, log_start)
                 if found is not None:
                     return found
         return None
@@ -111,7 +110,7 @@ def _find(segments: Iterable[Segment], view: _View, timestamp: int | None) -> Ti
         segment_max = view.max_timestamp(segment)
         if segment_max > largest:
             best, largest = segment, segment_max
-    return None if best is None else view.search(best, largest)
+    return None if best is None else view.search(best, largest, best.base_offset)
 
 
 def _search(
@@ -175,8 +174,7 @@ class _InlineView:
         except CorruptIndex:
             raise WouldBlock from None  # A worker thread can search without the index.
 
-    def search(self, segment: Segment, timestamp: int) -> TimestampOffset | None:
-        earliest = self._log.log_start_offset
+    def search(self, segment: Segment, timestamp: int, earliest: int) -> TimestampOffset | None:
         self._load(segment.time_index)
         offset = max(segment.time_index.offset_before(timestamp), earliest)
         self._load(segment.offset_index)
@@ -233,13 +231,14 @@ class _ThreadLookup:
         """Run the lookup and return its result."""
         log = self._log
         try:
-            found = _find(self._segments, self, self._timestamp)
+            found = _find(self._segments, self, self._timestamp, self._earliest)
         except OSError as error:
             is_removed = isinstance(error, FileNotFoundError) and self._is_stale()
             return _retry_result() if is_removed else _failed(log, error)
         except BadBatch as error:
             return _retry_result() if self._is_stale() else _damaged(log, error)
-        if self._is_stale() or (found is not None and found.offset < log.log_start_offset):
+        is_deleted = self._timestamp is not None and found is not None and found.offset < log.log_start_offset
+        if is_deleted or self._is_stale():
             return _retry_result()
         return LookupResult(found)
 
@@ -277,9 +276,8 @@ class _ThreadLookup:
             if is_wanted and self._log.generation == self._generation:
                 segment.set_max_timestamp(timestamp, offset)
 
-    def search(self, segment: Segment, timestamp: int) -> TimestampOffset | None:
+    def search(self, segment: Segment, timestamp: int, earliest: int) -> TimestampOffset | None:
         snapshot = self._snapshot(segment)
-        earliest = self._earliest
         try:
             offset = max(snapshot.time_index.offset_before(timestamp), earliest)
             start, _ = snapshot.offset_index.position_for(offset)

@@ -437,6 +437,30 @@ def test_fetch_without_partitions_does_not_wait(world: FakeCluster) -> None:
 # Fetch sessions
 
 
+@pytest.mark.parametrize(
+    ("old_leader", "new_leader", "error"),
+    [
+        (1, 1, ErrorCode.INCONSISTENT_TOPIC_ID),
+        (2, 1, ErrorCode.INCONSISTENT_TOPIC_ID),
+        (1, 2, ErrorCode.NOT_LEADER_OR_FOLLOWER),
+    ],
+)
+def test_session_remembers_the_name_of_a_deleted_topic(
+    world: FakeCluster, old_leader: int, new_leader: int, error: ErrorCode
+) -> None:
+    opening = request((0, 0), topic="", topic_id=world.create_topic([old_leader]), session=(0, 0))
+    session = call_fetch(world, opening, version=13).session_id
+
+    def errors(asked: FetchRequest) -> list[int]:
+        return [data.error_code for data in parts(call_fetch(world, asked, version=13))]
+
+    world.delete_topic()
+    assert errors(request(session=(session, 1))) == [ErrorCode.UNKNOWN_TOPIC_OR_PARTITION]
+    world.create_topic([new_leader])
+    assert errors(request(session=(session, 2))) == [error]
+    assert errors(opening) == [ErrorCode.UNKNOWN_TOPIC_ID], "a new session never knew the name"
+
+
 def test_incremental_response_includes_only_changed_partitions(world: FakeCluster) -> None:
     world.create_topic([1], partitions=3)
     response = call_fetch(world, request((0, 0), (1, 0), (2, 0), session=(0, 0)))

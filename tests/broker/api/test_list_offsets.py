@@ -89,6 +89,7 @@ def test_tiered_storage_timestamps_return_no_offset(world: FakeCluster) -> None:
 def test_special_timestamps_require_a_minimum_version(world: FakeCluster, timestamp: int, since: int) -> None:
     assert list_offset(world, timestamp, version=since - 1).error_code == ErrorCode.UNSUPPORTED_VERSION
     assert list_offset(world, timestamp, version=since).error_code == ErrorCode.NONE
+    assert list_offset(world, timestamp, version=since - 1, index=9).error_code == ErrorCode.UNSUPPORTED_VERSION
     assert list_offset(world, -7).error_code == ErrorCode.UNSUPPORTED_VERSION
 
 

@@ -94,6 +94,16 @@ async def test_first_records_of_a_transaction_wait_for_verification() -> None:
     assert producer.ends == [1, 0, 1]
 
 
+@pytest.mark.parametrize(("version", "verify", "log_start"), [(12, False, -1), (11, True, -1), (11, False, 0)])
+async def test_fenced_write_has_a_log_start_offset_only_without_verification(
+    version: int, verify: bool, log_start: int
+) -> None:
+    producer = Producer(version=version, verify=verify)
+    assert await producer.send((0, records(epoch=1))) == [ErrorCode.NONE]
+    (fenced,) = producer.start((0, records(epoch=0))).responses[0].partition_responses
+    assert (fenced.error_code, fenced.log_start_offset) == (ErrorCode.INVALID_PRODUCER_EPOCH, log_start)
+
+
 async def test_local_coordinator_verifies_synchronously() -> None:
     producer = Producer()
     said = {("t", 0): ErrorCode.NONE, ("t", 1): ErrorCode.PRODUCER_FENCED}

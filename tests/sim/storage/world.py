@@ -503,15 +503,15 @@ class World:
         entries = [*filter(None, [model.line.at(model.start)]), *entries]
         records = [record for entry in entries for record in entry.records if record.offset >= model.start]
         largest = self.look_up_random.random() < 0.2
-        if largest:
+        if largest:  # Deleted records count while their segment remains.
+            stored = model.line.between(self.log.segments[0].base_offset, model.end)
+            records = [record for entry in stored for record in entry.records]
             timestamp = max(record.timestamp for record in records)
             result = self.log.offset_of_max_timestamp()
         else:
             timestamp = self.look_up_random.choice(records).timestamp
             result = self.log.offset_for_timestamp(timestamp)
         expected: set[int | None] = {next(record.offset for record in records if record.timestamp >= timestamp)}
-        if largest and model.start > self.log.segments[0].base_offset:
-            expected.add(None)  # The record with the largest timestamp may be deleted while its segment remains.
         what = "the largest time" if largest else f"time {timestamp}"
         if result.blocking_read is not None:
             self.counts["cold look-up"] += 1

@@ -128,6 +128,18 @@ def test_cached_lookup_runs_inline_after_a_restart(warm: LogHarness, monkeypatch
     assert offset_of(warm.log.offset_of_max_timestamp()) == 4
 
 
+@pytest.mark.parametrize("codec", [Codec.NONE, Codec.GZIP], ids=["inline", "in a thread"])
+@pytest.mark.parametrize("log_start", [1, 2, 3])
+def test_largest_timestamp_is_found_below_the_log_start_offset(warm: LogHarness, codec: Codec, log_start: int) -> None:
+    warm.append(timed(30, 10, codec=codec))
+    warm.append(timed(20))
+    warm.log.update_high_watermark(3)
+    assert warm.log.advance_log_start_offset(log_start) is ErrorCode.NONE
+    result = warm.log.offset_of_max_timestamp()
+    assert offset_of(result if codec is Codec.NONE else work(result)()) == 0
+    assert warm.look_up(NOW + 30) is None, "a search by time skips deleted records"
+
+
 @pytest.mark.parametrize("codec", [Codec.GZIP, Codec.SNAPPY, Codec.LZ4, Codec.ZSTD], ids=lambda codec: codec.name)
 def test_compressed_batch_is_decompressed_in_a_thread(warm: LogHarness, codec: Codec) -> None:
     warm.append(timed(10, 20, codec=codec))
