@@ -110,15 +110,17 @@ class Matcher:
         yield from (text for part in parts for text in part.misfits_in_matchers())
         if not any(isinstance(each, dict) for part in parts[:2] for each in walk(part.pattern)):
             return
-        loose, compared = copy.copy(self), []
+        loose, is_decisive = copy.copy(self), False
         loose._value, loose._key = self._value.as_partial(), self._key.as_partial()
         for record in records:
-            with suppress(Exception):  # a nested predicate need not handle the records that were ruled out
-                compared.append((record, loose.differences(record)))
-        if found := next((record for record, differences in compared if not is_mismatch(differences)), None):
-            yield f"it would fail with partial=True, which ignores the other fields of {self.format_record(found)}"
-            return
-        is_decisive = any(all(each.is_absent for each in differences) for _, differences in compared)
+            try:
+                differences = loose.differences(record)
+            except Exception:  # noqa: BLE001, S112  a nested predicate need not handle the records that were ruled out
+                continue
+            if not is_mismatch(differences):
+                yield f"it would fail with partial=True, which ignores the other fields of {self.format_record(record)}"
+                return
+            is_decisive = is_decisive or all(each.is_absent for each in differences)
         for part in parts[:2]:
             yield from part.unknown_fields(records, is_decisive)
 
@@ -319,6 +321,8 @@ class _Part:
 
     def unknown_fields(self, records: Sequence[Consumed], is_decisive: bool) -> Iterator[str]:
         """Yield an explanation for each expected field that no JSON record has and no schema declares."""
+        if self._is_raw:
+            return
         documents, schemas = [], set()
         for record in records:
             with suppress(Undecodable):
