@@ -71,6 +71,8 @@ EXPIRED_TOKENS: Final = 1_000
 
 COORDINATOR_LOAD_RECORDS: Final = 64
 """The number of records that a loading coordinator replays before it checks whether to yield."""
+COORDINATOR_SCAN_RECORDS: Final = 500
+"""The number of records whose keys a loading coordinator reads before it checks whether to yield."""
 COORDINATOR_TIMEOUTS: Final = 500
 """The maximum number of expired timeouts that a coordinator handles without yielding."""
 DEADLINE_HEAP_ENTRIES: Final = 1_000

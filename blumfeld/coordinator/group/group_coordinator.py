@@ -54,6 +54,7 @@ T = TypeVar("T")
 Reply: TypeAlias = R | Awaitable[R]
 
 OFFSETS_TOPIC: Final = "__consumer_offsets"
+OFFSET_COMMIT_KEY_TYPE: Final = 1
 FEATURES: Final = {"consumer": (GROUP_VERSION, 1), "streams": (STREAMS_VERSION, 1)}
 """The feature and minimum level that enable each group type."""
 
@@ -101,6 +102,7 @@ class GroupCoordinator:
             write_timeout_ms=config.int("offsets.commit.timeout.ms"),
             load_buffer_bytes=config.int("offsets.load.buffer.size"),
             codec=Codec(config.int("offsets.topic.compression.codec")),
+            replaced_key_type=OFFSET_COMMIT_KEY_TYPE,
         )
         self.topic = InternalTopic(
             OFFSETS_TOPIC,

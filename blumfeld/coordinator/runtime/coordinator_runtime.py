@@ -1,9 +1,10 @@
 """The coordinator runtime, which manages the shards of an internal topic, their loading and their timers.
 
 A shard is the state machine, log and pending responses of one partition. The runtime works with any state machine, and
-the group, transaction and share coordinators each have their own runtime. Loading replays the whole log in slices of a
-few milliseconds, so that the event loop stays responsive. If a request arrives for a shard that is waiting to be
-loaded, that shard moves to the front of the loading queue. There are no snapshots, because these logs are kept short.
+the group, transaction and share coordinators each have their own runtime. Loading replays the log in slices of a few
+milliseconds, so that the event loop stays responsive, and skips superseded records. If a request arrives for a shard
+that is waiting to be loaded, that shard moves to the front of the loading queue. There are no snapshots, because these
+logs are kept short (`storage/coordinator_logs.py`).
 
 Invariants:
 - A partition has a shard if and only if this broker leads the partition.
@@ -18,7 +19,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from typing import TYPE_CHECKING, Final, Generic, TypeVar
 
 from blumfeld.concurrency import budgets
@@ -26,7 +28,8 @@ from blumfeld.concurrency.time_slicing import TimeSlice
 from blumfeld.coordinator.runtime.deadlines import DeadlineQueue
 from blumfeld.coordinator.runtime.decision import Decision, StateMachine, Timers
 from blumfeld.coordinator.runtime.shard import RequestTicket, Shard, ShardTimers, State
-from blumfeld.protocol.batch import iterate_batches
+from blumfeld.coordinator.runtime.superseded import needed_batches
+from blumfeld.protocol.batch import RecordBatch, iterate_batches
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.records import ControlType, control_type, read_records
 
@@ -63,6 +66,8 @@ class CoordinatorRuntime(Generic[M]):
         write_timeout_ms: How long a response waits for its records to be committed.
         load_buffer_bytes: The size of each read during loading.
         codec: The compression codec for batches.
+        replaced_key_type: The type of the records whose value replaces all earlier values of their key. Loading may
+            skip those earlier values.
     """
 
     def __init__(
@@ -74,6 +79,7 @@ class CoordinatorRuntime(Generic[M]):
         write_timeout_ms: int,
         load_buffer_bytes: int = 1 << 20,
         codec: int = 0,
+        replaced_key_type: int | None = None,
     ) -> None:
         self._topic = topic
         self._clock = clock
@@ -81,6 +87,7 @@ class CoordinatorRuntime(Generic[M]):
         self._write_timeout_ms = write_timeout_ms
         self._load_buffer_bytes = load_buffer_bytes
         self._codec = codec
+        self._replaced_key_type = replaced_key_type
         self._shards: dict[int, Shard[M]] = {}
         self._to_load: dict[int, Shard[M]] = {}
         self._loader: asyncio.Task[None] | None = None
@@ -313,11 +320,13 @@ class CoordinatorRuntime(Generic[M]):
 
     async def _replay(self, shard: Shard[M], records: Buffer, offset: int) -> int:
         machine, time_slice = shard.machine, TimeSlice(self._clock.monotonic, budgets.COORDINATOR_LOAD_SLICE_S)
-        for batch in iterate_batches(records):
+        for batch in await self._batches_to_replay(bytes(records), time_slice):
             if batch.is_control:
                 kind = control_type(batch)
                 if kind in (ControlType.ABORT, ControlType.COMMIT):
                     machine.replay_end_transaction(batch.producer_id, committed=kind == ControlType.COMMIT)
+                if time_slice.is_over:
+                    await time_slice.yield_to_loop()
             else:
                 producer_id = batch.producer_id if batch.is_transactional else -1
                 for count, record in enumerate(read_records(batch)):
@@ -329,6 +338,12 @@ class CoordinatorRuntime(Generic[M]):
                         await time_slice.yield_to_loop()
             offset = batch.next_offset
         return offset
+
+    async def _batches_to_replay(self, chunk: bytes, time_slice: TimeSlice) -> Iterable[RecordBatch]:
+        if self._replaced_key_type is None:
+            return iterate_batches(chunk)
+        positions = await needed_batches(chunk, self._replaced_key_type.to_bytes(2, "big"), time_slice)
+        return map(partial(RecordBatch, chunk), positions)
 
     # --- Timers ---
 

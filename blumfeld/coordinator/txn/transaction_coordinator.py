@@ -31,6 +31,7 @@ from blumfeld.protocol.messages.describe_transactions import DescribeTransaction
 from blumfeld.protocol.messages.end_txn import EndTxnResponse
 from blumfeld.protocol.messages.init_producer_id import InitProducerIdResponse
 from blumfeld.protocol.messages.list_transactions import ListTransactionsResponse
+from blumfeld.protocol.messages.transactions_log import TransactionLogKey
 
 if TYPE_CHECKING:
     from blumfeld.cluster.membership.controller_channel import ControllerChannel
@@ -109,6 +110,7 @@ class TransactionCoordinator:
             make_machine,
             write_timeout_ms=config.int("request.timeout.ms"),
             load_buffer_bytes=config.int("transaction.state.log.load.buffer.size"),
+            replaced_key_type=TransactionLogKey.KEY,
         )
         self.topic = _topic(config, replicas, controller)
         self.producer_ids = SpareProducerId(controller)
