@@ -14,12 +14,13 @@ from typing import TYPE_CHECKING, Protocol, TypeAlias
 
 from blumfeld.concurrency import budgets
 from blumfeld.storage.cleaner.log_cleaner import LogCleaner
+from blumfeld.storage.coordinator_logs import COORDINATOR_TOPICS, should_roll
 from blumfeld.storage.directories import checkpoint
 from blumfeld.storage.directories.checkpoint import TopicPartition
 from blumfeld.storage.log import retention, segment_check
 from blumfeld.storage.log.flush import GroupCommit, mark_flushed
 from blumfeld.storage.retention_summary import RetentionSummary
-from blumfeld.storage.schedule import Schedule
+from blumfeld.storage.schedule import Schedule, is_due
 from blumfeld.storage.segment.timestamp_check import TimestampChecker
 
 if TYPE_CHECKING:
@@ -41,6 +42,10 @@ class Replicas(Protocol):
 
     def is_leader_log(self, log: Log) -> bool:
         """Return whether `log` is the log of a partition's leader."""
+        ...
+
+    def has_full_isr(self, log: Log) -> bool:
+        """Return whether all replicas of the partition of `log` are in sync."""
         ...
 
     def on_records_expired(self, log: Log) -> None:
@@ -68,6 +73,7 @@ class Maintenance:
         self._summary = RetentionSummary(clock)
         self._timestamp_checker = TimestampChecker(executor, self._continue_retention)
         self.cleaner = LogCleaner(config, clock, executor.submit)
+        self.cleaner.may_expire_tombstones = self._may_expire_tombstones
         self.wake: Callable[[Callable[[], None]], object] | None = None
         """A function that schedules a call on the event loop from any thread.
 
@@ -92,8 +98,9 @@ class Maintenance:
         """Start the flushes, checkpoints, retention, compaction and deletions that are due, without blocking."""
         self._close_altered_logs()
         self._schedule.run(now_ms)
-        self._run_retention()
         self._clean(now_ms)
+        self._shorten_coordinator_logs(now_ms)
+        self._run_retention()
         for directory in self._manager.online_directories():
             due_ms = directory.next_due_ms()
             if due_ms is not None and due_ms <= now_ms:
@@ -117,7 +124,7 @@ class Maintenance:
             for log, since_ms in list(directory.dirty.items()):
                 if log.recovery_point >= log.log_end_offset:
                     mark_flushed(log)
-                elif now_ms - since_ms >= log.config.flush_ms:
+                elif is_due(now_ms, since_ms, log.config.flush_ms):
                     directory.dirty[log] = now_ms
                     self._commit.request(log, log.log_end_offset)
 
@@ -203,16 +210,55 @@ class Maintenance:
             if len(offsets) > budgets.CHECKPOINT_LOGS or directory.written[name] != offsets:
                 self._executor.submit(_write_checkpoint, directory, name, offsets, as_of)
 
+    # The logs of coordinators
+    def _coordinator_logs(self) -> list[Log]:
+        manager = self._manager
+        return [log for log in manager.logs() if log.topic in COORDINATOR_TOPICS and not manager.is_unconfigured(log)]
+
+    def _shorten_coordinator_logs(self, now_ms: int) -> None:
+        """Roll the coordinators' logs early, and start deleting or compacting their older segments."""
+        logs = self._coordinator_logs()
+        for log in logs:
+            if should_roll(log):
+                self._roll(log)
+            if retention.has_pending_deletions(log) and log not in self._removals:
+                self._retention_queue.append(log)
+        self._start_cleaning(logs, now_ms)
+
+    def _roll(self, log: Log) -> None:
+        if log.names_changed:  # The roll would sync on the event loop, so leave it to the next poll.
+            self.flush_in_background(log, log.log_end_offset)
+            return
+        try:
+            log.roll()
+        except OSError as error:
+            log.log_dir.fail(error, f"rolling {log.topic_partition}")
+
+    def _start_cleaning(self, logs: list[Log], now_ms: int) -> None:
+        rolled = self._cleanable(log for log in logs if len(log.segments) > 1)
+        self.cleaner.start(rolled, now_ms, self._step_done if self.wake is not None else None)
+
+    def _may_expire_tombstones(self, log: Log) -> bool:
+        """Return False for a coordinator's log while a replica is out of sync.
+
+        These logs are compacted often, so a replica that is away for longer than delete.retention.ms would miss
+        tombstones and markers. As a coordinator, it would restore deleted offsets or never end a transaction.
+        """
+        return log.topic not in COORDINATOR_TOPICS or self.replicas is None or self.replicas.has_full_isr(log)
+
     # Compaction
+    def _cleanable(self, logs: Iterator[Log]) -> Iterator[Log]:
+        """Return the logs that are not being moved to another log directory."""
+        futures = self._manager.futures if self._manager.has_futures else ()
+        return (log for log in logs if (log.topic, log.partition) not in futures)
+
     def _clean(self, now_ms: int) -> None:
         """Start or continue log compaction, and write the cleaner's checkpoints if they have changed."""
         cleaner = self.cleaner
         if not cleaner.needs_poll(now_ms):
             return
-        logs = self._configured_logs()
-        if self._manager.has_futures:
-            futures = self._manager.futures
-            logs = (log for log in logs if (log.topic, log.partition) not in futures)
+        # The logs of coordinators would always be the dirtiest. They are started separately, so that others get a turn.
+        logs = self._cleanable(log for log in self._configured_logs() if log.topic not in COORDINATOR_TOPICS)
         cleaner.poll(logs, now_ms, self._step_done if self.wake is not None else None)
         if cleaner.changed:
             cleaner.changed = False
@@ -226,7 +272,15 @@ class Maintenance:
 
     def _step_done(self) -> None:
         """Schedule the compaction to continue on the event loop. This is called in the cleaner thread."""
-        self._call_soon(lambda: self._clean(self._clock.time_ms()))
+        self._call_soon(self._continue_cleaning)
+
+    def _continue_cleaning(self) -> None:
+        """Continue the running compaction. Once a round has removed records, start on the next coordinator's log."""
+        now_ms, previous = self._clock.time_ms(), self.cleaner.last_result
+        self._clean(now_ms)
+        result = self.cleaner.last_result
+        if result is not None and result is not previous and result.records_kept < result.records_read:
+            self._start_cleaning(self._coordinator_logs(), now_ms)
 
     # Retention
     def _begin_retention(self, now_ms: int) -> None:

@@ -12,27 +12,31 @@ if TYPE_CHECKING:
     from blumfeld.env.clock import Clock
 
 
-class Schedule:
-    """A list of periodic tasks with their next due times, in wall-clock milliseconds."""
+def is_due(now_ms: int, since_ms: int, interval_ms: int) -> bool:
+    """Return whether a wait of `interval_ms` that began at the wall-clock time `since_ms` is over.
 
-    __slots__ = ("_next_ms", "_tasks")
+    If the wait began in the future, the clock must have been set back. Such a wait is also over, because it would
+    otherwise last until the clock has caught up.
+    """
+    return not since_ms <= now_ms < since_ms + interval_ms
+
+
+class Schedule:
+    """A list of periodic tasks with the times of their last runs, in wall-clock milliseconds."""
+
+    __slots__ = ("_last_ms", "_tasks")
 
     def __init__(self, clock: Clock, tasks: Sequence[tuple[int, Callable[[int], None]]]) -> None:
         """Schedule the tasks.
 
         Each task is a pair: an interval in milliseconds, and a function that is called with the current time.
         """
-        now_ms = clock.time_ms()
         self._tasks = tasks
-        self._next_ms = [now_ms + interval_ms for interval_ms, _ in tasks]
+        self._last_ms = [clock.time_ms()] * len(tasks)
 
     def run(self, now_ms: int) -> None:
-        """Run the tasks that are due.
-
-        If a task's due time is more than one interval in the future, the clock must have been set back. Such a task
-        also runs now.
-        """
+        """Run the tasks that are due."""
         for index, (interval_ms, task) in enumerate(self._tasks):
-            if now_ms >= self._next_ms[index] or now_ms < self._next_ms[index] - interval_ms:
-                self._next_ms[index] = now_ms + interval_ms
+            if is_due(now_ms, self._last_ms[index], interval_ms):
+                self._last_ms[index] = now_ms
                 task(now_ms)

@@ -6,7 +6,8 @@ state and is fenced by state epoch. The machine does no I/O; see `coordinator.ru
 Initializing a share partition writes a snapshot record. Each later change appends an update record, or a new snapshot
 once enough updates have accumulated. Deletion writes a tombstone. The topic is not compacted, so the machine
 periodically prunes the log. It keeps each share partition's latest snapshot and deletes all records before the oldest
-of those. Idle share partitions get new snapshots so that they do not block pruning.
+of those. Idle share partitions get new snapshots so that they do not block pruning. A busy log is pruned early: once
+its history exceeds both `MIN_HISTORY_BYTES` and the live state, every share partition gets a new snapshot.
 
 Invariant: replaying the log reproduces `states`.
 
@@ -17,6 +18,7 @@ the existing state if an initialization repeats the current state epoch and has 
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 from blumfeld.concurrency import budgets
@@ -24,6 +26,7 @@ from blumfeld.coordinator.runtime.decision import NOTHING, Completion, Decision,
 from blumfeld.coordinator.share import records
 from blumfeld.coordinator.share.batches import NO_OFFSET, StateBatch, overlay
 from blumfeld.coordinator.share.state import UNKNOWN_COUNT, ShareKey, ShareState
+from blumfeld.protocol.batch import HEADER_SIZE
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.delete_share_group_state import DeleteShareGroupStateResponse
 from blumfeld.protocol.messages.initialize_share_group_state import (
@@ -37,6 +40,8 @@ from blumfeld.protocol.messages.write_share_group_state import (
     WriteShareGroupStateRequest,
     WriteShareGroupStateResponse,
 )
+from blumfeld.storage.coordinator_logs import MIN_HISTORY_BYTES
+from blumfeld.storage.schedule import is_due
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Sequence
@@ -60,6 +65,7 @@ _ERROR_DEFAULTS: dict[type, dict[str, Any]] = {
 }
 
 PRUNE_KEY: Final = ("prune",)
+EARLY_PRUNE_KEY: Final = ("early-prune",)
 SNAPSHOT_KEY: Final = ("snapshot",)
 NO_EPOCH: Final = -1
 SLICE_INTERVAL_MS: Final = 10
@@ -100,6 +106,14 @@ class ShareMachine:
         """The number of updates since each share partition's last periodic snapshot."""
         self._snapshot_offsets: dict[ShareKey, int] = {}
         self._pruned = 0
+        self._is_loaded = False
+        self._end_offset = 0
+        self._early_prune_offset = 0
+        """The end offset at which the latest early pruning began."""
+        self._log_bytes = 0
+        """The estimated size of the records from `_early_prune_offset` on."""
+        self._live_bytes = 0
+        """The part of `_log_bytes` that the snapshots of the early pruning take."""
         self._timers_running = False
         """Whether the prune and snapshot timers are running. They stop while no share partition has state."""
 
@@ -211,12 +225,16 @@ class ShareMachine:
 
         This covers topics that were deleted before this broker became the coordinator.
         """
+        self._is_loaded = True
         self._start_timers()
+        self._prune_early_if_due()
         topic_ids = {key.topic_id for key in self.states}
         return self.on_topics_deleted({i for i in topic_ids if not self._context.has_partition(i, 0)})
 
     def expire(self, key: tuple[str, ...], now_ms: int) -> Decision:
         """Handle an expired timer by pruning the log or rewriting old snapshots."""
+        if key == EARLY_PRUNE_KEY:
+            return self._prune_early(now_ms)
         if not self.states:
             self._timers_running = False
             return NOTHING
@@ -239,11 +257,34 @@ class ShareMachine:
         Each share partition's latest snapshot is kept, and all records before the oldest of those snapshots are
         deleted. The deletion waits until the snapshots are committed.
         """
-        oldest = min(self._snapshot_offsets.values())
+        oldest = min(self._snapshot_offsets.values(), default=self._end_offset)
         if oldest <= self._pruned:
             return NOTHING
         self._pruned = oldest
         return Decision(committed=lambda: self._context.delete_before(oldest))
+
+    def _prune_early_if_due(self) -> None:
+        if self._is_loaded and self._log_bytes - self._live_bytes > max(MIN_HISTORY_BYTES, self._live_bytes):
+            self._early_prune_offset, self._log_bytes, self._live_bytes = self._end_offset, 0, 0
+            self._timers.schedule(EARLY_PRUNE_KEY, 0)
+
+    def _prune_early(self, now_ms: int) -> Decision:
+        """Renew some of the snapshots below `_early_prune_offset`, or prune the log if there are none left."""
+        old = (key for key in self.states if self._snapshot_offsets.get(key, -1) < self._early_prune_offset)
+        snapshots = [self._renewed(key, now_ms) for key in islice(old, budgets.SHARE_SNAPSHOTS)]
+        if not snapshots:
+            return self._prune()
+
+        def continue_later() -> Decision:
+            self._timers.schedule(EARLY_PRUNE_KEY, SLICE_INTERVAL_MS)
+            return NOTHING
+
+        self._live_bytes += sum([_size_of(snapshot) for snapshot in snapshots])
+        return Decision(snapshots, atomic=False, then=continue_later)
+
+    def _renewed(self, key: ShareKey, now_ms: int) -> LogRecord:
+        state = self.states[key]
+        return records.snapshot(key, state._replace(snapshot_epoch=state.snapshot_epoch + 1, written_ms=now_ms))
 
     def _renew_snapshots(self, now_ms: int) -> Decision:
         """Append a new snapshot for each share partition whose latest snapshot is old, so that the log can be pruned.
@@ -251,13 +292,11 @@ class ShareMachine:
         Nothing is written if this method already wrote the latest snapshot of every share partition. Without this
         check, an idle coordinator would rewrite the same snapshots forever.
         """
-        oldest_ms = now_ms - self._config.snapshot_interval_ms
         old: list[LogRecord] = []
         if any(state.created_ms == state.written_ms for state in self.states.values()):
             for key, state in self.states.items():
-                if state.written_ms <= oldest_ms:
-                    renewed = state._replace(snapshot_epoch=state.snapshot_epoch + 1, written_ms=now_ms)
-                    old.append(records.snapshot(key, renewed))
+                if is_due(now_ms, state.written_ms, self._config.snapshot_interval_ms):
+                    old.append(self._renewed(key, now_ms))
                     if len(old) == budgets.SHARE_SNAPSHOTS:
                         break
         is_done = len(old) < budgets.SHARE_SNAPSHOTS
@@ -272,6 +311,9 @@ class ShareMachine:
 
     def replay(self, record: LogRecord, offset: int, producer_id: int = -1) -> None:
         """Apply a record that was just written or was loaded from the log."""
+        self._end_offset = offset + 1
+        self._log_bytes += _size_of(record)
+        self._prune_early_if_due()
         value = record.value
         key = ShareKey(record.key.group_id, record.key.topic_id, record.key.partition)
         if value is None:
@@ -384,6 +426,11 @@ def error_result(result_type: type[R], partition: int, error: ErrorCode, message
     return create(
         partition=partition, error_code=error, error_message=message or error.text, **_ERROR_DEFAULTS[result_type]
     )
+
+
+def _size_of(record: LogRecord) -> int:
+    """Estimate the size of a record in the log. Most records have a batch of their own."""
+    return HEADER_SIZE + len(record.key_bytes) + len(record.value_bytes or b"")
 
 
 def _validate_state_epoch(current: ShareState | None, state_epoch: int) -> tuple[ErrorCode, str | None]:

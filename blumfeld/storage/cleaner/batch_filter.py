@@ -25,12 +25,14 @@ from blumfeld.kernel import kernel, let_threads_run
 from blumfeld.protocol.batch import (
     ATTRIBUTES_AT,
     CODEC_MASK,
+    CONTROL_FLAG,
     CRC_AT,
     DELETE_HORIZON_FLAG,
     HEADER,
     HEADER_SIZE,
     MAGIC,
     PREFIX_SIZE,
+    TRANSACTIONAL_FLAG,
     CorruptBatch,
     RecordBatch,
 )
@@ -44,6 +46,8 @@ from blumfeld.storage.cleaner.segment_reader import SegmentReader
 _BELOW_ANY_OFFSET = -(1 << 32)
 _SIGN = 1 << 63
 _CRC = Struct(">I")
+_unpack_extent = Struct(">qi9xhi30xi").unpack_from  # base offset, length, attributes, last offset delta, record count
+_PROGRESS_BYTES = 64 << 10
 
 
 class BatchFilter:
@@ -53,14 +57,18 @@ class BatchFilter:
         upper: The end offset of the segment that is being written.
         last_batches: For each active producer, the last offset of its newest data batch (-1 if none) and the producer's
             epoch.
+        expires_tombstones: Whether tombstones and markers are removed once their delete horizon has passed.
+        obsolete: Offsets that the offset map covers and that hold no key's latest record.
         small_records_dropped: The number of records that `clean_small` has removed.
         yield_cpu: Called frequently, to let other threads run.
     """
 
     __slots__ = (
         "delete_retention_ms",
+        "expires_tombstones",
         "last_batches",
         "now_ms",
+        "obsolete",
         "offsets",
         "records_kept",
         "records_read",
@@ -79,6 +87,7 @@ class BatchFilter:
         upper: int,
         now_ms: int,
         delete_retention_ms: int,
+        expires_tombstones: bool = True,
         yield_cpu: Callable[[], None] = let_threads_run,
     ) -> None:
         self.offsets = offsets
@@ -87,7 +96,9 @@ class BatchFilter:
         self.upper = upper
         self.now_ms = now_ms
         self.delete_retention_ms = delete_retention_ms
+        self.expires_tombstones = expires_tombstones
         self.yield_cpu = yield_cpu
+        self.obsolete = range(0)
         self.records_read = 0
         self.records_kept = 0
         self.small_records_dropped = 0
@@ -113,6 +124,7 @@ class BatchFilter:
 
         The arguments are those of `kernel.filter_small_batches`.
         """
+        self._drop_obsolete(batches, retained, progress)
         offsets = self.offsets
         batches.position, batches.next_offset, kept, dropped = kernel.filter_small_batches(
             batches.chunk,
@@ -132,6 +144,32 @@ class BatchFilter:
         self.records_kept += kept
         self.small_records_dropped += dropped
         return next(batches, None)
+
+    def _drop_obsolete(self, batches: SegmentReader, retained: set[int], progress: Callable[[int], None]) -> None:
+        """Drop the next non-transactional batches in `obsolete` without reading their records again.
+
+        This is almost all of a log whose keys are rewritten constantly, such as committed offsets. Building the offset
+        map has already checked these batches.
+        """
+        chunk, reported, limit = batches.chunk, batches.position, self.obsolete.stop
+        position, next_offset, dropped = reported, max(batches.next_offset, self.obsolete.start), 0
+        while position + HEADER_SIZE <= len(chunk):
+            base_offset, length, attributes, delta, count = _unpack_extent(chunk, position)
+            end, last_offset = position + PREFIX_SIZE + length, base_offset + delta
+            if not (next_offset <= base_offset <= last_offset < limit and position < end <= len(chunk)):
+                break
+            if attributes & (TRANSACTIONAL_FLAG | CONTROL_FLAG) or last_offset in retained:
+                break
+            batches.position = position = end
+            batches.next_offset = next_offset = last_offset + 1
+            dropped += count
+            if position - reported >= _PROGRESS_BYTES:
+                progress(position - reported)
+                reported = position
+        if position > reported:
+            progress(position - reported)
+        self.records_read += dropped
+        self.small_records_dropped += dropped
 
     def clean(self, batch: RecordBatch) -> Buffer | None:
         """Remove the obsolete records from a batch and return the resulting batch.
@@ -159,13 +197,16 @@ class BatchFilter:
             self.records_kept += batch.record_count
             return batch.view
         horizon = batch.delete_horizon
-        if not batch.record_count or (horizon is not None and horizon <= self.now_ms):
+        if not batch.record_count or self._has_passed(horizon):
             return batch.view if self._is_last_marker(batch) else self._remove_records(batch)
         self.records_kept += batch.record_count
         if horizon is not None:
             return batch.view
         records, _ = self._filter(batch, _BELOW_ANY_OFFSET, keep_tombstones=True)
         return self._rebuild(batch, records, needs_horizon=True)
+
+    def _has_passed(self, horizon: int | None) -> bool:
+        return self.expires_tombstones and horizon is not None and horizon <= self.now_ms
 
     def _filter(self, batch: RecordBatch, last_mapped: int, *, keep_tombstones: bool) -> tuple[list[bytes], bool]:
         """Return the records of a batch that survive compaction, and whether they include a tombstone.
@@ -190,7 +231,7 @@ class BatchFilter:
 
     def _clean_data(self, batch: RecordBatch) -> Buffer | None:
         horizon = batch.delete_horizon
-        keep_tombstones = horizon is None or self.now_ms < horizon
+        keep_tombstones = not self._has_passed(horizon)
         records, tombstones = self._filter(batch, self.offsets.latest_offset, keep_tombstones=keep_tombstones)
         if not records:
             return self._remove_records(batch)

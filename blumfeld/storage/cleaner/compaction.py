@@ -163,8 +163,13 @@ def _end_of(log: Log, segment: Segment) -> int:
 class CompactionRound:
     """One compaction round over one log. Iterate over `steps` to run it."""
 
-    def __init__(self, to_clean: LogToClean, now_ms: int, limits: CompactionLimits) -> None:
-        """Copy the log state that the worker thread needs. This must run on the event loop."""
+    def __init__(
+        self, to_clean: LogToClean, now_ms: int, limits: CompactionLimits, *, expires_tombstones: bool = True
+    ) -> None:
+        """Copy the log state that the worker thread needs. This must run on the event loop.
+
+        Without `expires_tombstones`, tombstones and transaction markers stay although their delete horizon has passed.
+        """
         log = self.log = to_clean.log
         self._to_clean = to_clean
         self._limits = limits
@@ -184,6 +189,7 @@ class CompactionRound:
             upper=to_clean.upper,
             now_ms=now_ms,
             delete_retention_ms=log.config.delete_retention_ms,
+            expires_tombstones=expires_tombstones,
             yield_cpu=limits.yield_cpu,
         )
         self._groups: list[list[Segment]] = []
@@ -253,6 +259,8 @@ class CompactionRound:
         start = min([self._to_clean.first_dirty, *(transaction.first_offset for transaction in aborted)])
         self._check_remaining_markers(transactions, self._build_offset_map(transactions, start))
         self._check_not_aborted()
+        first_live = min(self._offsets.offsets.values(), default=0)
+        self._filter.obsolete = range(self._to_clean.first_dirty, min(first_live, self._offsets.latest_offset + 1))
         self._group_segments()
 
     def _aborted(self) -> list[bytes]:

@@ -20,6 +20,7 @@ from sys import float_info
 from typing import TYPE_CHECKING
 
 from blumfeld.env.disk import room_advice
+from blumfeld.storage.schedule import is_due
 
 if TYPE_CHECKING:
     from blumfeld.config.kafka_config import Config
@@ -95,7 +96,10 @@ class LogCleaner:
         self._steps: Generator[Step, None, CompactionResult] | None = None
         self._log: Log | None = None
         self._step: Future[object] | None = None
-        self._next_check_ms = 0
+        self._idle_since_ms: int | None = None
+        """The time at which the cleaner last looked for a log to compact and found none."""
+        self.may_expire_tombstones: Callable[[Log], bool] = lambda _: True
+        """Returns whether a round may remove the tombstones and transaction markers whose delete horizon has passed."""
         self.update_config(config)
 
     def update_config(self, config: Config) -> None:
@@ -124,7 +128,8 @@ class LogCleaner:
 
         That is the case while a log is being compacted, and when it is time to look for a log to compact.
         """
-        return self._steps is not None or (self._enabled and now_ms >= self._next_check_ms)
+        since_ms = self._idle_since_ms
+        return self.busy or (self._enabled and (since_ms is None or is_due(now_ms, since_ms, self._backoff_ms)))
 
     def poll(self, logs: Iterable[Log], now_ms: int, on_step: Callable[[], None] | None = None) -> None:
         """Continue the running compaction, or start one if a log needs it.
@@ -134,14 +139,20 @@ class LogCleaner:
         if not self.needs_poll(now_ms):
             return
         if self._steps is None:
-            to_clean = self._filthiest(logs, now_ms)
-            if to_clean is None:
-                self._next_check_ms = now_ms + self._backoff_ms
-                return
+            self._idle_since_ms = None if self.start(logs, now_ms, on_step) else now_ms
+        elif self._step is not None and self._step.done():
+            self._advance(on_step)
+
+    def start(self, logs: Iterable[Log], now_ms: int, on_step: Callable[[], None] | None = None) -> bool:
+        """Start compacting the dirtiest of `logs` without waiting for log.cleaner.backoff.ms.
+
+        Return False if none of them needs it, or if the cleaner is busy or disabled.
+        """
+        to_clean = self._filthiest(logs, now_ms) if self._enabled and not self.busy else None
+        if to_clean is not None:
             self._start_round(to_clean, now_ms)
-        elif self._step is None or not self._step.done():
-            return
-        self._advance(on_step)
+            self._advance(on_step)
+        return to_clean is not None
 
     def _filthiest(self, logs: Iterable[Log], now_ms: int) -> LogToClean | None:
         best: LogToClean | None = None
@@ -194,7 +205,8 @@ class LogCleaner:
         )
         self._log = to_clean.log
         self._awaiting_space.pop((self._log.topic, self._log.partition), None)
-        self._steps = CompactionRound(to_clean, now_ms, limits).steps()
+        expires = self.may_expire_tombstones(to_clean.log)
+        self._steps = CompactionRound(to_clean, now_ms, limits, expires_tombstones=expires).steps()
 
     def _advance(self, on_step: Callable[[], None] | None) -> None:
         from blumfeld.storage.cleaner.compaction import CompactionAborted, NotEnoughSpace

@@ -71,6 +71,8 @@ class LogDirectory:
         self.open_files = OpenFiles(disk, max_open_files, self.lock)
         self.loaded_indexes = LoadedIndexes(disk, max_index_bytes, self.lock)
         self.jitter = jitter
+        self.recovered_bytes = 0
+        """The bytes that crash recovery has read so far, for progress reports."""
         self.error: OSError | None = None
         self.memory: MemoryBound | None = None
         """The memory limit, if the directory is on an in-memory disk."""
@@ -100,6 +102,8 @@ class LogDirectory:
         """A callback that runs before a new log's directory is created. It removes stale checkpoint entries."""
         self._deletions: list[tuple[int, int, str, DeletionCause]] = []
         self._deletion_count = 0
+        self._last_time_ms = 0
+        """The wall-clock time at which the scheduled deletions were last looked at."""
 
     @property
     def offline(self) -> bool:
@@ -150,8 +154,16 @@ class LogDirectory:
         if self.disk_is_memory:
             due_ms = 0
         with self.lock:
+            self._follow_clock()
             self._deletion_count += 1
             heapq.heappush(self._deletions, (due_ms, self._deletion_count, path, cause))
+
+    def _follow_clock(self) -> None:
+        """Move the scheduled deletions back with the clock, so that their delays do not grow. Hold `lock`."""
+        now_ms = self.clock.time_ms()
+        if (back_ms := self._last_time_ms - now_ms) > 0:
+            self._deletions = [(due - back_ms, number, path, cause) for due, number, path, cause in self._deletions]
+        self._last_time_ms = now_ms
 
     def on_renamed(self, old: str, new: str) -> None:
         """Update the scheduled deletions after a log's directory was renamed. The caller must hold `lock`."""
@@ -163,7 +175,9 @@ class LogDirectory:
 
     def next_due_ms(self) -> int | None:
         """Return the time of the next scheduled deletion, or None."""
-        return self._deletions[0][0] if self._deletions else None
+        with self.lock:
+            self._follow_clock()
+            return self._deletions[0][0] if self._deletions else None
 
     def delete_due_files(self, now_ms: int) -> int:
         """Delete the files that are due and return their number. This blocks, so call it in a worker thread."""
