@@ -6,6 +6,8 @@ As in Apache Kafka 4.x, offsets are written as version 4, or as version 1 if the
 
 from __future__ import annotations
 
+from functools import lru_cache
+from struct import Struct
 from typing import Final
 
 from blumfeld.coordinator.runtime.decision import LogRecord
@@ -15,6 +17,12 @@ from blumfeld.protocol.primitives import ZERO_UUID
 
 OFFSET_VERSION: Final = 4
 EXPIRING_OFFSET_VERSION: Final = 1
+_PARTITION: Final = Struct(">i")
+_PLAIN_VALUE: Final = Struct(">hqiBq")
+"""A version 4 value up to its tagged fields, if its metadata is empty."""
+_EMPTY_STRING: Final = 1
+_NO_TAGS: Final = b"\x00"
+_TOPIC_ID_TAG: Final = b"\x01\x00\x10"  # One tagged field, whose tag is 0 and whose size is 16.
 
 
 class CommittedOffset:
@@ -89,8 +97,20 @@ def offset_commit(group_id: str, topic: str, partition: int, committed: Committe
         expire_timestamp=committed.expire_timestamp_ms,
         topic_id=ZERO_UUID if expires else committed.topic_id,
     )
-    version = EXPIRING_OFFSET_VERSION if expires else OFFSET_VERSION
-    return LogRecord(key, value, encode_key(key), encode_value(value, version))
+    key_bytes = _key_prefix(group_id, topic) + _PARTITION.pack(partition)
+    if expires or value.metadata:
+        version = EXPIRING_OFFSET_VERSION if expires else OFFSET_VERSION
+        return LogRecord(key, value, key_bytes, encode_value(value, version))
+    # Almost every commit has this form, for which the generic encoder takes three times as long.
+    fields = _PLAIN_VALUE.pack(OFFSET_VERSION, value.offset, value.leader_epoch, _EMPTY_STRING, value.commit_timestamp)
+    tags = _NO_TAGS if value.topic_id == ZERO_UUID else _TOPIC_ID_TAG + value.topic_id
+    return LogRecord(key, value, key_bytes, fields + tags)
+
+
+@lru_cache(maxsize=1024)
+def _key_prefix(group_id: str, topic: str) -> bytes:
+    """Encode the key of a committed offset without its last field, the partition."""
+    return encode_key(OffsetCommitKey(group=group_id, topic=topic, partition=0))[: -_PARTITION.size]
 
 
 def offset_tombstone(group_id: str, topic: str, partition: int) -> LogRecord:
