@@ -5,6 +5,7 @@ workloads   sustained load beside a warmed-up Apache Kafka
 neighbours  a producer's latency beside heavy clients
 cluster     start-up, throughput and failover of three brokers
 scale       three brokers with thousands of partitions
+history     restart, failover and CPU time with a long history of offset commits
 overhead    CPU time per request, compared with the bare system calls
 metrics     CPU time that metrics add to a request
 """
@@ -15,7 +16,7 @@ import importlib
 import sys
 
 WITH_COLD_JVM = ("broker", "neighbours", "cluster", "scale")
-BENCHMARKS = (*WITH_COLD_JVM, "workloads", "overhead", "metrics")
+BENCHMARKS = (*WITH_COLD_JVM, "workloads", "history", "overhead", "metrics")
 COLD_JVM = "Apache Kafka's JVM is cold in this benchmark. `python -m bench workloads` compares with a warm JVM.\n"
 
 

@@ -104,7 +104,7 @@ def one_round(peer: Peer, scenario: Scenario, topic: str) -> float:
     assert not producer.failed, producer.failed[:3]
     peer.start(victim)
     peer.wait_ready()
-    asyncio.run(_ask(servers, lambda client: _in_sync(client, topic)))
+    asyncio.run(ask(servers, lambda client: _in_sync(client, topic)))
     load.delete_topic(servers, topic)
     time.sleep(SETTLE_S)
     return gap
@@ -114,10 +114,11 @@ def _create(servers: str, topic: str, replicas: list[int]) -> None:
     admin = AdminClient({"bootstrap.servers": servers, **load.QUIET})
     new = NewTopic(topic, num_partitions=1, replica_assignment=[replicas], config={"min.insync.replicas": "2"})
     admin.create_topics([new])[topic].result(30)
-    asyncio.run(_ask(servers, lambda client: _in_sync(client, topic)))
+    asyncio.run(ask(servers, lambda client: _in_sync(client, topic)))
 
 
-async def _ask(servers: str, operation: Callable[[ClusterClient], Awaitable[T]]) -> T:
+async def ask(servers: str, operation: Callable[[ClusterClient], Awaitable[T]]) -> T:
+    """Run `operation` with a new client, and close the client."""
     client = ClusterClient(Env.real(), servers, client_id="bench")
     try:
         return await operation(client)
@@ -137,7 +138,7 @@ async def _in_sync(client: ClusterClient, topic: str) -> bool:
 
 def active_controller(servers: str) -> int:
     """Return the node ID of the active controller."""
-    return asyncio.run(_ask(servers, _active_controller))
+    return asyncio.run(ask(servers, _active_controller))
 
 
 async def _active_controller(client: ClusterClient) -> int:

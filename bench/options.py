@@ -9,6 +9,11 @@ from pathlib import Path
 def add_common(parser: argparse.ArgumentParser) -> None:
     """Add `--alone`, `--range` and `--patience` to a parser."""
     parser.add_argument("--alone", action="store_true", help="Measure only Blumfeld, not Apache Kafka")
+    add_range_and_patience(parser)
+
+
+def add_range_and_patience(parser: argparse.ArgumentParser) -> None:
+    """Add `--range` and `--patience` to a parser."""
     parser.add_argument("--range", action="store_true", help="Also print the minimum and maximum values")
     parser.add_argument(
         "--patience",

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from bench import __main__ as everything
-from bench import broker, cluster, failover, metrics, neighbours, scale, workloads
+from bench import broker, cluster, failover, history, metrics, neighbours, scale, workloads
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="benchmarks read /proc")
 
@@ -53,6 +53,15 @@ def test_cluster_benchmark_fills_every_row(capsys: pytest.CaptureFixture[str], m
     assert cluster.main(["--alone", "--rounds", "1", "--scale", "0.001", "--kills", "1"]) == 0
     found = rows(capsys.readouterr().out)
     assert len(found) == 5 + 2 * len(failover.SCENARIOS)
+    assert all(found.values())
+
+
+@pytest.mark.full
+def test_history_benchmark_fills_every_row(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(history, "CLEANING_S", 0.0)
+    assert history.main(["--offsets", "20000", "--rounds", "1", "--seconds", "0.05"]) == 0
+    found = rows(capsys.readouterr().out)
+    assert len(found) == 8 + 2 + 4
     assert all(found.values())
 
 
