@@ -34,7 +34,7 @@ _BLOCK = re.compile(r"-+BEGIN\s+([A-Z0-9 ]+?)\s*-+(.*?)-+END\s+[A-Z0-9 ]+?\s*-+"
 _HEADER = re.compile(r"^[^\r\n]*:[^\r\n]*[\r\n]+", re.MULTILINE)
 _LINE = 64
 _DER = 0x30
-INSTALL = "pip install 'cryptography>=42'"
+INSTALL = "pip install 'cryptography>=38'"
 
 
 Fingerprints: TypeAlias = tuple[FileFingerprint | None, ...]

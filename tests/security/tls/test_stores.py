@@ -118,7 +118,7 @@ def test_pem_and_pkcs12_trust_stores_are_loaded(files: Path, given: str) -> None
 
 def test_only_pkcs12_needs_cryptography(files: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "cryptography.hazmat.primitives.serialization.pkcs12", None)
-    with pytest.raises(ConfigError, match=r"pip install 'cryptography>=42'"):
+    with pytest.raises(ConfigError, match=r"pip install 'cryptography>=38'"):
         require_key_store(configured(files, "keystore.location=key.p12 keystore.password=secret"))
     require_key_store(configured(files, "keystore.type=PEM keystore.location=plain.pem"))
     require_key_store(configured(files, "keystore.location=key.jks keystore.password=secret key.password=keysecret"))

@@ -29,7 +29,7 @@ try:
 
     from blumfeld.checks.crash.dependencies.tables import Tables
 except ImportError as missing:
-    raise NotChecked("--postgres needs psycopg. Install it with: pip install 'psycopg[binary]>=3.2'") from missing
+    raise NotChecked("--postgres needs psycopg. Install it with: pip install 'psycopg[binary]>=3.1.4'") from missing
 
 MAX_DATABASE_BYTES: Final = 100 << 20
 MIN_VERSION: Final = 14
