@@ -1,6 +1,7 @@
 """The connections to a cluster, its broker addresses, and request routing.
 
-Retriable errors are retried with exponential backoff until the client's timeout expires.
+Retriable errors are retried with exponential backoff until the client's timeout expires. An advertised address that
+is not a bootstrap server gets the cluster ID check of `advertised.py`.
 """
 
 from __future__ import annotations
@@ -9,8 +10,10 @@ import asyncio
 import re
 from collections.abc import Awaitable, Callable, Container, Iterable
 from copy import copy
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from blumfeld.client.advertised import AdvertisedClient, ClusterIdentity
 from blumfeld.client.errors import ClientError, NoBroker, NoKafka, OutOfReach, RequestFailed, UnsupportedByPeer, check
 from blumfeld.concurrency.backoff import Backoff
 from blumfeld.concurrency.time_slicing import yield_to_loop
@@ -92,6 +95,7 @@ class ClusterClient:
         request_timeout_ms: How long to wait for a response before retrying or trying another broker.
         connect_timeout_ms: The timeout for connecting and authenticating.
         access: The TLS and SASL settings.
+        warn: Called with a message if the client reads from an advertised address that leads to another cluster.
     """
 
     def __init__(
@@ -105,6 +109,7 @@ class ClusterClient:
         request_timeout_ms: int = REQUEST_TIMEOUT_MS,
         connect_timeout_ms: float = CONNECT_TIMEOUT_MS,
         access: ClientSecurity = PLAINTEXT_SECURITY,
+        warn: Callable[[str], object] | None = None,
     ) -> None:
         self._env = env
         self._client_id = client_id
@@ -114,7 +119,9 @@ class ClusterClient:
         self.request_timeout_ms = request_timeout_ms
         self._connect_timeout_ms = connect_timeout_ms
         self._access = access
-        self._bootstrap = [self._new_connection(host, port) for host, port in parse_servers(bootstrap_servers, access)]
+        self._bootstrap_addresses = parse_servers(bootstrap_servers, access)
+        self._bootstrap = [self._new_connection(host, port) for host, port in self._bootstrap_addresses]
+        self._identity = ClusterIdentity(self._bootstrap, warn)
         self._last_responder: list[NodeClient] = []
         """The broker connection that responded most recently, if any.
 
@@ -142,7 +149,9 @@ class ClusterClient:
     patient = with_timeouts  # the name in releases up to 0.3.0
 
     def _new_connection(self, host: str, port: int) -> NodeClient:
-        return NodeClient(
+        is_bootstrap = (host, port) in self._bootstrap_addresses
+        create: Callable[..., NodeClient] = NodeClient if is_bootstrap else partial(AdvertisedClient, self._identity)
+        return create(
             self._env,
             host,
             port,
@@ -191,7 +200,8 @@ class ClusterClient:
     async def any_broker(self, request: Request) -> Any:
         """Send a request to any reachable broker and return the response.
 
-        Brokers are tried one at a time, starting with the one that responded most recently.
+        Brokers are tried one at a time, starting with the one that responded most recently. A broker of another cluster
+        is skipped.
 
         Raises:
             NoBroker: No broker could be reached.
@@ -203,6 +213,8 @@ class ClusterClient:
         )
         for connection in connections:
             try:
+                if isinstance(connection, AdvertisedClient) and not await connection.is_in_cluster():
+                    continue
                 response = await connection.send(request, timeout_ms=self.request_timeout_ms)
                 self._last_responder[:] = [connection]
                 return response
@@ -234,6 +246,7 @@ class ClusterClient:
 
         Raises:
             NoBroker: The broker is unreachable, or no earlier response has provided its address.
+            WrongCluster: The request could change something, and the address leads to another cluster.
         """
         try:
             return await self._shared_connection(node_id).send(
@@ -270,6 +283,7 @@ class ClusterClient:
         request_topics = None if topics is None else [MetadataRequest.Topic(name=name) for name in topics]
         request = MetadataRequest(topics=request_topics, allow_auto_topic_creation=create)
         response: MetadataResponse = await self.any_broker(request)
+        self._identity.cluster_id = response.cluster_id
         for broker in response.brokers:
             self._update_address(broker.node_id, broker.host, broker.port)
         self._controller_id = response.controller_id

@@ -6,6 +6,7 @@
 - CorruptRecords: a fetched batch is damaged.
 - NoKafka: the server does not speak the Kafka protocol.
 - NoBroker: no suitable broker could be reached. Its subclass OutOfReach reports an unreachable advertised address.
+- WrongCluster: a request was not sent, because an advertised address leads to another cluster.
 
 `NodeConnectionError` and its subclasses, which report failures of a single connection, are re-exported here.
 """
@@ -40,6 +41,7 @@ __all__ = [
     "TimedOut",
     "Unreachable",
     "UnsupportedByPeer",
+    "WrongCluster",
     "check",
     "no_such_partition",
 ]
@@ -86,6 +88,10 @@ class NoBroker(ClientError):
 
 class OutOfReach(NoBroker):
     """The cluster is reachable, but the required broker cannot be reached at its advertised address."""
+
+
+class WrongCluster(ClientError):
+    """A request was not sent, because the broker at an advertised address belongs to another cluster."""
 
 
 def no_such_partition(topic: str, partition: int, known: Collection[int]) -> ValueError:

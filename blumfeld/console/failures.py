@@ -17,6 +17,7 @@ from blumfeld.client.errors import (
     OutOfReach,
     RequestFailed,
     UnsupportedByPeer,
+    WrongCluster,
 )
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 
@@ -54,6 +55,8 @@ def describe_error(error: Exception, servers: str) -> Failure:
     if isinstance(cause, LoginFailed | HandshakeFailed):
         hint = "Check the TLS and SASL settings in the file passed to --command-config."
         return Failure(HTTPStatus.BAD_GATEWAY, "Authentication with the cluster failed", str(cause), hint)
+    if isinstance(error, WrongCluster):
+        return Failure(HTTPStatus.BAD_GATEWAY, "The advertised address belongs to another cluster", str(error))
     if isinstance(error, OutOfReach):
         hint = "If the broker is running, check that its advertised.listeners address is reachable from the console."
         return Failure(HTTPStatus.BAD_GATEWAY, "Broker unreachable", str(error), hint)

@@ -145,6 +145,7 @@ class NodeClient:
             ProtocolError: The response could not be decoded. The connection is closed.
         """
         connection = self._ready or await self._connect()
+        self._check_request(request)
         timeout_s = (self._request_timeout_ms if timeout_ms is None else timeout_ms) / 1000
         return await connection.send_request(request, connection.version_of(type(request), max_version), timeout_s)
 
@@ -156,6 +157,7 @@ class NodeClient:
         Produce request.
         """
         connection = self._ready or await self._connect()
+        self._check_request(request)
         connection.write_request(request, connection.version_of(type(request)))
         await connection.negotiate(self._request_timeout_ms / 1000)
 
@@ -249,6 +251,7 @@ class NodeClient:
         try:
             await connection.negotiate(max(deadline - self._env.clock.monotonic(), 0.001))
             await self._authenticate(connection, access.login, deadline)
+            await self._prepare(connection)
         except BaseException as error:
             connection.close()
             if access.tls is not None:
@@ -259,6 +262,12 @@ class NodeClient:
             raise Closed(f"{name}: the connection was lost during version negotiation or authentication")
         self._connection = connection
         return connection
+
+    async def _prepare(self, connection: ClientConnection) -> None:
+        """Let a subclass use a new, authenticated connection before any caller does."""
+
+    def _check_request(self, request: Request) -> None:
+        """Let a subclass refuse a request just before it is written to the current connection."""
 
     def _raise_if_tls_error(self, name: str, error: BaseException | None) -> None:
         """Raise HandshakeFailed if `error` is a TLS error."""

@@ -242,6 +242,7 @@ def _run(
             request_timeout_ms=REQUEST_TIMEOUT_MS,
             connect_timeout_ms=CONNECT_TIMEOUT_MS,
             access=access,
+            warn=logging.getLogger("blumfeld.console").warning,
         )
 
     async def main() -> None:

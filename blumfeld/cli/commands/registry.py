@@ -262,6 +262,7 @@ def _connect(servers: str, command_config: str | None, variables: Variables) -> 
         request_timeout_ms=REQUEST_TIMEOUT_MS,
         connect_timeout_ms=CONNECT_TIMEOUT_MS,
         access=security,
+        warn=logging.getLogger("blumfeld.registry").warning,
     )
     has_key = any(properties.get(name) for name in ("ssl.keystore.location", "ssl.keystore.key"))
     return cluster, security.login is not None or (security.tls is not None and has_key)

@@ -51,6 +51,11 @@ _CONFLICT = "blumfeld.bootstrap_conflict"
 _ESCAPES = {b"t": b"\t", b"n": b"\n", b"r": b"\r", b"0": b"\0", b"\\": b"\\"}
 
 
+def warn(text: str) -> None:
+    """Print a warning to standard error."""
+    click.echo(f"Warning: {text}", err=True)
+
+
 def parse_pair(text: str) -> tuple[str, str]:
     """Parse a `NAME=VALUE` option into a pair."""
     name, equals, value = text.partition("=")
@@ -197,6 +202,7 @@ def client_command(function: Callable[..., Awaitable[None]]) -> Callable[..., No
                 timeout_s=CLIENT_TIMEOUT_S,
                 unknown_topic_s=UNKNOWN_TOPIC_TIMEOUT_S,
                 access=read_client_security(command_config),
+                warn=warn,
             )
             try:
                 await function(cluster, **arguments)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import sys
 from argparse import SUPPRESS, Action, ArgumentParser, ArgumentTypeError, Namespace
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any, NoReturn, TextIO
@@ -20,6 +21,11 @@ def kafka_release() -> str:
     from blumfeld.cluster.metadata.releases import LATEST_LEVEL, release_of
 
     return release_of(LATEST_LEVEL)
+
+
+def warn(text: str) -> None:
+    """Print a warning to standard error."""
+    print(f"Warning: {text}", file=sys.stderr)
 
 
 class _PrintVersion(Action):
@@ -158,7 +164,9 @@ def connect(options: Namespace, timeout_s: float = TIMEOUT_S, servers: str | Non
         raise ValueError(f"--bootstrap-server is required, because {path} does not set bootstrap.servers")
     access = build_client_security(options.client_properties, path or ("--command-property" if overrides else None))
     client_id = options.client_properties.get("client.id", "blumfeld-tools")
-    return ClusterClient(Env.real(), with_hosts(servers), client_id=client_id, timeout_s=timeout_s, access=access)
+    return ClusterClient(
+        Env.real(), with_hosts(servers), client_id=client_id, timeout_s=timeout_s, access=access, warn=warn
+    )
 
 
 def client_setting(options: Namespace, name: str, choices: Sequence[str], option: str | None = None) -> str:
