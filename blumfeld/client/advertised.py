@@ -5,7 +5,7 @@ After `docker run -p 19092:9092`, for example, the container advertises port 909
 Invariants:
 - The bootstrap servers define the cluster. Its ID can change, because an in-memory broker restarts with a new one.
 - Every new connection asks for the cluster ID before it sends a caller's request.
-- A broker of another cluster receives only the requests in `READ_ONLY_APIS`.
+- A broker of another cluster receives only the requests in `QUERY_APIS`.
 """
 
 from __future__ import annotations
@@ -24,11 +24,14 @@ if TYPE_CHECKING:
     from blumfeld.protocol.schema import Request
     from blumfeld.rpc.connection import ClientConnection
 
-READ_ONLY_APIS: Final = frozenset(
-    {ApiKey.API_VERSIONS, ApiKey.FETCH, ApiKey.OFFSET_FETCH, ApiKey.OFFSET_FOR_LEADER_EPOCH}
+QUERY_APIS: Final = frozenset(
+    {ApiKey.API_VERSIONS, ApiKey.OFFSET_FETCH, ApiKey.OFFSET_FOR_LEADER_EPOCH}
     | {key for key in ApiKey if "DESCRIBE" in key.name or key.name.startswith("LIST_")}
 )
-"""Metadata is missing, because it can create topics."""
+"""The APIs that another cluster may receive.
+
+Metadata is not among them, because it can create topics. Nor is Fetch: the topic IDs differ, so a consumer would hang.
+"""
 
 
 class ClusterIdentity:
@@ -52,7 +55,7 @@ class ClusterIdentity:
         raise Unreachable(f"the cluster ID cannot be checked, because no bootstrap server responds: {failure}")
 
     def check(self, address: str, cluster_id: str | None, request: Request) -> None:
-        """Raise WrongCluster if a request could change another cluster, and warn if it reads from one."""
+        """If a broker belongs to another cluster, warn of a query, and raise WrongCluster for any other request."""
         if cluster_id == self.cluster_id:
             return
         problem = (
@@ -60,15 +63,15 @@ class ClusterIdentity:
             f"({cluster_id})"
         )
         fix = "Set advertised.listeners to an address that leads to the right broker, such as its published port."
-        if type(request).KEY not in READ_ONLY_APIS:
-            raise WrongCluster(f"{problem}, so nothing was changed there. {fix}")
+        if type(request).KEY not in QUERY_APIS:
+            raise WrongCluster(f"{problem}, so nothing was changed or consumed there. {fix}")
         if self._warn is not None and (address, cluster_id) not in self._reported.items():
             self._reported[address] = cluster_id
             self._warn(f"{problem}, so results can come from that cluster. {fix}")
 
 
 class AdvertisedClient(NodeClient):
-    """A client for an advertised address. Sending raises WrongCluster if the request could change another cluster."""
+    """A client for an advertised address. Sending raises WrongCluster if `ClusterIdentity.check` does."""
 
     def __init__(self, identity: ClusterIdentity, env: Env, host: str, port: int, **settings: Any) -> None:
         super().__init__(env, host, port, **settings)

@@ -246,7 +246,7 @@ class ClusterClient:
 
         Raises:
             NoBroker: The broker is unreachable, or no earlier response has provided its address.
-            WrongCluster: The request could change something, and the address leads to another cluster.
+            WrongCluster: The address leads to another cluster, and the request is more than a query.
         """
         try:
             return await self._shared_connection(node_id).send(

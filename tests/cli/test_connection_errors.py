@@ -9,9 +9,10 @@ from pathlib import Path
 import pytest
 
 from blumfeld.node.ports import free_port
-from blumfeld.testing import Kafka
+from blumfeld.testing import Cluster, Kafka
 from tests.cli.fake_server import fake_server
 from tests.cli.shell import Shell, blumfeld, in_terminal
+from tests.console.surfer import ORIGIN, Surfer
 from tests.helpers.waiting import wait_until
 
 
@@ -51,6 +52,26 @@ def test_unreachable_advertised_address_is_reported(tmp_path: Path) -> None:
             broker.terminate()
     assert f"broker 1 cannot be reached at its advertised address: {closed}: connection refused" in message
     assert "advertised.listeners to an address that is reachable from here" in message
+
+
+@pytest.mark.slow
+async def test_commands_and_the_console_leave_an_advertised_cluster_unchanged(kafka: Kafka) -> None:
+    topic, address = kafka.topic(), f"127.0.0.1:{free_port('127.0.0.1')}"
+    kafka.produce(topic, "keep me")
+    config = {"listeners": f"PLAINTEXT://{address}", "advertised.listeners": f"PLAINTEXT://{kafka.bootstrap_servers}"}
+    with Cluster(config=config):
+        assert blumfeld("topics", "create", topic, bootstrap=address).returncode == 0
+        for line, code in (("topics purge", 1), ("produce --key k --tombstone", 1), ("consume --from-start", 1)):
+            done = blumfeld(*line.split(), topic, bootstrap=address)
+            assert (done.returncode, "belongs to another cluster" in done.stderr) == (code, True), done.stderr
+        for line in ("topics", "groups", f"describe {topic} --verbose"):
+            assert blumfeld(*line.split(), bootstrap=address).returncode == 0
+        assert "belongs to another cluster" in blumfeld("doctor", address).stdout
+        async with Surfer(address) as surfer:
+            token = (await surfer.get("/new-topic")).soup.select_one("[name=token]")["value"]
+            page = await surfer.post(f"/topics/{topic}/purge", {"token": token, "name": topic}, origin=ORIGIN)
+            assert "belongs to another cluster" in page.text
+    assert [record.value for record in kafka.consume(topic)] == [b"keep me"]
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="needs pseudo-terminals")
