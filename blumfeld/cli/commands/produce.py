@@ -22,12 +22,13 @@ from blumfeld.cli.records.produce_options import SOURCE, ProduceOptions
 from blumfeld.cli.records.record_conversion import create_converter
 from blumfeld.cli.records.record_input import read_input
 from blumfeld.cli.records.schema_hint import SchemaHint
+from blumfeld.cli.records.tombstone_check import TombstoneCheck
 from blumfeld.cli.registry.registry_discovery import find_registry
 from blumfeld.cli.registry.registry_options import is_registry_disabled, registry_options
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError
 from blumfeld.client.producer.partitioner import PARTITIONERS
-from blumfeld.client.producing import Producer
+from blumfeld.client.producing import Message, Producer
 from blumfeld.env.clock import SystemClock
 from blumfeld.env.threads import run_in_daemon_thread
 from blumfeld.protocol.compression import Codec
@@ -109,7 +110,7 @@ def parse_encoding(name: str) -> str:
     is_flag=True,
     help=(
         "Produce a null value for --key, which deletes that key from a compacted topic. Without --key, each VALUE or "
-        "line is a key to delete."
+        "line is a key to delete. Give the --partitioner of the client that wrote the keys."
     ),
 )
 @click.option("--raw", is_flag=True, help="Send all of standard input unchanged as one record.")
@@ -215,9 +216,16 @@ async def command(cluster: ClusterClient, **given: Any) -> None:
     acks, codec = -1 if options.acks == "all" else int(options.acks), Codec[options.codec.upper()]
     producer = Producer(cluster, partitioner=options.partitioner if options.partitioner in PARTITIONERS else "murmur2")
     sender = LineSender(producer, options.topic, acks, codec, SystemClock().time_ms, report.on_failure)
+    tombstones = TombstoneCheck(cluster, options)
+
+    async def inspect(message: Message) -> None:
+        await hint.check(message)
+        if message.value is None:
+            await tombstones.check(message)
+
     try:
         with report.explain_early_end(sender):
-            await send_all(read_input(options, lines), to_message, sender, hint.check)
+            await send_all(read_input(options, lines), to_message, sender, inspect)
     finally:
         if is_new_topic and (sender.sent or options.from_json):
             click.echo(f"Created topic {options.topic} with the cluster's defaults", err=True)
