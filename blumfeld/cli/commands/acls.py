@@ -10,9 +10,9 @@ from typing import Any
 import click
 
 from blumfeld.cli.common.option_forwarding import ForwardingGroup
-from blumfeld.cli.common.session import bootstrap_option, client_command, command_config_option, json_option, show
+from blumfeld.cli.common.session import bootstrap_option, client_command, command_config_option, json_option, show, warn
 from blumfeld.client.admin.acl_selection import AclSelection
-from blumfeld.client.admin.acls import create_acls, delete_acls, list_acls
+from blumfeld.client.admin.acls import create_acls, delete_acls, describe_remaining_grants, list_acls
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.launch.security.acl_options import acl_options, read_selection
 from blumfeld.security.acls import AclBinding, Permission
@@ -100,7 +100,8 @@ async def add(cluster: ClusterClient, as_json: bool, **options: Any) -> None:
 async def remove(cluster: ClusterClient, as_json: bool, **options: Any) -> None:
     """Remove the ACLs that match the options, and print them.
 
-    An option that you omit matches any value, so PRINCIPAL selects both allow and deny ACLs.
+    An option that you omit matches any value, so PRINCIPAL selects both allow and deny ACLs. A warning names the
+    other ACLs that still grant the access, such as prefixed ones.
 
     \b
     Example:
@@ -124,6 +125,8 @@ async def remove(cluster: ClusterClient, as_json: bool, **options: Any) -> None:
             "ACLs, use --allow-principal.",
             err=True,
         )
+    if remaining := await describe_remaining_grants(cluster, filters, removed):
+        warn(remaining)
 
 
 @contextmanager

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
-from blumfeld.client.errors import check
+from blumfeld.client.errors import ClientError, NodeConnectionError, check
 from blumfeld.protocol.messages.create_acls import CreateAclsRequest
 from blumfeld.protocol.messages.delete_acls import DeleteAclsRequest
 from blumfeld.protocol.messages.describe_acls import DescribeAclsRequest
@@ -36,10 +36,12 @@ __all__ = [
     "ResourceType",
     "create_acls",
     "delete_acls",
+    "describe_remaining_grants",
     "list_acls",
 ]
 
 ACLS = "access control lists"
+_ALL_USERS = f"User:{WILDCARD}"
 
 
 async def list_acls(cluster: ClusterClient, acl_filter: AclFilter) -> list[AclBinding]:
@@ -124,3 +126,37 @@ async def delete_acls(cluster: ClusterClient, filters: Iterable[AclFilter]) -> l
         return list(deleted)
 
     return await cluster.retry(attempt)
+
+
+async def describe_remaining_grants(
+    cluster: ClusterClient, filters: Sequence[AclFilter], removed: Iterable[AclBinding]
+) -> str:
+    """Return a warning that names the allow ACLs that still grant what `filters` were to revoke, or an empty string.
+
+    Examples are a prefixed ACL, an ACL for all operations, and an ACL for `User:*`.
+    """
+    by_resource: dict[AclFilter, list[AclFilter]] = {}
+    for each in filters:
+        if each.permission_type != Permission.DENY:
+            grants = AclFilter(each.resource_type, each.resource_name, PatternType.MATCH)
+            by_resource.setdefault(grants._replace(permission_type=Permission.ALLOW), []).append(each)
+    remaining: set[AclBinding] = set()
+    try:
+        for grants, revoked in by_resource.items():
+            rules = await list_acls(cluster, grants)
+            remaining.update(rule for rule in rules if any(_overlaps(rule, each) for each in revoked))
+    except (ClientError, NodeConnectionError) as error:  # for example, the caller has revoked its own access
+        return f"could not check whether other ACLs still grant this access: {error}"
+    remaining.difference_update(removed)  # the broker may not have applied the removal yet
+    lines = "".join(f"\n  {' '.join(rule.display_fields)}" for rule in sorted(remaining))
+    return lines and f"these ACLs were not selected, and still grant access:{lines}"
+
+
+def _overlaps(rule: AclBinding, revoked: AclFilter) -> bool:
+    """Return whether an ACL covers a principal, host and operation that a filter selects."""
+    is_range = "/" in rule.host or "/" in (revoked.host or "")
+    return (
+        (revoked.principal in (None, rule.principal) or rule.principal == _ALL_USERS)
+        and (revoked.host in (None, WILDCARD, rule.host) or rule.host == WILDCARD or is_range)
+        and (revoked.operation in (Operation.ANY, Operation.ALL, rule.operation) or rule.operation == Operation.ALL)
+    )

@@ -128,3 +128,18 @@ def test_a_clone_fails_if_the_target_needs_acls_that_cannot_be_read(run: Secured
 
 def test_a_quota_with_a_comma_is_refused_with_both_readings(run: Secured) -> None:
     assert "either 1.5 or 15" in run("quotas set --user ann request_percentage=1,5", exit_code=1).stderr
+
+
+def test_a_removal_names_the_grants_that_still_apply(run: Secured) -> None:
+    applying = {
+        "alice -o write --topic pay --prefixed": "User:alice allow write topic pay prefixed *",
+        "alice --topic p --prefixed --allow-host 10.0.0.1": "User:alice allow all topic p prefixed 10.0.0.1",
+        "User:* -o create --topic pay": "User:* allow create topic pay literal *",
+    }
+    unrelated = ("alice -o read --topic pay", "alice --topic payroll", "bob --topic pay", "alice --group pay")
+    for rule in (*applying, *unrelated, "--deny-principal alice --topic pa --prefixed", "alice --producer --topic pay"):
+        run(f"acls add {rule}")
+    done = run("acls remove alice --producer --topic pay --json")
+    assert [each["pattern"] for each in json.loads(done.stdout)] == ["literal"] * 3
+    assert {line.strip() for line in done.stderr.splitlines()[1:]} == set(applying.values())
+    assert not run("acls remove alice --group pay").stderr
