@@ -42,11 +42,10 @@ def parse_rate(text: str) -> int:
     found = re.fullmatch(r"([0-9]{1,9}|[0-9]{1,18}$)(?:([KMG])I?B?)?", text.upper())
     if found is None or int(found[1]) == 0:
         raise click.BadParameter(f"{text!r} is not a positive number of bytes per second, such as 500000 or 10M")
+    rate = int(found[1]) * _UNITS[found[2] or ""]
     if re.search("[KMG]B$", text.upper()):
-        decimal = int(found[1]) * 1000 ** list(_UNITS).index(found[2])
-        readings = "bits or bytes" if text.endswith("b") else "a power of 1024 or of 1000"
-        raise click.BadParameter(f"{text} can mean {readings}. For bytes, use {found[1]}{found[2]}iB or {decimal}.")
-    return int(found[1]) * _UNITS[found[2] or ""]
+        click.echo(f"Warning: {text} is read as {found[1]}{found[2]}iB, which is {rate} bytes per second.", err=True)
+    return rate
 
 
 def execution_options(function: F) -> F:

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 import click
 
 from blumfeld.cli.commands.completion import complete_groups, complete_topics
-from blumfeld.cli.common.session import client_command, parse_escapes, parse_timestamp
+from blumfeld.cli.common.session import client_command, parse_escapes, parse_timestamp, warn
 from blumfeld.cli.records.consume_options import ConsumeOptions
 from blumfeld.cli.records.record_output import FIELDS, RecordPrinter, parse_template
 from blumfeld.cli.records.record_reading import explain_corruption, print_from_positions, print_in_group, print_ranges
@@ -25,6 +26,25 @@ def parse_offset_ranges(given: str) -> dict[int, range]:
     return parse_ranges(given)
 
 
+def parse_read_time(given: str) -> int:
+    """Convert a time to Unix milliseconds, and accept `6M` and `2026-01-31-10:00` with a warning.
+
+    The commands that delete records or move offsets refuse both forms, which can also mean months or a time zone.
+    """
+    try:
+        return parse_timestamp(given)
+    except click.BadParameter:
+        if date := re.fullmatch(r"(\d{4}-\d\d-\d\d)-(\d\d(?::?\d\d)?)", given):
+            plain, meaning = f"{date[1]}T{date[2]}", "a time of day in UTC"
+        elif re.fullmatch(r"\d+ ?M(?: (?i:ago))?", given):
+            plain, meaning = given.lower(), "minutes, not months"
+        else:
+            raise
+    time_ms = parse_timestamp(plain)
+    warn(f"{given} is read as {plain} ({meaning}).")
+    return time_ms
+
+
 @click.command("consume")
 @click.argument("topic", nargs=-1, required=True, metavar="TOPIC…", shell_complete=complete_topics)
 @click.option(
@@ -36,7 +56,7 @@ def parse_offset_ranges(given: str) -> dict[int, range]:
 @click.option("--offset", type=Integer(min=0), help="Start at this offset in each partition.")
 @click.option(
     "--timestamp",
-    type=parse_timestamp,
+    type=parse_read_time,
     metavar="TIME",
     help=(
         "Start at the first record at or after TIME: a date such as 2026-01-31T18:00 (UTC), an age such as 90m or "
@@ -45,7 +65,7 @@ def parse_offset_ranges(given: str) -> dict[int, range]:
 )
 @click.option(
     "--until",
-    type=parse_timestamp,
+    type=parse_read_time,
     metavar="TIME",
     help=(
         "End time, written like --timestamp: stop each partition before its first record at or after TIME, or at its "

@@ -7,7 +7,9 @@ table below lists the parameter, so a new option is safe by default:
 - An empty option or argument is refused, because an unset shell variable produces one.
 - Two flags that choose different actions, such as `--preferred --unclean`, are refused.
 
-The tables map the name of a command, or `*` for all commands, to option names and upper-case argument names.
+A table should list a parameter unless accepting it could drop a file, a setting or a selection, write data wrongly or
+elsewhere, delete, grant, move offsets or switch a check off. The tables map the name of a command or subcommand, or `*`
+for all commands, to option names and upper-case argument names.
 """
 
 from __future__ import annotations
@@ -47,19 +49,31 @@ _LAST_VALUE_WINS: Final = {
     "format": "--release-version --cluster-id",
     "console": "--host",
     "registry": "--host",
+    "config": "--data --node",
     "produce": "--registry --key-separator",
+    "consume": "--offset --timestamp --until",
+    "schemas list": "--registry",
+    "schemas show": "--registry --version --id",
+    "schemas check": "--registry",
     "fault": "--error",
 }
-"""The settings that can be repeated, but to which the rule for empty values applies."""
+"""The settings that can be repeated with a warning, as when a wrapper script gives a default before its arguments."""
 
 _WARN_IF_EMPTY: Final = {
-    "run": "--chaos-exempt --audit-ignore",
+    "*": "--unset --delete-config",
+    "run": "--chaos-faults --chaos-replay --chaos-exempt --audit-ignore",
+    "clone": "SOURCE",
+    "console": "SERVERS",
+    "config": "--data",
+    "consume": "--where",
+    "doctor": "SERVERS",
+    "fault add": "API",
     "format": "--release-version",
     "registry": "--allow-host",
     "produce": "--registry",
     "crash-test": "--reset",
 }
-"""The options for which an empty value means "none", which widens no selection and switches no check off."""
+"""The options for which an empty value means "none" or "the default"."""
 
 _MAY_BE_EMPTY: Final = {
     "*": "--registry-ca --registry-cert WORDS",
@@ -77,7 +91,8 @@ def check_arguments(context: click.Context, arguments: Sequence[str], forwarded:
     for parameter, values in _given_values(context, arguments).items():
         _check_values(context, parameter, values)
         earlier = inherited.get(parameter, [])
-        if (earlier or parameter.name == "bootstrap") and len({*earlier, *values}) > 1:
+        warns = earlier or parameter.name == "bootstrap" or _is_listed(_LAST_VALUE_WINS, context, parameter)
+        if warns and len({*earlier, *values}) > 1:
             click.echo(
                 f"Warning: {parameter_name(parameter)} was given more than once. The last one is used.", err=True
             )
@@ -94,8 +109,9 @@ def _check_values(context: click.Context, parameter: click.Parameter, values: Se
         context.fail(f"{name} needs a number.")  # NaN passes every range check
     if _is_listed(_PLAIN_SETTINGS, context, parameter):
         return
-    if "" in values and _is_listed(_WARN_IF_EMPTY, context, parameter):
+    if "" in map(str.strip, values) and _is_listed(_WARN_IF_EMPTY, context, parameter):
         click.echo(f"Warning: {name} is empty. If it comes from a shell variable, check that it is set.", err=True)
+        values = [*filter(str.strip, values), values[-1]]  # a later value drops nothing by replacing an empty one
     elif "" in values and not _is_listed(_MAY_BE_EMPTY, context, parameter):
         context.fail(f"{name} is empty. Give it a value. If it comes from a shell variable, check that it is set.")
     takes_one = not parameter.multiple and parameter.nargs == 1
@@ -133,6 +149,8 @@ def parameter_name(parameter: click.Parameter) -> str:
 
 
 def _is_listed(table: Mapping[str, str], context: click.Context, parameter: click.Parameter) -> bool:
+    path = [context.command.name or ""]
     while context.parent is not None and context.parent.parent is not None:
         context = context.parent
-    return parameter_name(parameter) in f"{table.get('*', '')} {table.get(context.command.name or '', '')}".split()
+        path.insert(0, context.command.name or "")
+    return any(parameter_name(parameter) in table.get(key, "").split() for key in ("*", path[0], " ".join(path)))

@@ -7,7 +7,7 @@ from argparse import ArgumentTypeError, Namespace
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
-from blumfeld.cli.kafka_tools.common import ToolParser, run_with_client
+from blumfeld.cli.kafka_tools.common import ToolParser, run_with_client, warn
 from blumfeld.client.admin.acl_selection import ROLES
 from blumfeld.client.admin.acls import (
     AclBinding,
@@ -18,6 +18,7 @@ from blumfeld.client.admin.acls import (
     ResourceType,
     create_acls,
     delete_acls,
+    describe_remaining_grants,
     list_acls,
 )
 from blumfeld.client.cluster import ClusterClient
@@ -52,7 +53,7 @@ def main(arguments: Sequence[str]) -> int:
     parser.allow_only_with(options, ["add", "remove"], *_PRINCIPALS, *ROLES, "operation")
     parser.allow_only_with(options, ["list"], "principal")
     if "" in options.principal:
-        parser.error("--principal is empty")
+        warn("--principal is empty, so the ACLs of all principals are listed.")
     try:
         selection = read_selection(
             vars(options)
@@ -76,7 +77,7 @@ def main(arguments: Sequence[str]) -> int:
     except ValueError as error:
         parser.error(str(error))
     for warning in selection.warnings():
-        print(f"Warning: {warning}", file=sys.stderr)
+        warn(warning)
     resources = [
         AclFilter(kind, name, selection.pattern_of(kind, PatternType.LITERAL))
         for kind, name in dict.fromkeys(selection.resources)
@@ -150,6 +151,8 @@ async def _remove(
 
     Ask for confirmation first, unless `--force` was given.
     """
+    confirmed: list[AclFilter] = []
+    removed: list[AclBinding] = []
     for resource in resources:
         entries = [rule for rule in rules if rule[:2] == resource[:2]]
         if rules and not entries:
@@ -160,8 +163,12 @@ async def _remove(
             prompt = f"delete all ACLs for resource filter `{_pattern_text(resource)}`"
         if options.force or _confirm(f"Are you sure you want to {prompt}? (y/n)"):
             filters = [AclFilter(*rule)._replace(pattern_type=resource.pattern_type) for rule in entries]
-            if not await delete_acls(cluster, filters or [resource]):
+            confirmed += filters or [resource]
+            removed += (found := await delete_acls(cluster, filters or [resource]))
+            if not found:
                 print(f"No matching ACLs found for `{_pattern_text(resource)}`.", file=sys.stderr)
+    if remaining := await describe_remaining_grants(cluster, confirmed, removed):
+        warn(remaining)
 
 
 def _confirm(prompt: str) -> bool:

@@ -44,6 +44,15 @@ class SingleValue(Action):
         setattr(options, self.dest, value)
 
 
+class LastValue(Action):
+    """An argparse action that warns if an option is repeated with a different value, and keeps the last one."""
+
+    def __call__(self, parser: ArgumentParser, options: Namespace, value: object, name: str | None = None) -> None:
+        if getattr(options, self.dest) not in (None, value):
+            warn(f"{name} was given more than once. The last one is used.")
+        setattr(options, self.dest, value)
+
+
 class ToolParser(ArgumentParser):
     """The argument parser for the emulated Kafka tools, with helpers for their shared options."""
 
@@ -171,7 +180,9 @@ def connect(options: Namespace, timeout_s: float = TIMEOUT_S, servers: str | Non
 
 def client_setting(options: Namespace, name: str, choices: Sequence[str], option: str | None = None) -> str:
     """Return the value of `option`, else of the client property `name`, else the first choice. Raises ValueError."""
-    value: str = (options.client_properties.get(name, choices[0]) if option is None else option).strip().lower()
+    value: str = (option or options.client_properties.get(name, choices[0])).strip().lower()
+    if option == "":
+        warn(f"the option for {name} is empty, so {value} is used.")
     if value not in choices:
         raise ValueError(f"{name}={value} is not supported with these options; use {' or '.join(choices)}")
     return value
@@ -222,9 +233,12 @@ def is_true(value: str) -> bool:
 
 
 def topic_pattern(text: str | None) -> re.Pattern[str]:
-    """Compile a comma-separated list of topic patterns, which by default matches all topics. Raises ValueError."""
+    """Compile a comma-separated list of topic patterns, which by default matches all topics. Raises ValueError.
+
+    As in Kafka's tools, spaces and surrounding quotes are ignored.
+    """
     try:
-        return re.compile((text or ".*").replace(",", "|"))
+        return re.compile((text or ".*").strip().replace(" ", "").strip("\"'").replace(",", "|"))
     except re.error as error:
         raise ValueError(f"--topic {text} is not a valid regular expression: {error}") from error
 

@@ -12,12 +12,14 @@ from contextlib import aclosing, suppress
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.cli.kafka_tools.common import (
+    LastValue,
     SingleValue,
     ToolParser,
     client_setting,
     is_true,
     parse_tool_properties,
     run_with_client,
+    warn,
 )
 
 if TYPE_CHECKING:
@@ -45,7 +47,7 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("--group", action=SingleValue)
     parser.add_argument("--partition", action=SingleValue, type=int)
     parser.add_argument(
-        "--offset", action=SingleValue, type=str.lower, help="A number, earliest or latest. Requires --partition."
+        "--offset", action=LastValue, type=str.lower, help="A number, earliest or latest. Requires --partition."
     )
     parser.add_argument("--from-beginning", action="store_true")
     parser.add_argument("--isolation-level")
@@ -108,8 +110,9 @@ async def _records(cluster: ClusterClient, options: Namespace) -> AsyncGenerator
         raise ValueError("use only one of --group, a different group.id, and --partition")
     if options.offset is not None and (options.partition is None or options.from_beginning):
         raise ValueError("--offset requires --partition, and cannot be used with --from-beginning")
-    default_offset = "earliest" if options.from_beginning else "latest"
-    offset = default_offset if options.offset is None else options.offset
+    offset = options.offset or ("earliest" if options.from_beginning else "latest")
+    if options.offset == "":
+        warn(f"--offset is empty, so {offset} is used.")
     if offset not in ends and not offset.isdecimal():
         raise ValueError(f"--offset must be earliest, latest or a number that is not negative, but is {offset!r}")
     topic = options.topic

@@ -8,7 +8,7 @@ from argparse import Namespace
 from collections.abc import Container, Sequence
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.cli.kafka_tools.common import SingleValue, ToolParser, run_with_client, topic_pattern
+from blumfeld.cli.kafka_tools.common import LastValue, SingleValue, ToolParser, run_with_client, topic_pattern
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
@@ -25,7 +25,7 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("--topic", action=SingleValue, metavar="REGEX")
     parser.add_argument("--partitions", action=SingleValue, metavar="0,1")
     parser.add_argument("--topic-partitions", action=SingleValue, metavar="REGEX:0,REGEX:2-4")
-    parser.add_argument("--time", action=SingleValue, help=f"Unix milliseconds, or one of {', '.join(_TIMES)}.")
+    parser.add_argument("--time", action=LastValue, help=f"Unix milliseconds, or one of {', '.join(_TIMES)}.")
     parser.add_argument("--exclude-internal-topics", action="store_true")
     options = parser.parse(arguments)
     options.time = "latest" if options.time is None else options.time

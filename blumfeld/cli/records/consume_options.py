@@ -40,8 +40,6 @@ class ConsumeOptions:
     registry: RegistryOptions | None
 
     def __post_init__(self) -> None:
-        if self.where is not None and not self.where:
-            raise click.UsageError("--where is blank. Give a filter, or omit the option to print every record.")
         self._check_output()
         self._check_positions()
         self._check_ranges()

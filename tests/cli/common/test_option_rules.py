@@ -115,10 +115,39 @@ def test_a_date_that_python_would_misread_is_refused(text):
 
 
 @pytest.mark.parametrize("text", ["10MB", "10Mb"])
-def test_an_ambiguous_rate_is_refused(text):
-    with pytest.raises(click.BadParameter, match="use 10MiB or 10000000"):
-        parse_rate(text)
-    assert parse_rate("10MiB") == parse_rate("10M") == 10 << 20
+def test_an_ambiguous_rate_is_read_with_a_warning(text, capsys):
+    assert parse_rate(text) == parse_rate("10MiB") == parse_rate("10M") == 10 << 20
+    assert capsys.readouterr().err == f"Warning: {text} is read as 10MiB, which is 10485760 bytes per second.\n"
+
+
+@pytest.mark.parametrize(
+    ("line", "code"),
+    [
+        *((f"schemas {name} s --registry a --registry b", 0) for name in ("list", "show")),
+        ("schemas delete s --registry a --registry b", 2),
+        ("schemas show s --version 1 --version 2", 0),
+        ("schemas delete s --version 1 --version 2", 2),
+        ("config --node 1 --node 2", 0),
+        ("config --data=", 0),
+        ("up --data=", 2),
+        ("up --unset=", 0),
+        ("run --chaos-faults= -- true", 0),
+        ("run --chaos-replay= -- true", 0),
+        ("topics alter t --delete-config=", 0),
+        ("doctor ''", 0),
+        ("console ''", 0),
+        ("registry ''", 2),
+        ("clone ''", 0),
+        ("fault add '' --delay 1", 0),
+        ("fault remove ''", 2),
+        ("topics purge t --before 2020-01-31-10:00", 2),
+        ("groups g --reset --to-datetime 2020-01-31-10:00", 2),
+    ],
+)
+def test_a_doubtful_value_is_refused_only_where_it_can_do_harm(line, code):
+    with patch.object(click.Command, "invoke", autospec=True):
+        result = CliRunner().invoke(cli, shlex.split(line), catch_exceptions=False)
+    assert (result.exit_code, "Warning: " in result.stderr) == (code, code == 0), result.output
 
 
 @pytest.mark.slow

@@ -121,10 +121,8 @@ def test_version_needs_no_other_option(name: str) -> None:
         "kafka-console-consumer --topic t --group a --group b",
         "kafka-console-consumer --topic t --partition 0 --partition 1",
         "kafka-get-offsets --topic a --topic b",
-        "kafka-get-offsets --time earliest --time latest",
         "kafka-consumer-groups --list --state empty --state stable",
         "kafka-consumer-groups --reset-offsets --group g --all-topics --shift-by 1 --shift-by 2",
-        "kafka-acls --list --principal ''",
         "kafka-acls --remove --force --topic t --deny-host 192.0.2.7",
         "kafka-acls --remove --force --topic t --resource-pattern-type literal --resource-pattern-type any",
         "kafka-acls --remove --force",
@@ -145,6 +143,23 @@ def test_unsupported_options_are_usage_errors(admin: Admin, line: str) -> None:
     assert "--help" in result.errors
 
 
+@pytest.mark.parametrize(
+    ("pattern", "kept"), [("{0}, {1}", 0), (' "{0} ,{1}"\t', 0), ("{0} {1}", 2), (" ", 2), ("''", 2), ("{0}, ", 1)]
+)
+def test_a_topic_list_ignores_spaces_and_quotes(admin: Admin, pattern: str, kept: int) -> None:
+    names = [admin.kafka.topic(), admin.kafka.topic()]
+    admin(f"kafka-topics --delete --if-exists --topic {shlex.quote(pattern.format(*names))}")
+    admin.expires_at("kafka-topics --list", lambda output: len(set(names) & set(output.split())) == kept)
+
+
+def test_an_acl_removal_names_the_grants_that_still_apply(admin: Admin) -> None:
+    acl = "--allow-principal User:eve --operation Write --topic ledger"
+    admin(f"kafka-acls --add {acl} --resource-pattern-type prefixed")
+    admin.expires_at("kafka-acls --list --principal User:eve", lambda output: "PREFIXED" in output)
+    assert "User:eve allow write topic ledger prefixed" in admin.call(f"kafka-acls --remove --force {acl}").errors
+    assert not admin.call(f"kafka-acls --remove --force {acl} --resource-pattern-type prefixed").errors
+
+
 def test_partitions_are_filtered_by_min_isr(admin: Admin) -> None:
     at, under = admin.kafka.topic(), unique_name("under")
     admin(f"kafka-topics --create --topic {under} --config min.insync.replicas=2")
@@ -163,8 +178,10 @@ def test_partitions_are_filtered_by_min_isr(admin: Admin) -> None:
         ("kafka-acls --add --allow-principal User:a --producer --topic {topic} --group g", 0, "has no effect"),
         ("kafka-consumer-groups --reset-offsets --group missing --all-topics --to-latest", 0, "no offsets to reset"),
         ("kafka-consumer-groups --reset-offsets --group g --all-topics --by-duration 6M", 2, "months"),
-        ("kafka-console-consumer --topic {topic} --isolation-level ''", 1, "isolation.level"),
-        ("kafka-console-consumer --topic {topic} --partition 0 --offset ''", 1, "--offset must be"),
+        ("kafka-console-consumer --topic {topic} --isolation-level '' --timeout-ms 50", 0, "is empty"),
+        ("kafka-console-consumer --topic {topic} --partition 0 --offset '' --timeout-ms 50", 0, "--offset is empty"),
+        ("kafka-get-offsets --topic {topic} --time earliest --time latest", 0, "The last one is used"),
+        ("kafka-acls --list --principal ''", 0, "--principal is empty"),
     ],
 )
 def test_a_tool_explains_what_it_did_not_do(admin: Admin, line: str, exit_code: int, message: str) -> None:

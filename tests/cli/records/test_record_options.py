@@ -16,7 +16,9 @@ GUIDES = Path(__file__).parents[3] / "docs" / "guides"
 @pytest.mark.parametrize(
     ("command", "reason"),
     [
-        ("consume t --from-start --where ' '", "--where is blank"),
+        ("consume t --from-start --where eu --where ''", "more than once"),
+        ("consume t --timestamp 2020-01-31+01:00", "Invalid time"),
+        ("produce t a --key '' --key b", "more than once"),
         ("consume t --from-start --where eu --where paid", "more than once"),
         ("consume t --offset 1 --timestamp 1h", "two start positions"),
         ("consume t --from-start --json --format {key}", "two output formats"),
@@ -46,6 +48,47 @@ def test_surprising_results_are_explained(shell, kafka):
             done = blumfeld("consume", topic, *options.split(), bootstrap=shell.servers)
             assert (done.returncode, done.stdout.split()) == (0, list(values))
             assert warning in done.stderr
+
+
+@pytest.mark.parametrize(
+    ("options", "values", "warning"),
+    [
+        ("--from-start --where ''", "old new", "--where is empty"),
+        ("--from-start --where ' '", "old new", "--where is empty"),
+        ("--from-start --where '' --where new", "new", "--where is empty"),
+        ("--offset 0 --offset 1", "new", "--offset was given more than once"),
+        ("--timestamp 1h --timestamp 2020-01-01", "old new", "--timestamp was given more than once"),
+        ("--until 2020-01-01 --until 1h", "old", "--until was given more than once"),
+        ("--timestamp 2020-01-31-10:00", "old new", "is read as 2020-01-31T10:00"),
+        ("--timestamp 2020-01-31-1001", "new", "is read as 2020-01-31T1001"),
+        ("--until 30M", "old", "is read as 30m"),
+    ],
+)
+def test_a_harmless_doubt_about_reading_is_a_warning(shell, kafka, options, values, warning):
+    topic = kafka.topic()
+    kafka.produce(topic, "old", timestamp=1_580_464_800_000)  # 2020-01-31T10:00
+    kafka.produce(topic, "new")
+    done = blumfeld("consume", topic, *shlex.split(options), bootstrap=shell.servers)
+    assert (done.returncode, done.stdout.split()) == (0, values.split())
+    assert done.stderr.count("Warning") == done.stderr.count(warning) == 1
+
+
+@pytest.mark.parametrize(
+    ("partitions", "options", "warnings"),
+    [
+        (10, "--tombstone espresso latte mocha --quiet", 1),
+        (10, "--json", 1),
+        (10, "--tombstone espresso --partitioner murmur2", 0),
+        (10, "--tombstone espresso --partition 3", 0),
+        (10, "--tombstone key-25", 0),  # all hashes agree
+        (10, "4.20 --key espresso", 0),
+        (1, "--tombstone --key ''", 0),
+    ],
+)
+def test_a_tombstone_that_can_miss_its_key_causes_one_warning(shell, kafka, partitions, options, warnings):
+    topic, line = kafka.topic(partitions=partitions), '{"key": "espresso", "value": null}'
+    done = blumfeld("produce", topic, *shlex.split(options), stdin=line, bootstrap=shell.servers)
+    assert (done.returncode, done.stderr.count("--partitioner")) == (0, warnings), done.stderr
 
 
 def test_the_documented_exports_omit_aborted_records(shell, kafka):
