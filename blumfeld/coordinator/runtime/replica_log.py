@@ -1,6 +1,6 @@
 """The implementation of `ShardLog` on top of this broker's `ReplicaManager`.
 
-The partition is looked up on every use, because it may be removed during any await.
+The partition is checked on every use, because it may be removed during any await.
 """
 # mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
@@ -10,6 +10,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.cluster.replica.acknowledgement import flush_if_due
+from blumfeld.cluster.replica.partition import Role
 from blumfeld.concurrency.executor import run_in_thread
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.log.results import AppendResult
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
     from blumfeld.storage.producer_state.state_manager import Verification
 
 _ALL_IN_SYNC: Final = -1
+_OFFLINE: Final = Role.OFFLINE
 _MAX_READ_ATTEMPTS: Final = 10
 """A read in a thread returns no records if compaction has replaced its segment or left a gap at the segment's end."""
 
@@ -31,8 +33,7 @@ class ReplicaLog:
 
     def __init__(self, replicas: ReplicaManager, partition: Partition, clock: Clock) -> None:
         self._replicas = replicas
-        self._topic_id = partition.topic_id
-        self._index = partition.index
+        self._replica = partition
         self._clock = clock
         self._on_commit: Callable[[], None] | None = None
         self._is_closed = False
@@ -109,9 +110,7 @@ class ReplicaLog:
 
     def close(self) -> None:
         self._is_closed = True
-        partition = self._replicas.find(self._topic_id, self._index)
-        if partition is not None and self._on_commit is not None:
-            self._replicas.unwatch(partition, self)
+        self._replicas.unwatch(self._replica, self)
         self._on_commit = None
 
     # --- PartitionWatcher interface ---
@@ -134,4 +133,4 @@ class ReplicaLog:
         return partition
 
     def _find(self) -> Partition | None:
-        return None if self._is_closed else self._replicas.find(self._topic_id, self._index)
+        return None if self._is_closed or self._replica.role is _OFFLINE else self._replica
