@@ -27,7 +27,7 @@ from blumfeld.cli.servers.startup_errors import report_startup_errors
 @click.option(
     "--timeout",
     "timeout_s",
-    type=click.FloatRange(0, 86_400, min_open=True),
+    type=click.FloatRange(0, 1_000_000_000),
     metavar="SECONDS",
     default=2.5,
     show_default=True,
