@@ -68,6 +68,7 @@ class ForwardingGroup(click.Group):
                 error.ctx.fail(f"No such option {error.option_name!r}. {_HYPHEN_HINT}")
             raise
         except click.ClickException as error:  # `-payments` is parsed as `-p ayments`, and `-billing` as `-b illing`
+            _restore_reason(error)
             pattern = r"-[A-Za-z][A-Za-z_.-].*" if isinstance(error, click.BadParameter) else r"-b[A-Za-z_.-][^:]*"
             words = takewhile("--".__ne__, ctx.meta.pop(_ARGUMENTS, ()))
             if word := next((word for word in words if re.fullmatch(pattern, word)), None):
@@ -134,3 +135,11 @@ def _report_unused(context: click.Context, option: click.Option, subcommand: cli
     if not option.is_flag:
         context.fail(message)
     click.echo(f"Warning: {message}", err=True)
+
+
+def _restore_reason(error: click.ClickException) -> None:
+    """Show the ValueError of a function that is an option's type. Click 8.1 and older show only the rejected value."""
+    parameter = error.param if isinstance(error, click.BadParameter) else None
+    cause = error.__context__
+    if parameter and isinstance(parameter.type, click.types.FuncParamType) and isinstance(cause, ValueError):
+        error.message = str(cause) or error.message  # type: ignore[misc]  # Final only in newer versions
