@@ -36,6 +36,8 @@ if TYPE_CHECKING:
     from blumfeld.node.plan import Plan
     from blumfeld.storage.log_manager import LogManager
 
+_SNAPSHOT_BYTES = "metadata.log.max.record.bytes.between.snapshots"
+_EARLY_SNAPSHOT_BYTES = 1 << 20
 BLANK_VOTER_WAIT_MS = 5_000
 """How long a majority of voters with empty metadata logs waits for the other voters.
 
@@ -128,7 +130,10 @@ def _options(config: Config) -> RaftOptions:
         may_skip_backup=METADATA_DIRECTORY in config.list(SKIP_PROPERTY),
         segment_bytes=config.int("metadata.log.segment.bytes"),
         segment_ms=config.int("metadata.log.segment.ms"),
-        snapshot_bytes=config.int("metadata.log.max.record.bytes.between.snapshots"),
+        snapshot_bytes=config.int(_SNAPSHOT_BYTES),
+        early_snapshot_bytes=_EARLY_SNAPSHOT_BYTES
+        if config.keeps_data and not config.is_given(_SNAPSHOT_BYTES)
+        else None,
         snapshot_interval_ms=config.int("metadata.log.max.snapshot.interval.ms"),
         retention_bytes=config.int("metadata.max.retention.bytes"),
         retention_ms=config.int("metadata.max.retention.ms"),

@@ -268,6 +268,8 @@ class LogManager:
         if log.topic_id is None:
             log.topic_id = topic_id
             mark_names_changed(log)
+        if self.is_unconfigured(log):  # The broker may stop again before the first periodic expiration.
+            log.producers.expire_restored(self._clock.time_ms(), config.producer_id_expiration_ms)
         log.update_config(config)
         for stored in self.damaged.stored(key):
             self.remove(stored, StrayCause.DAMAGED_LOG)

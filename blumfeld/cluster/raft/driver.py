@@ -452,6 +452,10 @@ class RaftDriver:
         options = self._options
         if self._bytes_since_snapshot >= options.snapshot_bytes:
             return True
+        if options.early_snapshot_bytes is not None and self._bytes_since_snapshot >= options.early_snapshot_bytes:
+            latest = None if self._core is None else self._core.log.latest_snapshot
+            if latest is None or self._bytes_since_snapshot > 2 * self._storage.snapshot_size(latest):
+                return True
         waited_ms = self._now() - self._last_snapshot_at
         return 0 < options.snapshot_interval_ms <= waited_ms and self._bytes_since_snapshot > 0
 

@@ -252,6 +252,19 @@ class ProducerStates:
                 del self.verifications[producer_id]
         return len(expired)
 
+    def expire_restored(self, now_ms: int, after_ms: int) -> None:
+        """Remove the expired producers that a startup has restored from a snapshot, as Apache Kafka does.
+
+        The time is capped at the newest producer's timestamp. A producer that writes records with old timestamps may
+        be about to retry a batch, so it is not removed merely because the broker has restarted.
+        """
+        newest_ms = max([producer.last_timestamp for producer in self.by_id.values()], default=0)
+        limit_ms = min(now_ms, newest_ms) - after_ms
+        for producer in list(self.by_id.values()):
+            is_idle = producer.txn_first_offset < 0 and producer.last_offset < self.snapshot_offset
+            if is_idle and 0 <= producer.last_timestamp <= limit_ms:
+                del self.by_id[producer.producer_id]
+
     def clear(self, end_offset: int) -> None:
         """Reset the state to that of an empty log that ends at `end_offset`."""
         self.by_id.clear()

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from blumfeld.cluster.raft.io import checkpoint
+from blumfeld.cluster.raft.io.files import segment_files
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.env.disk import RealDisk
 from blumfeld.protocol.errors import ErrorCode
@@ -83,6 +84,50 @@ async def test_a_snapshot_is_due_by_size_or_by_time() -> None:
     assert not node.driver.snapshot_due  # no new records
     await node.commit(b"y")
     assert await _snapshot(node)
+    await machines.stop()
+
+
+async def test_an_early_snapshot_is_due_when_the_log_outgrows_the_latest_snapshot() -> None:
+    machines = Machines(1, options=QUICK._replace(early_snapshot_bytes=2_000))
+    node = await machines.start()
+    await node.commit(bytes(1_000))
+    assert not node.driver.snapshot_due
+    await node.commit(bytes(1_000))
+    assert node.driver.snapshot_due
+    assert await node.driver.write_snapshot(node.recorder.end, 1, [bytes(5_000)])
+    await node.commit(bytes(9_000))
+    await node.stop()
+    await node.start()
+    assert not node.driver.snapshot_due
+    await node.commit(bytes(2_000))
+    assert node.driver.snapshot_due, "the records of earlier runs count too"
+    await machines.stop()
+
+
+@pytest.mark.parametrize("damage_at", [None, 7, 15, 70], ids=["intact", "base offset", "epoch", "record"])
+async def test_segments_below_the_snapshot_are_verified_only_before_they_are_sent(damage_at: int | None) -> None:
+    machines = Machines(1, observers=1, options=QUICK._replace(segment_bytes=20_000, retention_ms=-1))
+    node, observer = machines[1], machines[2]
+    await node.start()
+    await observer.start()
+    await node.commit(b"first")
+    await until(lambda: observer.recorder.records == [b"first"])
+    await observer.stop()
+    for _ in range(12):
+        await node.commit(bytes(5_000))
+    assert await node.driver.write_snapshot(node.recorder.end, 1, [b"state"])
+    await node.stop()
+    base_offset, path = segment_files(node.disk, DIRECTORY)[1]
+    if damage_at is not None:
+        node.disk.open(path).write_at(damage_at, b"\x7f")
+    await node.start()
+    assert not node.driver._storage.is_verified(base_offset)
+    await node.commit(b"last")
+    await observer.start()
+    await until(lambda: observer.recorder.records[-1:] == [b"last"])
+    expected = [b"first", *[bytes(5_000)] * 12] if damage_at is None else [b"state"]
+    assert observer.recorder.records == [*expected, b"last"]
+    assert node.faults == observer.faults == []
     await machines.stop()
 
 

@@ -63,6 +63,11 @@ class RaftOptions(NamedTuple):
     max_batch_bytes: int = 8 << 20
     snapshot_bytes: int = 20 << 20
     """metadata.log.max.record.bytes.between.snapshots"""
+    early_snapshot_bytes: int | None = None
+    """The committed bytes from which a snapshot is also due once they exceed twice the size of the latest snapshot.
+
+    A start then replays an amount that follows the live metadata. None disables these snapshots.
+    """
     snapshot_interval_ms: int = 3_600_000
     """metadata.log.max.snapshot.interval.ms; 0 disables time-based snapshots."""
     segment_bytes: int = 1 << 30

@@ -17,6 +17,7 @@ from blumfeld.cluster.raft.core.events import (
     AppendFetched,
     AppendRecords,
     AppendVoters,
+    CleanLog,
     Effect,
     Event,
     Flush,
@@ -145,8 +146,21 @@ class EffectExecutor:
             else:
                 effect.token(effect.response._replace(records=result.records))
 
+        def read_verified() -> ReadResult | None:
+            read = result if result.blocking_read is None else result.blocking_read()
+            return read if self.storage.verify(effect.offset) else None
+
+        def respond_if_intact(read: ReadResult | None) -> None:
+            if read is not None:
+                respond(read)
+            elif (snapshot := self.core.log.latest_snapshot) is not None:
+                self._post(CleanLog(snapshot))  # The replica's next fetch is answered with this snapshot.
+                effect.token(effect.response)
+
         result = self.storage.log.read(effect.offset, effect.max_bytes)
-        if result.blocking_read is None:
+        if not self.storage.is_verified(effect.offset):
+            self._in_thread(read_verified, then=respond_if_intact)
+        elif result.blocking_read is None:
             respond(result)
         else:
             self._in_thread(result.blocking_read, then=respond)

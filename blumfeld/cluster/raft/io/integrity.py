@@ -7,10 +7,14 @@ above the offset may be damage too. The caller therefore backs up the log before
 
 A batch's CRC does not cover its base offset, length, leader epoch and magic byte. These fields are checked against the
 neighbouring batches: offsets have no gaps, and only a control batch starts a new epoch.
+
+An idle quorum retains a million no-op batches, which only a lagging replica will read. Of a segment that the newest
+snapshot covers, the startup therefore checks only the tail. The rest is checked before it is first sent to a replica.
 """
 
 from __future__ import annotations
 
+from contextlib import closing, suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.cluster.raft.core.log_outline import BOOTSTRAP_SNAPSHOT
@@ -18,9 +22,10 @@ from blumfeld.cluster.raft.io import checkpoint, marker_files
 from blumfeld.cluster.raft.io.files import segment_files, snapshot_files
 from blumfeld.cluster.raft.io.recovery import InconsistentLogError
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
-from blumfeld.protocol.batch import ATTRIBUTES_AT
+from blumfeld.protocol.batch import ATTRIBUTES_AT, BASE_OFFSET, LAST_OFFSET_DELTA, LEADER_EPOCH
 from blumfeld.protocol.checksum import crc32c
-from blumfeld.storage.segment.scan import BadBatch, scan
+from blumfeld.storage.segment.log_segment import INDEX_SUFFIX, LOG_SUFFIX
+from blumfeld.storage.segment.scan import BadBatch, scan, scan_checked
 
 if TYPE_CHECKING:
     from blumfeld.env.disk import Disk
@@ -32,6 +37,20 @@ class DamagedLogError(InconsistentLogError):
     """Raised when metadata that was already flushed to disk is damaged or missing."""
 
 
+class DeferredSegment(NamedTuple):
+    """A segment of which only the tail was checked. `epoch` is the epoch of the batch before the segment."""
+
+    path: str
+    offsets: range
+    epoch: int
+
+    def verify(self, disk: Disk) -> None:
+        """Check all batches of the segment. Raises BadBatch or OSError."""
+        walk = _Walk(disk, marker_files.START)
+        walk.offset, walk.epoch = self.offsets.start, self.epoch
+        walk.read(self.path)
+
+
 class Verified(NamedTuple):
     """The result of verifying a metadata log that can be opened."""
 
@@ -41,10 +60,11 @@ class Verified(NamedTuple):
     """The location and cause of the first invalid batch, if there is one."""
     invalid_offset: int | None = None
     """The offset of the first invalid batch, if there is one. The log must be truncated to this offset."""
+    deferred: tuple[DeferredSegment, ...] = ()
 
 
 def verify(disk: Disk, directory: str) -> Verified:
-    """Check the newest metadata snapshot and all log segments for damage.
+    """Check the newest metadata snapshot and the log segments for damage.
 
     A gap in the log below the newest snapshot is not damage: after a power failure, an old segment that retention had
     deleted can reappear. Raises DamagedLogError, CorruptBatch or OSError.
@@ -60,9 +80,12 @@ def verify(disk: Disk, directory: str) -> Verified:
     durable = max(walk.flushed.offset, latest.offset)
     start_offset = 0
     segments = segment_files(disk, directory)
-    for base_offset, path in segments:
+    for index, (base_offset, path) in enumerate(segments):
         if walk.offset < base_offset <= latest.offset:  # retention removed the segments before it
             start_offset, walk.offset, walk.epoch = base_offset, base_offset, None
+        end_offset = segments[index + 1][0] if index + 1 < len(segments) else None
+        if end_offset is not None and end_offset <= latest.offset and walk.defer(path, range(base_offset, end_offset)):
+            continue
         try:
             walk.read(path)
         except BadBatch as error:
@@ -71,12 +94,12 @@ def verify(disk: Disk, directory: str) -> Verified:
                     f"{path} is damaged {error}; the metadata record at offset {walk.offset} had been flushed "
                     "but is now unreadable"
                 ) from error
-            return Verified(start_offset, f"{path} is invalid {error}", walk.offset)
+            return Verified(start_offset, f"{path} is invalid {error}", walk.offset, tuple(walk.deferred))
     if max(walk.offset, latest.offset) < durable:
         raise DamagedLogError(
             f"the log is damaged: it ends at offset {walk.offset}, but had been flushed up to offset {durable}"
         )
-    return Verified(start_offset)
+    return Verified(start_offset, deferred=tuple(walk.deferred))
 
 
 class _Walk:
@@ -87,6 +110,20 @@ class _Walk:
         self.flushed = flushed
         self.offset = 0
         self.epoch: int | None = None
+        self.deferred: list[DeferredSegment] = []
+
+    def defer(self, path: str, offsets: range) -> bool:
+        """Skip a segment if its tail shows that it holds exactly `offsets`, and return whether it was skipped.
+
+        The segments in which the log and its last epoch begin are not skipped, because `history.py` reads from them.
+        """
+        if self.epoch is None or self.offset != offsets.start or (tail := _read_tail(self._disk, path)) is None:
+            return False
+        if tail.offset != offsets.stop or tail.epoch < self.epoch or self.epoch < self.flushed.epoch <= tail.epoch:
+            return False
+        self.deferred.append(DeferredSegment(path, offsets, self.epoch))
+        self.offset, self.epoch = tail
+        return True
 
     def read(self, path: str) -> None:
         """Verify the CRC, offset and leader epoch of every batch in one segment. Raises BadBatch."""
@@ -106,6 +143,17 @@ class _Walk:
                 self.offset, self.epoch = end, epoch
         finally:
             file.close()
+
+
+def _read_tail(disk: Disk, path: str) -> OffsetAndEpoch | None:
+    """Return a segment's end, as read from its last index entry on, or None if the index or the tail is unusable."""
+    with suppress(FileNotFoundError, BadBatch):
+        if position := int.from_bytes(disk.read_file(path.removesuffix(LOG_SUFFIX) + INDEX_SUFFIX)[-4:], "big"):
+            with closing(disk.open(path, read_only=True)) as file:
+                if headers := [header for _, header, _ in scan_checked(file, position, file.size)]:
+                    last = headers[-1]
+                    return OffsetAndEpoch(last[BASE_OFFSET] + last[LAST_OFFSET_DELTA] + 1, last[LEADER_EPOCH])
+    return None
 
 
 def _looks_flushed(disk: Disk, path: str, position: int, offset: int) -> bool:

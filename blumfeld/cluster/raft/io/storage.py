@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import logging
 import threading
+from contextlib import suppress
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
@@ -31,6 +32,7 @@ from blumfeld.storage.log.log_config import LogConfig
 from blumfeld.storage.log.unified_log import Log
 from blumfeld.storage.producer_state.snapshots import SUFFIX as PRODUCER_SNAPSHOT
 from blumfeld.storage.segment.log_segment import SUFFIXES
+from blumfeld.storage.segment.scan import BadBatch
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -62,6 +64,7 @@ class RaftStorage:
         self._strays = strays.ExpiringStrays(env.disk, paths.join(directory, backups.BACKUPS))
         self.vote_floor = marker_files.START
         """The end of a damaged log that this replica discarded and has not fetched again yet."""
+        self._deferred: set[integrity.DeferredSegment] = set()
         self._flushed_mark_lock = threading.Lock()
         """The lock that protects the recorded flushed offset during a truncation.
 
@@ -81,7 +84,8 @@ class RaftStorage:
         """
         disk, directory = self._disk, self.directory
         make_durable_directories(disk, directory)
-        start_offset, possible_damage, invalid_offset = integrity.verify(disk, directory)
+        start_offset, possible_damage, invalid_offset, deferred = integrity.verify(disk, directory)
+        self._deferred = set(deferred)
         election = self._read_election_state()
         for name in disk.list(self._strays.root) if disk.exists(self._strays.root) else ():
             self._strays.track(paths.join(self._strays.root, name))
@@ -216,6 +220,24 @@ class RaftStorage:
         result = self.log.read(offset, 1)
         return next(iterate_batches((result.blocking_read() if result.blocking_read is not None else result).records))
 
+    def is_verified(self, offset: int) -> bool:
+        """Return whether the segment that contains `offset` was checked for damage since the start."""
+        return not any(offset in segment.offsets for segment in tuple(self._deferred))
+
+    def verify(self, offset: int) -> bool:
+        """Return whether the segment that contains `offset` is intact, and log its damage. Blocks on disk I/O."""
+        for segment in tuple(self._deferred):
+            if offset in segment.offsets:
+                try:
+                    with suppress(FileNotFoundError):  # Retention has deleted the segment.
+                        segment.verify(self._disk)
+                except BadBatch as error:
+                    message = "%s is damaged %s. No metadata is lost: the latest snapshot replaces the log up to there"
+                    _log.warning(message, segment.path, error)
+                    return False
+                self._deferred.discard(segment)
+        return True
+
     # --- Election state ---
 
     def _read_election_state(self) -> quorum_state.ElectionState | None:
@@ -338,6 +360,9 @@ class RaftStorage:
         names = [checkpoint.parse_name(name) for name in self._disk.list(self.directory)]
         return [parsed[0] for parsed in names if parsed is not None and parsed[1]]
 
+    def snapshot_size(self, id_: OffsetAndEpoch) -> int:
+        return self._disk.size(self._path(id_))
+
     def open_snapshot(self, id_: OffsetAndEpoch) -> checkpoint.Checkpoint:
         return checkpoint.Checkpoint(self._disk, self._path(id_), id_)
 
@@ -407,7 +432,7 @@ class RaftStorage:
         """
         options = self._options
         ids = outline.snapshots
-        sizes = {id_: self._disk.size(self._path(id_)) for id_ in ids}
+        sizes = {id_: self.snapshot_size(id_) for id_ in ids}
         total = self.log.size + sum(sizes.values())
         start: OffsetAndEpoch | None = None
         for oldest, following in pairwise(ids):
