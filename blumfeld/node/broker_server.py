@@ -106,6 +106,7 @@ class BrokerServer:
             self._listeners_changed,
         )
         self._serving = self._open.serving
+        self._is_starting_replicas = False
         self.on_listeners_changed: Callable[[], None] | None = None
         """Called after a dynamic change has opened or closed listeners."""
         self._throttling: QuotaEnforcement | None = None
@@ -350,7 +351,9 @@ class BrokerServer:
             self._shares.stop,
             self._time_slicer.stop,
         ]
+        self._is_starting_replicas = True
         await self._time_slicer.done(self.data_plane.start_steps())
+        self._is_starting_replicas = False
         self.data_plane.replicas.remove_strays()
         await self.data_plane.wait_for_lost_replica_reports()
         self._lifecycle.ready()
@@ -414,6 +417,19 @@ class BrokerServer:
         transactions = self._transactions
         is_loading = transactions is not None and transactions.runtime.is_loading
         return self._groups.runtime.is_loading or is_loading or self._shares.is_loading
+
+    def describe_loading(self) -> str | None:
+        """Return what this starting broker is loading and how far it is, or None if it is not loading."""
+        if self._is_starting_replicas:
+            return f"starting the replicas, {sum(1 for _ in self.data_plane.replicas.all()):,} so far"
+        transactions = self._transactions
+        progress = {
+            "consumer groups and their offsets": self._groups.runtime.load_progress,
+            "transactions": (0, 0) if transactions is None else transactions.runtime.load_progress,
+            "share groups": self._shares.load_progress,
+        }
+        parts = [f"{name}, {done:,} of {total:,} records" for name, (done, total) in progress.items() if done < total]
+        return f"loading {'; '.join(parts)}" if parts else None
 
     def directory_failed(self) -> None:
         """Stop replicating into a failed log directory, and notify the controller so that it elects other leaders."""

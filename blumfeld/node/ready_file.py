@@ -34,6 +34,8 @@ DATA_READY_FILE = "ready.json"
 
 Commands that are given `--data` read this file to find the control port.
 """
+PROGRESS_MARKER = "Still starting after "
+"""The start of each line in which a starting node reports that it has made progress."""
 BANNER_MARKER = "  ready in "
 """A substring of the startup banner, which a node prints before it writes the ready file."""
 

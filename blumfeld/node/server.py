@@ -48,7 +48,7 @@ from blumfeld.node.foreign_metadata import check_feature_levels
 from blumfeld.node.formatting import bootstrap_records, format_directory, metadata_directory, separate_metadata_root
 from blumfeld.node.listener_setup import add_request_metrics, check_encryption, listen, with_controller_ports
 from blumfeld.node.raft_manager import create_raft
-from blumfeld.node.startup_progress import WaitLogger
+from blumfeld.node.startup_progress import WaitLogger, describe_logs
 from blumfeld.rpc.connection_pool import AddressPool
 from blumfeld.security.client_security import PLAINTEXT_SECURITY
 from blumfeld.storage.directories.checkpoint import LOCK
@@ -115,6 +115,7 @@ class Node:
         self._next_tick: asyncio.TimerHandle | None = None
         self._is_up = False
         self._wait_logger = WaitLogger(self._describe_wait, self._env.clock.monotonic)
+        self._loading: Callable[[], str | None] = lambda: "checking the data directory"
         self._shutdown_actions: ShutdownActions = []
         self.control: str | None = None
         """The URL of the control port, including its secret if it has one, or None if the port is disabled."""
@@ -195,7 +196,9 @@ class Node:
             self._lock_metadata_root(metadata_root)
         self._logs = LogManager(config, env.disk, env.clock, env.entropy, threads=env.threads)
         self._shutdown_actions.append(self._close_logs)
+        self._loading = lambda: describe_logs(self._logs)
         self._logs.open(self.cluster_id, self.node_id)
+        self._loading = lambda: "checking the metadata log"
         self._logs.on_directory_failure = self._on_directory_failure(asyncio.get_running_loop())
         self._loader = MetadataLoader(self._on_fault, SUPPORTED_FEATURES)
         await check_controller_reachable(config, self._listeners, self.node_id, env.network.names)
@@ -242,6 +245,7 @@ class Node:
         self._raft = raft
         self._controller = controller
         self._tick()
+        self._loading = self._describe_replay
         await raft.start()
         if raft.voters.ids == {self.node_id} and len(parse_voters(config)) > 1:
             logging.getLogger("blumfeld").warning(
@@ -258,6 +262,21 @@ class Node:
             await self._open_metrics_port(*metrics)
         self._logs.maintenance.wake = asyncio.get_running_loop().call_soon_threadsafe
         self._is_up = True
+
+    def describe_loading(self) -> str | None:
+        """Return what `start` is loading and how far it is, or None while it waits for other nodes.
+
+        Another thread may call this. It then raises RuntimeError if the event loop changes what it is counting.
+        """
+        return self._loading()
+
+    def _describe_replay(self) -> str | None:
+        if not self._raft.is_open:
+            return "checking the metadata log"
+        if self.broker is not None and (loading := self.broker.describe_loading()) is not None:
+            return loading
+        replayed, committed = self._loader.image.offset + 1, self._raft.high_watermark
+        return f"replaying the metadata log, {replayed:,} of {committed:,} offsets" if replayed < committed else None
 
     async def _access(self) -> tuple[ClientSecurityProvider, ClientSecurityProvider]:
         """Return the security settings for connecting to other brokers and to controllers. Raises ConfigError."""

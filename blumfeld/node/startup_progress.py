@@ -1,6 +1,6 @@
-"""Log messages that explain what a node is waiting for.
+"""Log messages that explain what a node is waiting for or loading.
 
-The messages repeat at increasing intervals, and a final message reports the end of the wait. Short waits, such as an
+The messages about a wait repeat at increasing intervals, and a final message reports its end. Short waits, such as an
 election or a simultaneous start of several nodes, are not logged.
 """
 
@@ -8,12 +8,24 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from blumfeld.storage.log_manager import LogManager
 
 _log = logging.getLogger("blumfeld")
 
 LOG_DELAYS_S: Final = (1.0, 5.0, 20.0, 60.0)
 """The delays before the first, second and later messages. The last delay repeats."""
+
+
+def describe_logs(logs: LogManager) -> str:
+    """Return how far a log manager has got with opening its logs."""
+    opened = sum(directory.opened_logs for directory in logs.directories)
+    found = sum(directory.found_logs for directory in logs.directories)
+    recovered_mib = sum(directory.recovered_bytes for directory in logs.directories) >> 20
+    recovery = f" ({recovered_mib:,} MiB recovered after an unclean shutdown)" if recovered_mib else ""
+    return f"opening the partition logs, {opened:,} of {found:,}{recovery}"
 
 
 class WaitLogger:

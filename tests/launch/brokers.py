@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import subprocess
 import sys
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
 from blumfeld.launch.processes.broker import BrokerProcess
+from blumfeld.protocol.messages.produce import ProduceRequest
+from blumfeld.protocol.records import Record, build_batch
 from blumfeld.testing.kafka import Kafka
 from tests.helpers.forked_broker import ForkedBroker
+from tests.helpers.raw import Raw
 from tests.launch.mounts import Mounts
 
 START_TIMEOUT_S = 60.0
@@ -93,3 +97,12 @@ def contents(directory: Path, exclude: Sequence[str] = (".lock",)) -> dict[str, 
         for path in sorted(directory.rglob("*"))
         if path.is_file() and path.name not in exclude
     }
+
+
+def append(raw: Raw, topic: str, size: int) -> int:
+    """Produce one record of `size` bytes and return the error code."""
+    batch = build_batch([Record(0, int(time.time() * 1000), b"k", bytes(size))])
+    partition = ProduceRequest.Topic.Partition(index=0, records=batch)
+    data = ProduceRequest.Topic(name=topic, partition_data=[partition])
+    response = raw.ask(ProduceRequest(acks=1, timeout_ms=1000, topic_data=[data]), 9)
+    return int(response.responses[0].partition_responses[0].error_code)

@@ -132,6 +132,11 @@ class ShareComponents:
         """True while the share coordinator is loading a partition that this broker leads."""
         return self._coordinator is not None and self._coordinator.runtime.is_loading
 
+    @property
+    def load_progress(self) -> tuple[int, int]:
+        """The number of offsets that the share coordinator has loaded, and the number that it has to load in all."""
+        return (0, 0) if self._coordinator is None else self._coordinator.runtime.load_progress
+
     def apply(self, delta: MetadataDelta, image: MetadataImage) -> None:
         """Pass a metadata change to the share coordinator, the persister and the dead letter queues.
 

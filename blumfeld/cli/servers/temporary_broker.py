@@ -73,7 +73,7 @@ class UpProcess:
         self.is_stopped_on_request = False
 
     def wait_ready(self) -> Ready:
-        ready = self.process.wait_ready(START_TIMEOUT_S)
+        ready = self.process.wait_ready(START_TIMEOUT_S, extended_by=[self.process])
         node = (*ready.brokers, *ready.controllers)[0]
         self.id = node.id
         if self._has_free_port:  # clients expect a restarted broker at the same address

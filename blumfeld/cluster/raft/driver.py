@@ -338,6 +338,11 @@ class RaftDriver:
         return isinstance(role, Leader) or (isinstance(role, Follower) and role.has_fetched)
 
     @property
+    def is_open(self) -> bool:
+        """Whether `start` has opened the log."""
+        return self._core is not None
+
+    @property
     def high_watermark(self) -> int:
         """The offset below which all records are committed, or 0 while it is unknown."""
         return 0 if self._core is None else self._core.high_watermark

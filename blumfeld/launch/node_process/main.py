@@ -20,12 +20,14 @@ from typing import TYPE_CHECKING, Any
 
 from blumfeld import __version__
 from blumfeld.config import rules, unsupported
+from blumfeld.config.kafka_config import PLAN, Layer
 from blumfeld.env.platform import system
 from blumfeld.launch.healthcheck import READY_MESSAGE
 from blumfeld.launch.node_process import interpreter
 from blumfeld.launch.node_process.log_limit import LogRateLimiter
 from blumfeld.launch.node_process.memory_limit import bound_memory, find_room
 from blumfeld.launch.node_process.open_files import bound_open_files, raise_open_files
+from blumfeld.launch.node_process.slow_start import report_progress
 from blumfeld.launch.services import IN_MEMORY, Services, print_banner
 from blumfeld.launch.shutdown_signals import install_shutdown_handlers
 from blumfeld.node.errors import StartError, explain_os_error, explain_start_error, start_failures
@@ -50,6 +52,7 @@ FEATURE_UPGRADE_HINT = (
     "kafka-features.sh --bootstrap-server HOST:PORT upgrade --feature"
 )
 MIN_IN_SYNC = "min.insync.replicas"
+REGISTRATION_TIMEOUT = "initial.broker.registration.timeout.ms"
 MIN_ISR_HINT = (
     "The value in the broker configuration is used only when a cluster first starts. To change the value, run: "
     "kafka-configs.sh --bootstrap-server HOST:PORT --alter --entity-type brokers --entity-default "
@@ -82,6 +85,9 @@ async def _serve(
     config, saved, room_bytes = resolved.config, resolved.saved, None
     if not config.keeps_data:  # after the imports, whose memory counts
         config, room_bytes = bound_memory(config, find_room(len(resolved.plan.nodes)))
+    if stop_with_stdin and len(resolved.plan.nodes) > 1 and not config.is_given(REGISTRATION_TIMEOUT):
+        # The other controllers may load for longer than the default. The parent decides how long to wait for them.
+        config = config.with_layer(Layer(PLAN, {REGISTRATION_TIMEOUT: str(2**31 - 1)}))
     stopping = asyncio.Event()
     faults: list[str] = []
 
@@ -92,7 +98,8 @@ async def _serve(
     install_shutdown_handlers(stopping, stop_with_stdin)
     node = Node(resolved.plan, resolved.node_id, config, on_fault, room_bytes=room_bytes)
     try:
-        is_up = await start_node(node, stopping)
+        with report_progress(node.describe_loading, started):
+            is_up = await start_node(node, stopping)
     except start_failures() as error:
         message = faults[0] if faults else explain_start_error(error, metadata_directory(config))
         await stop_node(node)

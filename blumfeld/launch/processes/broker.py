@@ -13,14 +13,14 @@ import site
 import subprocess
 import sys
 import threading
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 import blumfeld
 from blumfeld.env.platform import system
 from blumfeld.env.unpatched import real_files, real_time, sleep
-from blumfeld.node.ready_file import BANNER_MARKER, Ready
+from blumfeld.node.ready_file import BANNER_MARKER, PROGRESS_MARKER, Ready
 
 if TYPE_CHECKING:
     if sys.platform == "win32":
@@ -192,11 +192,14 @@ class BrokerProcess:
         return f"node {next(arguments)}" if "--node" in arguments else f"blumfeld {self._arguments[0]}"
 
     @real_files()
-    def wait_ready(self, timeout_s: float) -> Ready:
-        """Wait until the child is ready and return the ready file's content. Raises StartFailed."""
-        deadline = real_time.monotonic() + timeout_s
+    def wait_ready(self, timeout_s: float, *, extended_by: Iterable[BrokerProcess] = ()) -> Ready:
+        """Wait until the child is ready and return the ready file's content. Raises StartFailed.
+
+        The timeout starts again as long as one of the processes in `extended_by` reports progress.
+        """
+        deadline = StartDeadline(timeout_s, extended_by)
         while (ready := self.poll_ready()) is None:
-            if real_time.monotonic() > deadline:
+            if deadline.has_passed():
                 raise StartFailed(f"The broker was not ready after {timeout_s:.0f} s:\n{self.tail()}")
             sleep(POLL_S)
         return ready
@@ -252,12 +255,31 @@ class BrokerProcess:
 
     @real_files()
     def tail(self, lines: int = LOG_TAIL_LINES) -> str:
-        """Return the last lines of the child's output."""
+        """Return the last lines of the child's output, or all of them if `lines` is 0."""
         try:
             with open(self.log_file, encoding="utf-8", errors="replace") as log:
                 return "".join(log.readlines()[-lines:]).rstrip("\n")
         except FileNotFoundError:
             return ""
+
+
+class StartDeadline:
+    """A timeout for a start, which begins again if any of `processes` has reported progress during it."""
+
+    def __init__(self, timeout_s: float, processes: Iterable[BrokerProcess]) -> None:
+        self._timeout_s = timeout_s
+        self._processes = tuple(processes)
+        self._end = real_time.monotonic() + timeout_s
+        self._reports = 0
+
+    def has_passed(self) -> bool:
+        if real_time.monotonic() <= self._end:
+            return False
+        before, self._reports = self._reports, sum(each.tail(0).count(PROGRESS_MARKER) for each in self._processes)
+        if self._reports <= before:
+            return True
+        self._end = real_time.monotonic() + self._timeout_s
+        return False
 
 
 def _wait_in_real_time(child: subprocess.Popen[bytes] | ForkedProcess, timeout_s: float) -> int:

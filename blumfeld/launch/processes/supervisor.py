@@ -10,14 +10,13 @@ from __future__ import annotations
 import signal
 import sys
 import threading
-import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from blumfeld.env.platform import system
-from blumfeld.launch.processes.broker import POLL_S, BrokerProcess, StartFailed
+from blumfeld.launch.processes.broker import POLL_S, BrokerProcess, StartDeadline, StartFailed
 from blumfeld.launch.shutdown_signals import call_at_end_of_stdin
 from blumfeld.node.ready_file import Ready
 
@@ -25,6 +24,7 @@ if TYPE_CHECKING:
     from blumfeld.node.plan import Plan
 
 START_TIMEOUT_S = 60.0
+"""The time after which a start fails if no node has reported progress."""
 WATCH_INTERVAL_S = 0.2
 RESTART_BACKOFF_S = 1.0
 STOP_TIMEOUT_S = 30.0
@@ -68,6 +68,7 @@ class Supervisor:
         """The lock for starting a child or checking its state, which `SupervisedBroker` does from other threads."""
         self.on_restarted: Callable[[Ready], object] = lambda ready: None
         """A callback that receives a child's new ready file after the control port has restarted the child."""
+        self.processes = tuple(self._children.values())
         self.ready_files = [child.ready_file for child in self._children.values()]
         """The path of each child's ready file."""
 
@@ -116,7 +117,7 @@ class Supervisor:
         return ready
 
     def _wait_ready(self, on_ready: Callable[[], object]) -> Ready | None:
-        deadline = time.monotonic() + START_TIMEOUT_S
+        deadline = StartDeadline(START_TIMEOUT_S, self.processes)  # a node also waits while the other controllers load
         found: dict[int, Ready] = {}
         while len(found) < len(self._children):
             if self._stopping.wait(POLL_S):
@@ -126,8 +127,10 @@ class Supervisor:
                 if ready is not None:
                     found[node_id] = ready
                     on_ready()
-                elif node_id not in found and time.monotonic() > deadline:
-                    raise StartFailed(f"node {node_id} is not ready after {START_TIMEOUT_S:.0f} s:\n{child.tail()}")
+                elif node_id not in found and deadline.has_passed():
+                    raise StartFailed(
+                        f"node {node_id} is not ready after {START_TIMEOUT_S:.0f} s without progress:\n{child.tail()}"
+                    )
         in_order = [found[node_id] for node_id in self._children]
         return Ready(
             self._plan.cluster_id,
@@ -214,7 +217,8 @@ class SupervisedBroker:
         self._supervisor.start_child(self.id)
 
     def wait_ready(self) -> None:
-        self._supervisor.on_restarted(self.process.wait_ready(START_TIMEOUT_S))
+        ready = self.process.wait_ready(START_TIMEOUT_S, extended_by=self._supervisor.processes)
+        self._supervisor.on_restarted(ready)
 
     def stop(self) -> int:
         self._supervisor.expect_exit(self.id)

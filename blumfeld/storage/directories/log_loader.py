@@ -71,6 +71,7 @@ def load_directory(directory: ManagedLogDirectory, config: LogConfig, threads: T
     """
     try:
         names = _partitions(directory)
+        directory.found_logs = len(names)
         directory.strays.delete_due(directory.clock.time_ms())  # Recovery may need the space.
         if directory.clean_epoch is not None:
             logs = _load_sequentially(directory, names, config)
@@ -204,6 +205,7 @@ def _load_sequentially(directory: ManagedLogDirectory, names: list[str], config:
     for name in names:
         try:
             logs.append(_open(directory, name, config))
+            directory.opened_logs += 1
         except NotADirectoryError:
             continue  # A regular file that is named like a partition.
         except CorruptLog as error:

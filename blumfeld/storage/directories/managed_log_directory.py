@@ -52,6 +52,8 @@ class ManagedLogDirectory(LogDirectory):
     _lock: Lock | None = None
     clean_epoch: int | None = None
     """The broker epoch stored by the previous clean shutdown, or None after an unclean shutdown."""
+    found_logs = opened_logs = 0
+    """The number of logs that the startup has found, and has opened so far, for progress reports."""
     damaged: dict[TopicPartition, CorruptLog]
     """The logs that could not be opened. They keep their checkpoint entries and prevent a clean shutdown marker."""
 

@@ -65,6 +65,7 @@ from blumfeld.storage.segment.log_segment import (
 from blumfeld.storage.segment.scan import BadBatch, HeaderFields, Readable, scan, scan_checked
 
 if TYPE_CHECKING:
+    from blumfeld.env.disk import Buffer
     from blumfeld.storage.log.unified_log import Log
 
 _logger = logging.getLogger("blumfeld.storage.recovery")
@@ -449,6 +450,18 @@ class _Progress:
             )
 
 
+class _CountedFile:
+    """A segment file whose reads count as the progress of its log directory's recovery."""
+
+    def __init__(self, file: Readable, log: Log) -> None:
+        self._file = file
+        self._log_dir = log.log_dir
+
+    def read_at(self, position: int, size: int) -> Buffer:
+        self._log_dir.recovered_bytes += size
+        return self._file.read_at(position, size)
+
+
 def _prepare_producers(log: Log, first: int, log_start_offset: int) -> None:
     """Restore the producer state as of the offset at which recovery starts.
 
@@ -479,7 +492,7 @@ def _recover_segment(
     damage: BadBatch | None = None
     file = log.log_dir.disk.open(segment.data.path, read_only=True)
     try:
-        batches = scan(file, 0, segment.size)
+        batches = scan(_CountedFile(file, log), 0, segment.size)
         while (other := plain.recover(batches, latest_epoch)) is not None:
             replay_plain(states, plain.recent)
             position, header, data = other

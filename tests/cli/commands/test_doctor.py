@@ -25,9 +25,8 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.testing import Cluster
 from tests.cli.fake_server import fake_server
 from tests.helpers.raw import Raw
-from tests.launch.brokers import running
+from tests.launch.brokers import append, running
 from tests.launch.network.fake_names import KnownNames
-from tests.launch.node_process.test_limits import append
 
 HOST = "127.0.0.1"
 

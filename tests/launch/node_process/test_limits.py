@@ -20,17 +20,9 @@ from blumfeld.protocol.records import Record, build_batch
 from blumfeld.testing import Cluster
 from tests.helpers.raw import Raw
 from tests.helpers.waiting import wait_until
+from tests.launch.brokers import append
 
 MIB = 1 << 20
-
-
-def append(raw: Raw, topic: str, size: int) -> int:
-    """Produce one record of `size` bytes and return the error code."""
-    batch = build_batch([Record(0, int(time.time() * 1000), b"k", bytes(size))])
-    partition = ProduceRequest.Topic.Partition(index=0, records=batch)
-    data = ProduceRequest.Topic(name=topic, partition_data=[partition])
-    response = raw.ask(ProduceRequest(acks=1, timeout_ms=1000, topic_data=[data]), 9)
-    return int(response.responses[0].partition_responses[0].error_code)
 
 
 def commit(raw: Raw, topic: str) -> int:

@@ -15,8 +15,9 @@ from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.testing import Kafka
 from tests.helpers.raw import Raw
-from tests.launch.node_process.test_limits import MIB, append
+from tests.launch.brokers import append
 
+MIB = 1 << 20
 OPTION = "blumfeld.memory.max.bytes"
 V1_UNLIMITED = 9223372036854771712
 V1 = "5:cpu,cpuacct:/other\n4:memory:/docker/abc\n0::/\n"

@@ -18,11 +18,12 @@ from pathlib import Path
 
 import pytest
 
+from blumfeld.env.clock import ManualClock
 from blumfeld.launch.processes import supervisor as launch
 from blumfeld.launch.processes.broker import BrokerProcess, StartFailed
 from blumfeld.launch.processes.supervisor import Supervisor
 from blumfeld.node.plan import PLAN_FILE, Plan
-from blumfeld.node.ready_file import BANNER_MARKER, Ready, ReadyBroker
+from blumfeld.node.ready_file import BANNER_MARKER, PROGRESS_MARKER, Ready, ReadyBroker
 from blumfeld.testing import Kafka
 from tests.helpers.waiting import wait_until
 from tests.node.quorum_requests import voters
@@ -280,6 +281,26 @@ def test_startup_timeout_names_the_node_that_is_not_ready(tmp_path: Path, monkey
     with pytest.raises(StartFailed, match="node 2 is not ready after"):
         parent.start()
     assert_none_runs(parent)
+
+
+def test_startup_timeout_counts_from_the_last_progress_of_any_node(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    parent = Supervisor(Plan.create(brokers=2), str(tmp_path / PLAN_FILE), str(tmp_path))
+    clock = ManualClock()
+    began = clock.monotonic()
+
+    def poll(child: BrokerProcess) -> None:
+        clock.advance(10)
+        with open(child.log_file, "a") as log:
+            is_loading = child is parent.processes[1] and clock.monotonic() - began < 600
+            log.write(f"{PROGRESS_MARKER}2 s: loading\n" if is_loading else "Waiting for a leader\n")
+
+    monkeypatch.setattr(BrokerProcess, "poll_ready", poll)
+    monkeypatch.setattr("blumfeld.launch.processes.broker.real_time", clock)
+    with pytest.raises(StartFailed, match="not ready after 60 s without progress"):
+        parent._wait_ready(lambda: None)
+    assert 640 <= clock.monotonic() - began <= 740
 
 
 @pytest.mark.usefixtures("signals")
