@@ -10,7 +10,6 @@ The room under the tightest limit is divided as follows:
 from __future__ import annotations
 
 import logging
-import os
 import threading
 from typing import TYPE_CHECKING, Final
 
@@ -27,6 +26,8 @@ _OPTION: Final = "blumfeld.memory.max.bytes"
 _WORKING_BYTES: Final = 64 << 20
 _MIN_FILE_BYTES: Final = 6 << 20
 """The room that the files get in any case, so that a crowded cgroup does not make the broker reject every append."""
+_AMPLE_BYTES: Final = 8 << 30
+"""The room under an rlimit from which all threads fit with their usual stacks and heaps."""
 _STACK_BYTES: Final = 1 << 20
 _ALL_STACKS_BYTES: Final = 48 << 20
 """The stacks of the threads that start later: about 16 of Python's, and libuv's four, which have 8 MiB each."""
@@ -35,16 +36,14 @@ _ALL_STACKS_BYTES: Final = 48 << 20
 def find_room(nodes: int) -> Room | None:
     """Return the room under the tightest limit, or None if there is no limit. Call this before any thread starts.
 
-    The `nodes` of one cluster share the cgroup, and so do the clusters of pytest-xdist's workers. Under an rlimit, this
-    also shrinks the stack and the heap that each thread reserves, which would otherwise be 72 MiB.
+    The `nodes` of one cluster divide the cgroup. Under a tight rlimit, this also shrinks the stack and the heap that
+    each thread reserves, which would otherwise be 72 MiB.
     """
     rooms = [Room(size - _ALL_STACKS_BYTES, limit) for size, limit in rlimit_rooms()]
-    if rooms:
+    if any(room.size_bytes < _AMPLE_BYTES for room in rooms):
         threading.stack_size(_STACK_BYTES)
         use_one_arena()
-    workers = os.environ.get("PYTEST_XDIST_WORKER_COUNT", "")
-    clusters = max(int(workers), 1) if workers.isdecimal() else 1
-    return min([*rooms, *cgroup_rooms(nodes * clusters)], default=None)
+    return min([*rooms, *cgroup_rooms(nodes)], default=None)
 
 
 def bound_memory(config: Config, room: Room | None) -> tuple[Config, int | None]:

@@ -32,10 +32,10 @@ HOST = "127.0.0.1"
 
 
 def run_doctor(*words: str, healthy: bool = False) -> dict[str, dict[str, Any]]:
-    """Run `blumfeld doctor` and return the last finding of each check."""
+    """Run `blumfeld doctor` and return the last finding of each check, preferring a problem."""
     done = CliRunner().invoke(cli, ["doctor", *words, "--json"])
     assert done.exit_code == (0 if healthy else 1), done.output
-    return {finding["check"]: finding for finding in json.loads(done.stdout)}
+    return {finding["check"]: finding for finding in sorted(json.loads(done.stdout), key=lambda row: not row["ok"])}
 
 
 def test_reachable_broker_passes_all_checks(kafka_broker: Cluster) -> None:

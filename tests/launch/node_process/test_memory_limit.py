@@ -55,14 +55,11 @@ def test_room_in_a_cgroup(tmp_path, cgroups, files, room_mib):
 
 
 @pytest.mark.parametrize("used_mib", [60, 500], ids=["first start", "restart beside two full brokers"])
-def test_nodes_and_xdist_workers_divide_a_cgroup(tmp_path, monkeypatch, used_mib):
+def test_nodes_divide_a_cgroup(tmp_path, monkeypatch, used_mib):
     root = machine(tmp_path, "0::/", {"memory.max": 900 * MIB, "memory.stat": f"anon {used_mib * MIB}"})
     monkeypatch.setattr(memory_limit, "cgroup_rooms", lambda sharers: cgroup_rooms(sharers, root))
     monkeypatch.setattr(memory_limit, "rlimit_rooms", list)
-    monkeypatch.delenv("PYTEST_XDIST_WORKER_COUNT", raising=False)
     assert find_room(3) == Room(280 * MIB, "cgroup limit of 900 MiB for 3 brokers")
-    monkeypatch.setenv("PYTEST_XDIST_WORKER_COUNT", "2")
-    assert find_room(3) == Room(130 * MIB, "cgroup limit of 900 MiB for 6 brokers")
 
 
 def test_only_the_rlimits_on_mapped_memory_count(tmp_path, monkeypatch):

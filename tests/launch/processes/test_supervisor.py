@@ -17,6 +17,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+from confluent_kafka.admin import AdminClient, ConfigResource
 
 from blumfeld.env.clock import ManualClock
 from blumfeld.launch.processes import supervisor as launch
@@ -62,6 +63,11 @@ def test_killed_broker_can_be_restarted_manually_while_others_serve(tmp_path: Pa
         topic = kafka.topic(partitions=1)
         kafka.produce(topic, b"before")
         assert [starts(tmp_path, node) for node in (1, 2, 3)] == [1, 1, 1]
+        admin = AdminClient({"bootstrap.servers": ready.bootstrap_servers})
+        resource = ConfigResource("broker", "1")
+        timeout = admin.describe_configs([resource])[resource].result()["initial.broker.registration.timeout.ms"]
+        del admin
+        assert timeout.value == str(2**31 - 1), "only the supervisor may end a start"
         os.kill(ready.brokers[1].pid, signal.SIGKILL)
         wait_until(lambda: in_sync(kafka, topic) == [1, 3], "the killed broker is out of sync")
         kafka.produce(topic, b"without it")
