@@ -92,7 +92,7 @@ class Issuer:
         try:
             key, public = _keys(security.read_saved(KEY_FILE))
         except ImportError as error:
-            raise StartError("--oauth requires PyJWT. Install it with: pip install 'pyjwt[crypto]>=2.12'") from error
+            raise StartError("--oauth requires PyJWT. Install it with: pip install 'pyjwt[crypto]>=2.7'") from error
         secret = (security.read_saved(SECRET_FILE) or secrets.token_urlsafe(24)).strip()
         self._open = partial(_Server, key, secret, public)
         self._server = self._open(int(security.read_saved(PORT_FILE) or 0))

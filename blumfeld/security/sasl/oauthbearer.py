@@ -96,7 +96,7 @@ def _jwks_validator(context: SaslServerContext, options: Mapping[str, str]) -> T
             "sasl.enabled.mechanisms",
             "OAUTHBEARER",
             config.origin("sasl.enabled.mechanisms"),
-            reason="OAUTHBEARER needs the PyJWT package. Install it with: pip install 'pyjwt[crypto]>=2.12'",
+            reason="OAUTHBEARER needs the PyJWT package. Install it with: pip install 'pyjwt[crypto]>=2.7'",
         ) from error
     url = (config.optional_str(KEYS_URL) or "").strip()
     keys: KeySet
