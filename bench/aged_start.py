@@ -44,7 +44,7 @@ class Up(BrokerProcess):
     python = sys.executable
 
     def command(self) -> list[str]:
-        return [self.python, *super().command()[1:]]
+        return [self.python, "-E", *super().command()[1:]]  # PYTHONPATH would select this checkout
 
 
 def month_ago() -> Env:
