@@ -39,8 +39,8 @@ GROUP, TOPIC = "reports", "clicks"
 PARTITIONS = 10
 WIDE_PARTITIONS = 40
 COMMIT_VERSION, FETCH_VERSION, FIND_VERSION, PRODUCE_VERSION = 8, 7, 3, 9
-IN_FLIGHT = 100
-"""The number of commits that are sent together while the history is written."""
+CONNECTIONS = 50
+"""The number of connections that write the history. Their commits are replicated together."""
 CLEANING_S = 1.5
 """How long CPU time is still counted after the last request, so that it includes the compaction."""
 PARTS = ("restart", "failover", "cpu")
@@ -89,13 +89,16 @@ def at_coordinator(servers: str, succeeds: Callable[[Raw], bool]) -> tuple[int, 
 def write_history(servers: str, offsets: int) -> int:
     """Commit about `offsets` offsets, and return the value of the last commit."""
     _, address = at_coordinator(servers, partial(_commit, 0))
-    rounds = offsets // (PARTITIONS * IN_FLIGHT)
-    with Raw(address, TIMEOUT_S) as connection:
+    rounds = offsets // (PARTITIONS * CONNECTIONS)
+    with ExitStack() as stack:
+        first, *others = [stack.enter_context(Raw(address, TIMEOUT_S)) for _ in range(CONNECTIONS)]
         for number in range(1, rounds + 1):
-            connection.send(framed(commit_request(number), COMMIT_VERSION, 0) * (IN_FLIGHT - 1))
-            for _ in range(IN_FLIGHT - 1):
+            frame = framed(commit_request(number), COMMIT_VERSION, 0)
+            for connection in others:
+                connection.send(frame)
+            assert _commit(number, first), "a commit failed"
+            for connection in others:
                 connection.receive()
-            assert _commit(number, connection), "a commit failed"
     return rounds
 
 
@@ -145,20 +148,25 @@ def measure_restarts(make: MakePeer, offsets: int, rounds: int, machine: Machine
 def measure_failovers(make: MakePeer, offsets: int, rounds: int) -> Iterator[Value]:
     """Yield the times from `kill -9` of the coordinator on three brokers until the group commits again."""
     with _running(make, 3) as (peer, _):
-        servers, gaps = peer.bootstrap_servers, []
-        last = write_history(servers, offsets)
-        for number in range(rounds):
-            victim, _ = at_coordinator(servers, partial(_fetch, last + number))
-            killed = time.perf_counter()
-            peer.kill(victim)
-            at_coordinator(servers, partial(_commit, last + number + 1))
-            gaps.append(time.perf_counter() - killed)
-            peer.start(victim)
-            peer.wait_ready()
-            asyncio.run(failover.ask(servers, _offsets_in_sync))
+        last = write_history(peer.bootstrap_servers, offsets)
+        gaps = [_failover(peer, last + number) for number in range(rounds)]
     for gap in gaps:
         yield Value("commit after kill -9 of the coordinator, median, s", gap, at_most(2.0))
     yield Value("commit after kill -9 of the coordinator, worst, s", max(gaps), at_most(2.0))
+
+
+def _failover(peer: Peer, offset: int) -> float:
+    """Kill the coordinator of a group that is at `offset`, and return the seconds until the next commit succeeds."""
+    servers = peer.bootstrap_servers
+    asyncio.run(failover.ask(servers, _offsets_in_sync))
+    victim, _ = at_coordinator(servers, partial(_fetch, offset))
+    killed = time.perf_counter()
+    peer.kill(victim)
+    at_coordinator(servers, partial(_commit, offset + 1))
+    gap = time.perf_counter() - killed
+    peer.start(victim)
+    peer.wait_ready()
+    return gap
 
 
 async def _offsets_in_sync(client: ClusterClient) -> bool:
