@@ -4,7 +4,9 @@ Neither compaction nor deletion touches the active segment, which takes 100 MiB 
 `segment.bytes` would also limit the size of an append, so the maintenance rolls these logs itself. Every replica
 decides on its own, because followers must be able to load the log quickly too.
 
-Invariant: an early roll never makes retention delete a record sooner. A log that has a retention limit rolls as usual.
+Invariants:
+- An early roll never makes retention delete a record sooner. A log that has a retention limit rolls as usual.
+- Pruning of share state becomes durable only after the snapshots that replace the pruned records.
 """
 
 from __future__ import annotations
@@ -14,7 +16,8 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from blumfeld.storage.log.unified_log import Log
 
-COORDINATOR_TOPICS: Final = frozenset({"__consumer_offsets", "__transaction_state", "__share_group_state"})
+SHARES_TOPIC: Final = "__share_group_state"
+COORDINATOR_TOPICS: Final = frozenset({"__consumer_offsets", "__transaction_state", SHARES_TOPIC})
 MIN_HISTORY_BYTES: Final = 1 << 20
 """The amount of history that a coordinator's log may always keep, however small its live state is."""
 
@@ -28,3 +31,17 @@ def should_roll(log: Log) -> bool:
     config, active_bytes = log.config, log.active.size
     has_retention = config.delete and (config.retention_ms >= 0 or config.retention_bytes >= 0)
     return active_bytes > max(MIN_HISTORY_BYTES, log.size - active_bytes) and not has_retention
+
+
+def recordable_start(log: Log, flushed_start: int = 0) -> int:
+    """Return the log start offset that may be written to disk. This is thread-safe.
+
+    Share state is pruned because later records repeat it. If a power failure kept the new start offset but lost those
+    records, the state would be gone. So the offset is held back until a flush has followed it. `flushed_start` is a
+    start offset that the log had before it was last flushed to its end.
+    """
+    start = log.log_start_offset  # Read first, so that the end offset below includes the snapshots.
+    if log.topic != SHARES_TOPIC or log.recovery_point >= log.log_end_offset:
+        return start
+    recorded = 0 if (extent := log.extent) is None else extent.start_offset
+    return min(start, max(recorded, flushed_start, *(segment.base_offset for segment in log.segments[:1])))

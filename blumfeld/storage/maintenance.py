@@ -17,7 +17,7 @@ from blumfeld.storage.cleaner.log_cleaner import LogCleaner
 from blumfeld.storage.coordinator_logs import COORDINATOR_TOPICS, should_roll
 from blumfeld.storage.directories import checkpoint
 from blumfeld.storage.directories.checkpoint import TopicPartition
-from blumfeld.storage.log import retention, segment_check
+from blumfeld.storage.log import extent, retention, segment_check
 from blumfeld.storage.log.flush import GroupCommit, mark_flushed
 from blumfeld.storage.retention_summary import RetentionSummary
 from blumfeld.storage.schedule import Schedule, is_due
@@ -221,7 +221,9 @@ class Maintenance:
         for log in logs:
             if should_roll(log):
                 self._roll(log)
-            if retention.has_pending_deletions(log) and log not in self._removals:
+            if log.extent is not None and log.extent.start_offset < log.log_start_offset:
+                self._executor.submit(_flush_and_record_start, log)
+            if retention.has_pending_deletions(log):
                 self._retention_queue.append(log)
         self._start_cleaning(logs, now_ms)
 
@@ -378,6 +380,16 @@ class Maintenance:
 def _flush(log: Log, up_to: int) -> None:
     with suppress(OSError):  # The error has taken the log directory offline.
         log.flush(up_to)
+
+
+def _flush_and_record_start(log: Log) -> None:
+    start = log.log_start_offset
+    try:
+        log.flush()
+        extent.record(log, flushed_start=start)
+    except OSError as error:
+        if not log.deleted:
+            log.log_dir.fail(error, f"recording the log start offset of {log.topic_partition}")
 
 
 def _write_checkpoint(

@@ -6,9 +6,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.protocol.batch import iterate_batches, set_offset_and_epoch
 from blumfeld.protocol.records import ControlType, Record, build_batch, control_batch, read_records
 from blumfeld.storage.coordinator_logs import MIN_HISTORY_BYTES
+from blumfeld.storage.log import flush
 from tests.storage.builders import read
 from tests.storage.manager_harness import ID_A, MINUTE_MS, LogManagerHarness
 
@@ -159,6 +161,37 @@ def test_share_state_is_never_compacted_and_its_pruned_segments_are_deleted_earl
     idle(broker)
     assert log.size < 2 * len(VALUE)
     assert contents(broker.kill().create(SHARES, 0, ID_A, PRUNED)) == [b"snapshot"]
+
+
+@pytest.mark.parametrize("polls", range(4))
+@pytest.mark.parametrize("seed", range(3))
+def test_power_failure_after_pruning_keeps_the_old_or_the_new_snapshot(clock, seed, polls):
+    disk = FaultyDisk(seed, clock=clock)
+    broker = LogManagerHarness(disk, clock, "/a")
+    log = broker.manager.create(SHARES, 0, ID_A, PRUNED)
+    put(log, b"snapshot", b"old")
+    write_history(log)
+    idle(broker)
+    put(log, b"snapshot", b"new")
+    log.advance_log_start_offset(log.log_end_offset - 1)
+    log.flush(0)  # Like the flush after a roll, this updates the log's record without syncing the active segment.
+    for _ in range(polls):
+        put(log, b"update", b"")
+        broker.advance(MINUTE_MS)
+    disk.crash()
+    assert b"snapshot" in contents(LogManagerHarness(disk, clock, "/a").manager.create(SHARES, 0, ID_A, PRUNED))
+
+
+def test_pruned_segments_are_deleted_although_the_log_is_never_flushed_to_its_end(broker, monkeypatch):
+    log = broker.manager.create(SHARES, 0, ID_A, PRUNED)
+    write_history(log)
+    idle(broker)
+    monkeypatch.setattr(flush, "_sync_segment", lambda *_: put(log, b"update", b""))
+    put(log, b"snapshot", b"new")
+    log.advance_log_start_offset(log.log_end_offset - 1)
+    idle(broker)
+    assert log.recovery_point < log.log_end_offset
+    assert len(log.segments) == 1
 
 
 def test_no_periodic_job_stalls_after_the_clock_is_set_back(broker, clock):

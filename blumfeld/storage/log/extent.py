@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
 from blumfeld.protocol.batch import ATTRIBUTES, BASE_OFFSET, LAST_OFFSET_DELTA
 from blumfeld.protocol.checksum import crc32c
+from blumfeld.storage.coordinator_logs import recordable_start
 from blumfeld.storage.directories.strays import DISK_FULL
 from blumfeld.storage.errors import IncompleteLog
 from blumfeld.storage.log import overlaps
@@ -80,23 +81,24 @@ def decode(data: bytes) -> Extent:
 
 
 # Writing
-def record(log: Log, *, create: bool = False) -> None:
+def record(log: Log, *, create: bool = False, flushed_start: int = 0) -> None:
     """Update a log's record durably if it is outdated. This is thread-safe and may raise OSError.
 
-    With `create`, a log that has no record gets one even if it has only one segment.
+    With `create`, a log that has no record gets one even if it has only one segment. `flushed_start` is passed to
+    `recordable_start`.
     """
-    if _to_write(log, create) is not None:
+    if _to_write(log, create, flushed_start) is not None:
         with log.files_lock:
-            if not log.deleted and (extent := _to_write(log, create)) is not None:
+            if not log.deleted and (extent := _to_write(log, create, flushed_start)) is not None:
                 _write(log, extent)
 
 
-def _to_write(log: Log, create: bool) -> Extent | None:
+def _to_write(log: Log, create: bool, flushed_start: int) -> Extent | None:
     stored, last = log.extent, log.segments[-1:]  # A truncation in another thread can empty the list.
     if not log.log_dir.id or not last or (stored is None and len(log.segments) == 1 and not create):
         return None  # The metadata log has no directory ID. Its snapshots show where it must start.
     sealed_to = min(max(log.sealed_to, (stored or _INITIAL).sealed_to), last[0].base_offset)
-    extent = Extent(log.log_start_offset, sealed_to, log.compacted_to, log.gaps)
+    extent = Extent(recordable_start(log, flushed_start), sealed_to, log.compacted_to, log.gaps)
     return None if extent == stored else extent
 
 
