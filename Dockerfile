@@ -48,6 +48,6 @@ VOLUME /var/lib/blumfeld
 # The optional registry port is not listed, because tools that wait for every exposed port would wait forever.
 EXPOSE 9092
 # The start period ends with the first successful check. It is long because a node may have large logs to recover.
-HEALTHCHECK --interval=5s --timeout=3s --start-period=1h --retries=5 \
+HEALTHCHECK --interval=5s --timeout=3s --start-period=5m --retries=5 \
     CMD ["blumfeld", "health"]
 ENTRYPOINT ["container-entrypoint"]

@@ -270,12 +270,15 @@ class StartDeadline:
         self._timeout_s = timeout_s
         self._processes = tuple(processes)
         self._end = real_time.monotonic() + timeout_s
-        self._reports = 0
+        self._reports = self._count_reports()  # The logs also hold the reports of earlier starts.
+
+    def _count_reports(self) -> int:
+        return sum(process.tail(0).count(PROGRESS_MARKER) for process in self._processes)
 
     def has_passed(self) -> bool:
         if real_time.monotonic() <= self._end:
             return False
-        before, self._reports = self._reports, sum(each.tail(0).count(PROGRESS_MARKER) for each in self._processes)
+        before, self._reports = self._reports, self._count_reports()
         if self._reports <= before:
             return True
         self._end = real_time.monotonic() + self._timeout_s

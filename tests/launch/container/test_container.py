@@ -60,7 +60,7 @@ def test_image_is_slim_runs_as_non_root_and_starts_the_broker() -> None:
     assert instructions["USER"] not in ("root", "0")
     assert instructions["ENTRYPOINT"] == f'["{Path(ENTRY_POINT).name}"]'
     assert '"blumfeld", "health"' in instructions["HEALTHCHECK"]
-    assert "--start-period=1h" in instructions["HEALTHCHECK"], "a node that recovers large logs is not unhealthy"
+    assert "--start-period=5m" in instructions["HEALTHCHECK"], "a node that recovers large logs is not unhealthy"
     (made,) = [arguments for name, arguments in dockerfile() if "install -d -o blumfeld" in arguments]
     assert {instructions["VOLUME"], "/var/lib/kafka/data"} <= set(made.split())
     for source in [a.split()[:-1] for i, a in dockerfile() if i == "COPY" and not a.startswith("--from")]:

@@ -306,7 +306,10 @@ def test_startup_timeout_counts_from_the_last_progress_of_any_node(
     monkeypatch.setattr("blumfeld.launch.processes.broker.real_time", clock)
     with pytest.raises(StartFailed, match="not ready after 60 s without progress"):
         parent._wait_ready(lambda: None)
-    assert 640 <= clock.monotonic() - began <= 740
+    assert 640 <= (failed := clock.monotonic()) - began <= 740
+    with pytest.raises(StartFailed):
+        parent._wait_ready(lambda: None)
+    assert clock.monotonic() - failed <= 70, "the reports of an earlier start are no progress"
 
 
 @pytest.mark.usefixtures("signals")
