@@ -182,6 +182,16 @@ def test_power_failure_after_pruning_keeps_the_old_or_the_new_snapshot(clock, se
     assert b"snapshot" in contents(LogManagerHarness(disk, clock, "/a").manager.create(SHARES, 0, ID_A, PRUNED))
 
 
+def test_checkpoint_omits_pruning_until_the_snapshots_are_flushed(broker):
+    log = broker.manager.create(SHARES, 0, ID_A, PRUNED)
+    put(log, b"snapshot", b"old")
+    put(log, b"snapshot", b"new")
+    log.advance_log_start_offset(1)
+    assert dict(log.log_dir.checkpoint_recovery([log]))["log-start-offset-checkpoint"] == {}
+    log.flush()
+    assert dict(log.log_dir.checkpoint_recovery([log]))["log-start-offset-checkpoint"] == {(SHARES, 0): 1}
+
+
 def test_pruned_segments_are_deleted_although_the_log_is_never_flushed_to_its_end(broker, monkeypatch):
     log = broker.manager.create(SHARES, 0, ID_A, PRUNED)
     write_history(log)

@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING
 
 from blumfeld.env.disk import DiskBusy, absolute_path, make_durable_directories
 from blumfeld.protocol.primitives import uuid_from_text, uuid_to_text
+from blumfeld.storage.coordinator_logs import recordable_start
 from blumfeld.storage.directories import checkpoint
 from blumfeld.storage.directories.checkpoint import TopicPartition
 from blumfeld.storage.directories.data_format import DATA_FORMAT, DATA_FORMAT_KEY, data_format_error
@@ -190,8 +191,9 @@ class ManagedLogDirectory(LogDirectory):
         for log in logs:
             key = (log.topic, log.partition)
             points[key] = log.recovery_point if closed else log.checkpoint_point
-            if log.log_start_offset > log.segments[0].base_offset or (log.log_start_offset and log.names_changed):
-                starts[key] = log.log_start_offset  # Also needed until segment deletions are durable.
+            start = recordable_start(log)
+            if start > log.segments[0].base_offset or (start and log.names_changed):
+                starts[key] = start  # Also needed until segment deletions are durable.
         return [(checkpoint.RECOVERY_POINTS, points), (checkpoint.LOG_START_OFFSETS, starts)]
 
     def checkpoint_high_watermarks(self, logs: Iterable[Log]) -> list[tuple[str, dict[TopicPartition, int]]]:
