@@ -211,7 +211,7 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
         mocks.explain_blocked_sockets(report, call.excinfo.value)
     if used is not None and report.failed and call.when == "call":
         with mocks.reporting(report, STATE_SECTION):
-            from blumfeld.testing.pytest_support.failure_report import describe
+            from blumfeld.testing.failure_report import describe
 
             report.sections.append((STATE_SECTION, describe(*used)))
 

@@ -37,7 +37,7 @@ from dirty_equals import (
 from google.protobuf.api_pb2 import Api, Method
 
 from blumfeld.testing import Cluster, Kafka, RegistryError, assertions
-from blumfeld.testing.pytest_support.failure_report import describe
+from blumfeld.testing.failure_report import describe
 
 NOON = datetime(2024, 5, 1, 12, tzinfo=UTC)
 LINE = {

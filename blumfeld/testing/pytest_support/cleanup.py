@@ -18,8 +18,8 @@ from blumfeld.testing.pytest_support import marks, short_names
 
 if TYPE_CHECKING:
     from blumfeld.testing.cluster import Cluster
+    from blumfeld.testing.isolation.baseline import Baseline
     from blumfeld.testing.kafka import Kafka
-    from blumfeld.testing.pytest_support.baseline import Baseline
     from blumfeld.testing.pytest_support.isolation import Isolation, SharedCluster
 
 _CLEANING_FIXTURES: Final = frozenset({"blumfeld", "blumfeld_registry", "blumfeld_topic"})
@@ -72,7 +72,7 @@ class Cleanup:
     @contextmanager
     def using(self, kafka: Kafka, cluster: Cluster | None) -> Iterator[None]:
         """Clean up through the client of the `kafka` fixture. The block lasts as long as that fixture."""
-        from blumfeld.testing.pytest_support.baseline import Baseline
+        from blumfeld.testing.isolation.baseline import Baseline
 
         kafka._read_topics.clear()
         shared = self._isolation.find(cluster)

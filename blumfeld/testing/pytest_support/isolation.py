@@ -24,7 +24,7 @@ from blumfeld.testing.pytest_support import marks, mocks, short_names
 
 if TYPE_CHECKING:
     from blumfeld.testing.cluster import Cluster
-    from blumfeld.testing.pytest_support.baseline import Baseline
+    from blumfeld.testing.isolation.baseline import Baseline
 
 SNAPSHOT: Final = "pytest-baseline"
 _MAX_EVICTION_WAIT_S: Final = 20.0
@@ -48,7 +48,7 @@ class SharedCluster:
     """A cluster that outlives a test, and its initial state."""
 
     def __init__(self, cluster: Cluster, *, needs_snapshot: bool) -> None:
-        from blumfeld.testing.pytest_support.leaked_state import end_offsets
+        from blumfeld.testing.isolation.leaked_state import end_offsets
 
         self.cluster = cluster
         cluster._keeps_schema_ids = True
@@ -74,7 +74,7 @@ class SharedCluster:
     @real_files()
     def read_state(self) -> Baseline | None:
         """Return the current topics and schemas, or None if the cluster cannot be asked."""
-        from blumfeld.testing.pytest_support.baseline import Baseline
+        from blumfeld.testing.isolation.baseline import Baseline
 
         with suppress(Exception):  # the test may not use Kafka at all, and its mocks can raise anything
             if self.cluster._is_serving:
@@ -190,7 +190,7 @@ class Isolation:
             if key in ("", own_key):
                 shared.evict_consumers()
             if shared.is_used and key == own_key:
-                from blumfeld.testing.pytest_support.leaked_state import find_leftovers
+                from blumfeld.testing.isolation.leaked_state import find_leftovers
 
                 item.stash[_LEFTOVERS] = find_leftovers(shared.cluster, shared.initial_offsets)
         for shared in self.clusters.values():

@@ -16,7 +16,13 @@ _BLOCKED_SOCKETS: Final = (
     "The Kafka fixtures connect to their brokers through sockets, which pytest-socket has blocked.\n"
     "Run pytest with --allow-hosts=127.0.0.1, or mark the test with @pytest.mark.enable_socket."
 )
-_LAZY_PACKAGES: Final = ("testing", "testing.faults", "testing.helpers", "testing.helpers.matching")
+_LAZY_PACKAGES: Final = (
+    "testing",
+    "testing.faults",
+    "testing.helpers",
+    "testing.helpers.matching",
+    "testing.isolation",
+)
 
 
 def import_kit() -> None:

@@ -10,7 +10,7 @@ import pytest
 from kafka import KafkaConsumer, OffsetAndMetadata, TopicPartition
 
 from blumfeld.testing import Cluster, Kafka
-from blumfeld.testing.pytest_support.failure_report import MAX_TOPICS, describe
+from blumfeld.testing.failure_report import MAX_TOPICS, describe
 
 
 def test_report_shows_headers_and_open_transactions_but_no_idle_fetches(

@@ -14,7 +14,7 @@ from blumfeld.client.admin.transactions import Transactions
 from blumfeld.client.consumer.consumer import LATEST, Consumer
 from blumfeld.client.errors import ClientError
 from blumfeld.client.groups import Groups
-from blumfeld.testing.pytest_support.failure_report import format_transaction
+from blumfeld.testing.failure_report import format_transaction
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from blumfeld.client.errors import RequestFailed
 from blumfeld.registry import SCHEMAS_TOPIC
-from blumfeld.testing.pytest_support import registry_cleanup
+from blumfeld.testing.isolation import registry_cleanup
 
 if TYPE_CHECKING:
     from blumfeld.testing.kafka import Kafka

@@ -1,0 +1,1 @@
+"""The isolation of tests that share a `Cluster`. It works with any test framework."""
