@@ -56,6 +56,7 @@ ENDPOINTS: Final[Mapping[str, str]] = {
     "cluster-faults/remove": "endpoints.cluster_faults:remove",
     "reset": "endpoints.state:reset",
     "state/clear": "endpoints.state:clear",
+    "state/created": "endpoints.creations:list_created_topics",
     "state/evict": "endpoints.evictions:evict",
     "state/evicted": "endpoints.evictions:evicted",
     "state/hold": "endpoints.state:hold",

@@ -11,7 +11,7 @@ import shutil
 import tempfile
 import weakref
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import AbstractContextManager, ExitStack
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
@@ -35,6 +35,7 @@ from blumfeld.testing.faults import broker_events
 from blumfeld.testing.helpers import arguments
 from blumfeld.testing.helpers.arguments import Configs, Seconds
 from blumfeld.testing.helpers.names import unique_name
+from blumfeld.testing.isolation.cluster_isolation import Isolation
 from blumfeld.testing.kafka import DEFAULT_TIMEOUT_S, Kafka
 from blumfeld.testing.restarts import RecordLoss
 
@@ -174,6 +175,8 @@ class BrokerHandle:
             from blumfeld.testing.faults.request_log import start_logging
 
             start_logging(self)
+        if self._has_restarted and self._cluster and self._cluster.isolation.is_shared:
+            self._cluster.isolation.record_creation_times(self)
         broker_events.ready(self)
 
     @property
@@ -357,8 +360,6 @@ class Cluster:
         self._uses_registry = registry or bool(self._seed and self._seed.schemas)
         self._registry: SchemaRegistry | None = None
         self._registry_process: RegistryProcess | None = None
-        self._keeps_schema_ids = False
-        """Whether schema IDs still resolve after a reset. The pytest plugin sets it for clusters that tests share."""
         directory = None if data is None else os.fspath(data)
         self._scratch = os.path.join(tempfile.gettempdir(), unique_name("blumfeld"))
         """A temporary directory that `start` creates and `stop` removes."""
@@ -399,6 +400,7 @@ class Cluster:
         self._control_port: ClusterPort | None = None
         self._logs_requests = requests
         self._has_started = False
+        self.isolation = Isolation(self)
 
     @real_files()
     def start(self) -> Cluster:
@@ -539,7 +541,7 @@ class Cluster:
             servers = self.bootstrap_servers
             prefixes = ("SCHEMA_REGISTRY_", "BLUMFELD_REGISTRY_")  # these are meant for the application's own registry
             environment = {name: value for name, value in os.environ.items() if not name.startswith(prefixes)}
-            environment["BLUMFELD_REGISTRY_KEEP_IDS"] = str(self._keeps_schema_ids)
+            environment["BLUMFELD_REGISTRY_KEEP_IDS"] = str(self.isolation.keeps_schema_ids)
             process = RegistryProcess(HOST, 0, self._security(), environment, is_quiet=True)
             try:
                 process.start(servers)
@@ -801,10 +803,19 @@ class Cluster:
 
         return list_faults(self)
 
+    def isolated(self) -> AbstractContextManager[None]:
+        """Return a context manager for one test, which cleans up as the `kafka` fixture does.
+
+        It deletes the topics and subjects that were created in the block. Consumers that keep running read those topics
+        from offset 0 in the next block, which first waits for them as `reset` does.
+        """
+        return self.isolation.isolated()
+
     def reset(self) -> None:
         """Delete all topics, groups, transactions, dynamic configs and quotas. Clients stay connected.
 
         The schemas in the cluster's schema registry are deleted too. Their IDs are not reused for new schemas.
+        The call returns once the running consumers have noticed the reset, which takes up to one heartbeat interval.
 
         Raises:
             ControlError: If a broker is stopped or paused, or the cluster has no active controller.
@@ -812,6 +823,7 @@ class Cluster:
         from blumfeld.launch.cluster_control.snapshots import reset
 
         reset(self._controls())
+        self.isolation.wait_for_consumers(after_reset=True)
         self._refresh_registry()
 
     def snapshot(self, name: str = "snapshot") -> str:
@@ -837,7 +849,8 @@ class Cluster:
     def restore(self, name: str = "snapshot") -> None:
         """Restore a snapshot and discard all later changes. Clients stay connected, and group members rejoin.
 
-        The cluster's schema registry is restored too. It does not reuse the IDs of the discarded schemas.
+        The cluster's schema registry is restored too. It does not reuse the IDs of the discarded schemas. The call
+        waits for the running consumers as `reset` does.
 
         Args:
             name: The name that was passed to `snapshot`.
@@ -848,6 +861,7 @@ class Cluster:
         from blumfeld.launch.cluster_control.snapshots import restore
 
         restore(self._controls(), name)
+        self.isolation.wait_for_consumers(after_reset=True)
         self._refresh_registry()
 
     def _controls(self) -> list[Control]:

@@ -18,8 +18,7 @@ import pytest
 
 from blumfeld.testing.helpers import notices
 from blumfeld.testing.pytest_support import audit, chaos, chaos_options, marks, mocks, options, run_notice, short_names
-from blumfeld.testing.pytest_support.cleanup import Cleanup
-from blumfeld.testing.pytest_support.isolation import Isolation
+from blumfeld.testing.pytest_support.isolation import KEEP_OPTION, SharedClusters
 from blumfeld.testing.pytest_support.session_timeouts import SessionTimeouts
 from blumfeld.testing.pytest_support.shared_broker import BUILTIN as BUILTIN
 from blumfeld.testing.pytest_support.shared_broker import INI_OPTIONS as SHARED_BROKER_OPTIONS
@@ -73,6 +72,11 @@ INI_OPTIONS: dict[str, dict[str, Any]] = {
             "created. `reset` restores the whole cluster before each test."
         )
     },
+    KEEP_OPTION: {
+        "type": "bool",
+        "default": False,
+        "help": "Keep the topics and subjects that a test's fixtures create before the `kafka` fixture is set up.",
+    },
     **chaos_options.INI_OPTIONS,
 }
 STATE_SECTION = "Kafka state at failure"
@@ -82,8 +86,7 @@ INTERNAL_PACKAGES = frozenset({"blumfeld", "asyncio", "concurrent"})
 
 USED = pytest.StashKey[tuple["Kafka", "Cluster | None"]]()
 """The stash key for the client and the cluster that the current test uses."""
-ISOLATION = pytest.StashKey[Isolation]()
-CLEANUP = pytest.StashKey[Cleanup]()
+ISOLATION = pytest.StashKey[SharedClusters]()
 
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
@@ -127,10 +130,8 @@ def pytest_configure(config: pytest.Config) -> None:
         patch = pytest.MonkeyPatch()
         patch.setattr(differences, "is_verbose", True)
         config.add_cleanup(patch.undo)
-    isolation = config.stash[ISOLATION] = Isolation(config)
+    isolation = config.stash[ISOLATION] = SharedClusters(config)
     config.pluginmanager.register(isolation, "blumfeld-isolation")
-    cleanup = config.stash[CLEANUP] = Cleanup(isolation)
-    config.pluginmanager.register(cleanup, "blumfeld-cleanup")  # its hooks enclose those of `isolation`
     config.pluginmanager.register(UnfiredFaults(config, isolation), "blumfeld-unfired-faults")
     summary = SummarySection(config, "blumfeld_warnings", "Kafka warnings")
     notices.summaries.append(summary.add)
@@ -298,7 +299,7 @@ def _kafka_made_so(request: pytest.FixtureRequest) -> Iterator[Callable[[dict[st
         description = marks.cluster_key(arguments)
         if description not in clusters:
             created = Cluster(**{"requests": True, **arguments})
-            created._keeps_schema_ids = True  # before `start`, which may start the registry
+            created.isolation.keeps_schema_ids = True  # before `start`, which may start the registry
             clusters[description] = stack.enter_context(created)
             request.config.stash[ISOLATION].register(description, clusters[description], request)
         return clusters[description]
@@ -368,13 +369,9 @@ def blumfeld(request: pytest.FixtureRequest, _kafka_of_mark: Cluster | None) -> 
     if broker is None and request.config.option.blumfeld == BUILTIN:
         broker = short_names.fixture_value(request, "blumfeld_broker")
     if broker:
-        request.config.stash[ISOLATION].start_brokers(broker)
+        broker.isolation.start_brokers()
     found: Kafka = request.getfixturevalue("_kafka_session") if _kafka_of_mark is None else _kafka_of_mark.kafka
-    found._controlled = broker
-    found.registry = broker._own_registry() if broker else None
-    with request.config.stash[CLEANUP].using(found, broker):
-        if broker and found.registry:
-            broker._refresh_registry()
+    with request.config.stash[ISOLATION].using(found, broker or None):
         request.node.stash[USED] = found, broker or None
         yield found
 
@@ -397,7 +394,7 @@ def blumfeld_registry(request: pytest.FixtureRequest) -> Iterator[SchemaRegistry
             reason = "the external cluster given by --kafka has no schema registry: add --kafka-registry URL"
             pytest.skip(options.respell(request.config, reason))
         kafka.registry = registry = kafka.cluster.start_registry()
-        kafka.cluster._refresh_registry()
+        registry.subjects()  # otherwise it could return deleted schemas by ID for up to a second
         yield registry
         return
     kafka.registry = registry = SchemaRegistry(

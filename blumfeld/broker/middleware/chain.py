@@ -30,6 +30,8 @@ class Layer(IntEnum):
     """The layer that injects faults and records requests for the control port."""
     WRITTEN_OFFSETS = auto()
     """The observer's second layer, which sees the writes whose responses a fault replaces."""
+    EVICTIONS = auto()
+    """The layer that withholds records from the consumers that a test has removed from their groups."""
     QUOTAS = auto()
     """The quota layer. It runs before authorization, so that denied requests also count against a quota."""
     AUTHORIZATION = auto()

@@ -3,8 +3,8 @@
 A consumer keeps its position when a topic is recreated, and would skip the new records below that position. An ordinary
 rebalance does not help: the consumer first commits the old position, and kafka-python also keeps it in memory. Every
 client discards its positions without committing them if it gets UNKNOWN_MEMBER_ID, so the members are removed from
-their groups. A member only gets that error at its next heartbeat, and can fetch until then. The caller therefore waits
-for `state/evicted` before it lets the next test produce.
+their groups. A member gets that error at its next heartbeat, but fetches until it rejoins. It would receive a record of
+that time twice, so `StaleMembers` tracks it.
 
 A classic member that rejoins while one of its topics is missing would not look for that topic again for minutes. Its
 group is rebalanced once the topic exists. The coordinator already does that for the consumer protocol. A rebalance does
@@ -17,8 +17,9 @@ Invariant: clients receive only responses that Apache Kafka sends after a sessio
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
+from blumfeld.control.injection.stale_members import StaleMember, StaleMembers
 from blumfeld.control.node import BadRequest
 from blumfeld.coordinator.group.consumer.protocol import assigned_topics
 from blumfeld.coordinator.group.state import GroupState
@@ -36,14 +37,6 @@ HEARTBEAT_SLACK_S: Final = 1.5
 CHECK_INTERVAL_S: Final = 0.1
 
 
-class _Member(NamedTuple):
-    """A removed member that may still have fetch positions. Its connection is known only in a classic group."""
-
-    member_id: str
-    connection_id: int | None
-    deadline_s: float
-
-
 class Evictions:
     """The group members that this broker removed between two tests."""
 
@@ -51,7 +44,7 @@ class Evictions:
         self._node = node
         self._broker = cast("Broker", node.member)
         self._loop = asyncio.get_running_loop()
-        self._members: list[_Member] = []
+        self.stale = StaleMembers(node)
         self._awaited: dict[tuple[str, int], dict[str, bytes | None]] = {}
         """The subscribed topics by group and connection, each with the last topic ID that needs no more rebalance."""
         self._timer: asyncio.TimerHandle | None = None
@@ -63,26 +56,32 @@ class Evictions:
 
     def before_reset(self) -> bool:
         """Record the members of all groups, which a reset is about to remove. Return whether there are any."""
-        self._begin()
+        self.stale.begin()
         groups = list(self._groups())
         for machine, group_id in groups:
-            self._record(machine, group_id)
-        return bool(groups)
+            self._record(machine, group_id, None)
+        return bool(groups or self.stale.members)
+
+    def after_hold(self) -> None:
+        """Stop tracking the members that are still in their groups, because the hold was not for a reset."""
+        for machine, group_id in self._groups():
+            for member_id in (machine.groups.get(group_id) or machine.modern[group_id]).members:
+                self.stale.members.pop(member_id, None)
 
     def evict(self, topics: list[str]) -> list[str]:
         """Remove the members of the groups that subscribe to one of `topics`.
 
         Return the topics that a member may create again. A member whose connection has closed cannot.
         """
-        self._begin()
+        self.stale.begin()
         subscribed: set[str] = set()
         wanted: set[str] = set()
-        connections = self._connections()
+        connections = self.stale.connections()
         evicted, stale = set(), self._broker.groups.config.groups_reset.stale_connections
         for machine, group_id in self._groups():
             group = machine.groups.get(group_id) or machine.modern[group_id]
             if names := set(filter(group.is_subscribed_to, topics)):
-                self._record(machine, group_id)
+                self._record(machine, group_id, names)
                 if classic := machine.groups.get(group_id):
                     stale.update((member.connection_id, group_id) for member in classic.members.values())
                 if not classic or any(member.connection_id in connections for member in classic.members.values()):
@@ -99,24 +98,6 @@ class Evictions:
             runtime.execute_all(lambda machine, _: machine.on_topics_deleted(recreated))
         return sorted(wanted)
 
-    def status(self) -> dict[str, list[str]]:
-        """Return the removed members that can still send a heartbeat in time, and the members that were notified."""
-        connections, now_s = self._connections(), self._broker.env.clock.monotonic()
-        return {
-            "expected": [
-                member.member_id
-                for member in self._members
-                if now_s < member.deadline_s and (member.connection_id is None or member.connection_id in connections)
-            ],
-            "notified": list(self._broker.groups.config.groups_reset.notified),
-        }
-
-    def _begin(self) -> None:
-        flag = self._broker.groups.config.groups_reset
-        flag.happened = True
-        flag.notified.clear()
-        self._members = []
-
     def _groups(self) -> Iterator[tuple[GroupMachine, str]]:
         """Yield the classic and consumer groups that have consumers as members."""
         for machine, _ in self._broker.groups.runtime.machines():
@@ -127,30 +108,28 @@ class Evictions:
                 if modern.members and modern.KIND == "consumer":
                     yield machine, modern.group_id
 
-    def _record(self, machine: GroupMachine, group_id: str) -> None:
+    def _record(self, machine: GroupMachine, group_id: str, topics: set[str] | None) -> None:
+        """Track the members of a group that is about to lose `topics`, or all its topics."""
         now_s = self._broker.env.clock.monotonic()
         group = machine.groups.get(group_id)
         if group is None:
             interval_s = self._broker.groups.config.settings["consumer.heartbeat.interval.ms"] / 1000
             for member_id, modern in machine.modern[group_id].members.items():
                 wait_s = CLASSIC_WAIT_S if modern.classic else interval_s + HEARTBEAT_SLACK_S
-                self._members.append(_Member(member_id, None, now_s + wait_s))
+                self.stale.members[member_id] = StaleMember(now_s + wait_s)
             return
         for member in group.members.values():
-            if not member.is_awaiting_response and assigned_topics(member.assignment):
-                self._members.append(_Member(member.member_id, member.connection_id, now_s + CLASSIC_WAIT_S))
+            if not member.is_awaiting_response and (assigned := assigned_topics(member.assignment)):
+                self.stale.add_classic(member, topics or assigned, now_s + CLASSIC_WAIT_S)
             # librdkafka leaves missing topics out of its subscription, so earlier subscriptions still count.
             awaited = self._awaited.setdefault((group_id, member.connection_id), {})
             awaited.update(dict.fromkeys([*awaited, *(group.subscribed_topics() or ())]))
         if self._timer is None:
             self._timer = self._loop.call_later(CHECK_INTERVAL_S, self._rebalance_for_new_topics)
 
-    def _connections(self) -> set[int]:
-        return {peer.connection_id for listener in self._node.listeners for peer in listener.peers}
-
     def _rebalance_for_new_topics(self) -> None:
         """Rebalance each stable group that has not assigned a recreated topic, once for each topic ID."""
-        connections = self._connections()
+        connections = self.stale.connections()
         self._awaited = {key: topics for key, topics in self._awaited.items() if key[1] in connections}
         self._timer = self._loop.call_later(CHECK_INTERVAL_S, self._rebalance_for_new_topics) if self._awaited else None
         for machine, shard in list(self._broker.groups.runtime.machines()):
@@ -181,9 +160,10 @@ def evict(node: Node, *, topics: list[Any]) -> list[str]:
 def evicted(node: Node) -> dict[str, list[str]]:
     """List the consumers that `state/evict` or a reset has removed from their groups.
 
-    All have discarded their positions once each `expected` member is `notified` on some broker.
+    An `expected` member is first `notified`, and has discarded its positions once it has `rejoined`. Either can happen
+    on another broker. A single broker withholds records in between, so there the notification is enough.
     """
-    return _evictions(node).status()
+    return _evictions(node).stale.status()
 
 
 def _evictions(node: Node) -> Evictions:

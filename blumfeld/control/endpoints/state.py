@@ -79,6 +79,8 @@ async def release(node: Node, *, offset: int = -1) -> None:
         # loading takes milliseconds
         while node.clock_moved is not None and broker.groups.runtime.is_loading:  # noqa: ASYNC110
             await asyncio.sleep(POLL_S)
+        if node.component(RequestHold).had_members:
+            node.component(Evictions).after_hold()
     finally:
         node.component(RequestHold).release()
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
@@ -33,6 +34,12 @@ class Baseline:
         self.topics |= after.topics - before.topics
         if added := [record for record in after._schemas or () if record not in (before._schemas or ())]:
             self._schemas = [*(self._schemas or ()), *added]
+
+    def exclude(self, topics: set[str], is_excluded: Callable[[int], bool]) -> None:
+        """Do not keep these topics, or the schema changes for whose time in Unix ms `is_excluded` is true."""
+        self.topics -= topics
+        if self._schemas:
+            self._schemas = [record for record in self._schemas if not is_excluded(record.timestamp)]
 
     def restore(self, kafka: Kafka) -> set[str]:
         """Restore the schemas, delete the other topics, and return the names of those topics."""

@@ -18,6 +18,7 @@ from blumfeld.testing.failure_report import format_transaction
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
+    from blumfeld.protocol.messages.list_groups import ListGroupsResponse
     from blumfeld.testing.cluster import Cluster
 
 EndOffsets: TypeAlias = Mapping[str, Mapping[int, int]]
@@ -50,7 +51,7 @@ def find_leftovers(cluster: Cluster, initial: EndOffsets) -> list[str]:
 
     async def collect(client: ClusterClient) -> None:
         groups = Groups(client)
-        active = [group for group in await groups.listed() if group.group_state not in ("Empty", "Dead")]
+        active = await _active_groups(groups)
         lines.extend(f"group {group.group_id} still had members ({group.group_state})" for group in active)
         lines.extend(format_transaction(found) for found in await Transactions(client).list_all() if found.is_open)
         topics = await _end_offsets(client)
@@ -66,6 +67,23 @@ def find_leftovers(cluster: Cluster, initial: EndOffsets) -> list[str]:
 
     _run(cluster, collect)
     return lines if len(lines) <= MAX_LINES else [*lines[:MAX_LINES], f"and {len(lines) - MAX_LINES} more"]
+
+
+def consumed_topics(cluster: Cluster) -> set[str]:
+    """Return the topics that are assigned to a member of any group."""
+    found: set[str] = set()
+
+    async def collect(client: ClusterClient) -> None:
+        groups = Groups(client)
+        for group in await _active_groups(groups):
+            found.update((await groups.members(group.group_id)).topics)
+
+    _run(cluster, collect)
+    return found
+
+
+async def _active_groups(groups: Groups) -> list[ListGroupsResponse.Group]:
+    return [group for group in await groups.listed() if group.group_state not in ("Empty", "Dead")]
 
 
 async def _end_offsets(client: ClusterClient) -> dict[str, dict[int, int]]:

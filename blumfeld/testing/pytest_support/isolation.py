@@ -1,229 +1,183 @@
-"""Isolate pytest tests that share a cluster, or report the state that leaked between them.
+"""Decide when the steps of `Cluster.isolation` run for the clusters that pytest tests share.
 
-With `kafka_isolation = reset`, a snapshot is taken just after the cluster starts, and is restored before each test.
-With any other setting, the state that earlier tests left in the cluster is recorded before each test and shown if the
-test fails.
+A test owns what is created from before its first function-scoped fixture until after the teardown of the last one,
+except during the setup of a fixture with a wider scope. That is deleted if the test requests `kafka`. Consumers are
+evicted after the whole teardown, when those of narrower fixtures have closed, and the next test waits for them.
 
-In both modes, consumers that outlive a test are removed from their groups, so that they discard their positions in the
-deleted topics. That happens just before the next test, when the consumers of narrower fixtures have already closed.
-
-Invariant: only a `Cluster` that this process started is reset. An external cluster is never registered here.
+Invariants:
+- A test causes no request until it requests one of the plugin's fixtures. It can do so at any time, so the periods that
+  it owns are noted until then.
+- Only a `Cluster` that this process started is reset. An external cluster is never registered here.
 """
 
 from __future__ import annotations
 
 import sys
-from collections.abc import Generator
-from contextlib import suppress
+from collections.abc import Callable, Generator, Iterator
+from contextlib import contextmanager
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
-from blumfeld.env.unpatched import real_files
-from blumfeld.testing.pytest_support import marks, mocks, short_names
+from blumfeld.env.unpatched import real_files, wall_time
+from blumfeld.testing.pytest_support import marks, mocks, options, short_names
 
 if TYPE_CHECKING:
     from blumfeld.testing.cluster import Cluster
-    from blumfeld.testing.isolation.baseline import Baseline
+    from blumfeld.testing.isolation.cluster_isolation import Isolation
+    from blumfeld.testing.kafka import Kafka
 
-SNAPSHOT: Final = "pytest-baseline"
-_MAX_EVICTION_WAIT_S: Final = 20.0
+KEEP_OPTION: Final = "_keep_fixture_topics"
 _SHARING_FIXTURES: Final = frozenset(
     prefix + suffix
     for prefix in (short_names.SHORT, short_names.LONG)
     for suffix in ("", "_broker", "_bootstrap_servers", "_clients", "_topic", "_registry")
 )
-_LEFTOVERS: Final = pytest.StashKey[list[str]]()
-"""The pytest stash key for the description of the cluster state that earlier tests left behind.
-
-The key is present once the clusters have been prepared for the test.
-"""
+_CLEANING_FIXTURES: Final = frozenset({"blumfeld", "blumfeld_registry", "blumfeld_topic"})
 _ADVICE: Final = (
     "Earlier tests or wider-scoped fixtures left this state behind. To start every test with a clean cluster, set\n"
     '`kafka_isolation = reset` in the pytest configuration, or add @pytest.mark.kafka(isolation="reset").'
 )
+_LOST_TOPICS: Final = (
+    "After an earlier test, the cleanup deleted {} while a consumer was still subscribed.\n"
+    "The test had created the topic before `kafka` was set up, probably in a function-scoped fixture. To keep such\n"
+    "topics, set `kafka_keep_fixture_topics = true` in the pytest configuration, or give the fixture a wider scope."
+)
 
 
-class SharedCluster:
-    """A cluster that outlives a test, and its initial state."""
+class _Test:
+    """The state of one test, from its setup until the end of its teardown."""
 
-    def __init__(self, cluster: Cluster, *, needs_snapshot: bool) -> None:
-        from blumfeld.testing.isolation.leaked_state import end_offsets
+    def __init__(self) -> None:
+        self.is_prepared = False
+        """Whether the test is known to use the shared clusters."""
+        self.has_begun = False
+        self.owned_since_ms: int | None = None
+        self.owned_periods_ms: list[tuple[int, int]] = []
+        self.kafka: Kafka | None = None
+        """The value of the `kafka` fixture, if it is connected to a shared cluster."""
+        self.external: Callable[[], object] | None = None
+        """The cleanup of an external cluster."""
+        self.leftovers: list[str] = []
 
-        self.cluster = cluster
-        cluster._keeps_schema_ids = True
-        self.is_used = False
-        self.deleted_topics: set[str] = set()
-        """The topics that were deleted after a test, and whose consumers have not been evicted yet."""
-        self.recreated_topics: set[str] = set()
-        """The deleted topics that a long-lived client has created again, or is about to. The next test owns them."""
-        self.fixture_topics: dict[pytest.FixtureRequest, set[str]] = {}
-        """The topics that each active fixture of a wider scope has created."""
-        self.baseline: Baseline | None = None
-        """What outlives the current test."""
-        self.initial_offsets = end_offsets(cluster)
-        if needs_snapshot:
-            self._save()
-
-    def _save(self) -> None:
-        from blumfeld.control.client import ControlError
-
-        with suppress(ControlError):  # `reset` then starts the cluster again
-            self.cluster.snapshot(SNAPSHOT)
-
-    @real_files()
-    def read_state(self) -> Baseline | None:
-        """Return the current topics and schemas, or None if the cluster cannot be asked."""
-        from blumfeld.testing.isolation.baseline import Baseline
-
-        with suppress(Exception):  # the test may not use Kafka at all, and its mocks can raise anything
-            if self.cluster._is_serving:
-                return Baseline(self.cluster.kafka)
-        return None
-
-    def evict_consumers(self) -> None:
-        """Make the consumers of the deleted topics discard their positions."""
-        topics, self.deleted_topics = sorted(self.deleted_topics), set()
-        if topics:
-            for found in self._call_brokers("state/evict", topics=topics):
-                self.recreated_topics.update(found)
-            self._wait_for_evicted()
-
-    def _wait_for_evicted(self) -> None:
-        """Wait until the evicted consumers have been notified. The brokers limit how long they expect each one."""
-        from blumfeld.testing.helpers.polling import poll
-
-        def are_notified() -> bool:
-            statuses = self._call_brokers("state/evicted")
-            notified = {member for status in statuses for member in status["notified"]}
-            return all(notified.issuperset(status["expected"]) for status in statuses)
-
-        poll(are_notified, _MAX_EVICTION_WAIT_S)
-
-    def _call_brokers(self, endpoint: str, **arguments: Any) -> list[Any]:
-        """Call a control endpoint on each broker that can respond, and return the responses."""
-        from blumfeld.control.client import ControlError
-
-        responses = []
-        for node_id, broker in self.cluster.brokers.items():
-            if broker.is_running:
-                with suppress(ControlError):  # the broker is paused, or its control port is disabled
-                    responses.append(self.cluster.control(node_id).call(endpoint, **arguments))
-        return responses
-
-    def reset(self) -> None:
-        """Restore the shared cluster to its initial state from a snapshot.
-
-        The restore can fail, for example because a restarted broker lost the snapshot. The cluster is then restarted
-        without its data. A data directory that the user supplied is never deleted, so in that case a failed restore
-        fails the test.
-        """
-        from blumfeld.control.client import ControlError
-        from blumfeld.launch.cluster_control.snapshots import restore
-
-        cluster = self.cluster.start()
-        self.baseline = None
-        self.deleted_topics, self.recreated_topics = set(), set()
-        try:
-            restore(cluster._controls(), SNAPSHOT)  # `Cluster.restore` would make an idle registry create its topic
-        except ControlError as error:
-            if not cluster._plan.is_temporary:
-                pytest.fail(
-                    f"cannot reset the cluster: {error}. The cluster cannot be recreated either, because that would "
-                    "delete the data directory given with data=. Remove the data= argument, or use the kafka_cluster "
-                    "fixture in tests that restart brokers",
-                    pytrace=False,
-                )
-            client, cluster._kafka = cluster._kafka, None  # fixtures may hold the client, so it stays open
-            process, cluster._registry_process = cluster._registry_process, None  # it holds the issued schema IDs
-            cluster._close()
-            cluster._kafka, cluster._registry_process = client, process
-            cluster.start()
-            self._save()
-        else:
-            self._wait_for_evicted()
+    def set_owner(self, *, is_test: bool) -> None:
+        """Note whether the test owns what is created from now on."""
+        now_ms = int(wall_time() * 1000)
+        if self.owned_since_ms is not None:
+            self.owned_periods_ms.append((self.owned_since_ms, now_ms))
+        self.owned_since_ms = now_ms if is_test else None
 
 
-class Isolation:
-    """The pytest plugin that prepares the shared clusters for each test."""
+class SharedClusters:
+    """The pytest plugin that isolates the tests that share a cluster."""
 
     def __init__(self, config: pytest.Config) -> None:
         if (level := marks.default_isolation(config)) not in (marks.TOPICS, marks.RESET):
             raise pytest.UsageError(f"kafka_isolation: expected {marks.TOPICS} or {marks.RESET}, got {level!r}")
-        self.clusters: dict[str, SharedCluster] = {}
+        try:
+            self._keeps_fixture_topics = any(options.ini_values(config, KEEP_OPTION))
+        except (TypeError, ValueError) as error:
+            raise pytest.UsageError(f"kafka{KEEP_OPTION}: expected true or false: {error}") from None
+        self._clusters: dict[str, Isolation] = {}
         """The shared clusters by `marks.cluster_key`."""
+        self._used: set[Isolation] = set()
         self._session_broker: Cluster | None = None
+        self._test = _Test()
 
     def is_session_broker(self, cluster: Cluster) -> bool:
         """Return whether a cluster is the value of the `kafka_broker` fixture."""
         return cluster is self._session_broker
 
     def register(self, key: str, cluster: Cluster, request: pytest.FixtureRequest) -> None:
-        """Register a cluster as shared between tests, and record its current state as the baseline.
+        """Share a cluster between tests, until the fixture of `request` is torn down."""
+        needs_reset = any(marks.isolation(item) == marks.RESET for item in request.session.items)
+        self._clusters[key] = cluster.isolation
+        cluster.isolation.share(needs_reset=needs_reset)
+        request.addfinalizer(lambda: self._clusters.pop(key, None))
 
-        The cluster is unregistered when the fixture of `request` is torn down.
-        """
-        needs_snapshot = any(marks.isolation(item) == marks.RESET for item in request.session.items)
-        self.clusters[key] = SharedCluster(cluster, needs_snapshot=needs_snapshot)
-        request.addfinalizer(lambda: self.clusters.pop(key, None))
+    def _clusters_of(self, item: pytest.Item) -> list[Isolation]:
+        """Return the session's broker and the cluster of a test's mark, if they have been started."""
+        own_key = marks.cluster_key(marks.cluster_arguments(item))
+        return [shared for key, shared in self._clusters.items() if key in ("", own_key)]
+
+    def pytest_runtest_setup(self, item: pytest.Item) -> None:
+        """Prepare the clusters before pytest's own hook sets up the test's fixtures."""
+        if not _SHARING_FIXTURES.isdisjoint(getattr(item, "fixturenames", ())):
+            self.prepare(item)
 
     @real_files()
     def prepare(self, item: pytest.Item) -> None:
-        """Prepare the shared clusters for a test.
+        """Reset the shared clusters for a test, or record the state that earlier tests left in them.
 
-        Either the clusters are reset, or the state that earlier tests left in them is recorded. Their request logs are
-        then cleared. Further calls for the same test do nothing.
+        Further calls for the same test do nothing.
         """
-        if _LEFTOVERS in item.stash:
+        test = self._test
+        if test.is_prepared:
             return
-        item.stash[_LEFTOVERS] = []
+        test.is_prepared = True
         mocks.import_kit()
         level = marks.isolation(item)
         if level not in (marks.TOPICS, marks.RESET):
             pytest.fail(f"isolation: expected {marks.TOPICS!r} or {marks.RESET!r}, got {level!r}", pytrace=False)
-        own_key = marks.cluster_key(marks.cluster_arguments(item))
-        for key, shared in self.clusters.items():
-            if shared.is_used and level == marks.RESET and key in ("", own_key):
-                with shared.cluster._loss.limited_to(()):
-                    shared.reset()
+        own = self._clusters.get(marks.cluster_key(marks.cluster_arguments(item)))
+        for shared in self._used.intersection(self._clusters_of(item)):
+            if level == marks.RESET:
+                _reset(shared)
                 continue
-            if key in ("", own_key):
-                shared.evict_consumers()
-            if shared.is_used and key == own_key:
-                from blumfeld.testing.isolation.leaked_state import find_leftovers
-
-                item.stash[_LEFTOVERS] = find_leftovers(shared.cluster, shared.initial_offsets)
-        for shared in self.clusters.values():
-            if shared.is_used and shared.cluster._logs_requests:
-                shared.cluster.clear_requests()
-            for broker in shared.cluster.brokers.values() if shared.is_used else ():
-                broker._begin_test()
-
-    def clusters_of(self, item: pytest.Item) -> list[SharedCluster]:
-        """Return the session's broker and the cluster of a test's mark, if they have been started."""
-        own_key = marks.cluster_key(marks.cluster_arguments(item))
-        return [shared for key, shared in self.clusters.items() if key in ("", own_key)]
-
-    def find(self, cluster: Cluster | None) -> SharedCluster | None:
-        """Return the entry of a cluster, or None if it is not shared."""
-        return next((shared for shared in self.clusters.values() if shared.cluster is cluster), None)
-
-    def start_brokers(self, cluster: Cluster) -> None:
-        """Bring back the brokers that a test stopped. Warn only if a fixture of a wider scope loses records."""
-        shared = self.find(cluster)
-        lasting = set().union(*shared.fixture_topics.values()) if shared else set()
-        if shared and shared.baseline:
-            lasting &= shared.baseline.topics  # an earlier reset or restart may have removed some
-        with cluster._loss.limited_to(lasting):
-            cluster.start()
+            shared.evict_consumers()
+            shared.wait_for_consumers()
+            if shared is own:
+                test.leftovers = shared.find_leftovers()
+        for shared in self._used.intersection(self._clusters.values()):
+            shared.clear_logs()
+        if test.has_begun:
+            test.set_owner(is_test=True)
+            for shared in self._clusters_of(item):
+                shared.begin_test(test.owned_periods_ms)
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_fixture_setup(self, fixturedef: Any, request: pytest.FixtureRequest) -> Generator[None, Any, None]:
-        """Register the cluster of the `kafka_broker` fixture as shared between tests.
+        """Attribute what a fixture creates to the test, or to the fixture if it has a wider scope.
 
-        This hook also sees a conftest's override of that fixture. A function-scoped override is not registered.
+        This hook also sees a conftest's override of `kafka_broker`. A function-scoped override is not shared.
         """
-        outcome = yield
+        if isinstance(request.node, pytest.Item):
+            self._begin(request.node)
+            self._note_broker(fixturedef, request, (yield))
+        else:
+            with self._wider_fixture(request):
+                self._note_broker(fixturedef, request, (yield))
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_runtest_call(self, item: pytest.Item) -> None:
+        self._begin(item)
+
+    def _begin(self, item: pytest.Item) -> None:
+        if not self._test.has_begun:
+            self._test.has_begun = True
+            self._test.set_owner(is_test=True)
+            item.addfinalizer(partial(self._clean_up, item))  # the first finalizer runs last
+        for shared in self._clusters_of(item) if self._test.is_prepared else ():
+            shared.begin_test()
+
+    @contextmanager
+    def _wider_fixture(self, request: pytest.FixtureRequest) -> Iterator[None]:
+        test, was_owner = self._test, self._test.owned_since_ms is not None
+        earlier = set(self._clusters.values())
+        test.set_owner(is_test=False)
+        for shared in earlier if test.is_prepared else ():
+            shared.begin_lasting(request)
+        yield
+        for shared in self._clusters.values():
+            if test.is_prepared or shared not in earlier:
+                shared.end_lasting(request)
+                request.addfinalizer(partial(shared.release, request))
+                if test.is_prepared and was_owner:
+                    shared.begin_test()  # the fixture may have started the cluster
+        test.set_owner(is_test=was_owner)
+
+    def _note_broker(self, fixturedef: Any, request: pytest.FixtureRequest, outcome: Any) -> None:
         is_alias = getattr(fixturedef.func, "__module__", None) == short_names.__name__
         if outcome.excinfo is None and fixturedef.argname in ("kafka_broker", "blumfeld_broker") and not is_alias:
             module = sys.modules.get("blumfeld.testing.cluster")
@@ -232,22 +186,82 @@ class Isolation:
                 if fixturedef.scope != "function":
                     self.register("", outcome.get_result(), request)
 
-    def pytest_runtest_setup(self, item: pytest.Item) -> None:
-        """Prepare the clusters before pytest's own hook sets up the test's fixtures."""
-        if not _SHARING_FIXTURES.isdisjoint(getattr(item, "fixturenames", ())):
-            self.prepare(item)
+    @contextmanager
+    def using(self, kafka: Kafka, cluster: Cluster | None) -> Iterator[None]:
+        """Clean up through the client of the `kafka` fixture. The block lasts as long as that fixture."""
+        from blumfeld.testing.isolation.baseline import Baseline
+        from blumfeld.testing.isolation.cluster_isolation import attach
+
+        attach(kafka, cluster)
+        if cluster is None:
+            self._test.external = partial(Baseline(kafka).restore, kafka)
+            yield
+            return
+        isolation = cluster.isolation
+        isolation.use(kafka, keeps_existing=self._keeps_fixture_topics)
+        if isolation in self._clusters.values():
+            self._test.kafka = kafka
+            yield
+            isolation.start_brokers()  # the remaining fixtures may need them for their teardown
+        else:  # a conftest's cluster, which may stop before the other fixtures are torn down
+            yield
+            isolation.clean_up()
+            isolation.end_test()
+
+    def _clean_up(self, item: pytest.Item) -> None:
+        test = self._test
+        if not test.is_prepared:
+            return
+        if "" in self._clusters and marks.selects_cluster(item):
+            from blumfeld.testing.pytest_support.wrong_cluster import warn_about_wrong_cluster
+
+            warn_about_wrong_cluster(item, self._clusters[""].cluster, test.kafka)
+        if test.external:
+            test.external()
+        # If an earlier fixture failed, `kafka` was requested but not set up.
+        elif test.kafka or (
+            not self._keeps_fixture_topics and _CLEANING_FIXTURES & short_names.requested(item, autouse=True)
+        ):
+            for shared in self._clusters_of(item):
+                shared.clean_up()
 
     @pytest.hookimpl(hookwrapper=True)
-    def pytest_runtest_makereport(self, item: pytest.Item, call: pytest.CallInfo[None]) -> Generator[None, Any, None]:
-        """If a test has failed, show in its report the state that earlier tests left in the cluster."""
-        outcome = yield
-        if call.when == "teardown":
-            for shared in self.clusters.values():
-                shared.is_used = True
-            if _LEFTOVERS in item.stash:
-                del item.stash[_LEFTOVERS]  # another plugin may run the test again
-        elif outcome.excinfo is None and outcome.get_result().failed and (lines := item.stash.get(_LEFTOVERS, [])):
-            from blumfeld.checks.events import printable
+    def pytest_runtest_teardown(self, item: pytest.Item) -> Generator[None, Any, None]:
+        """Evict the consumers that have outlived the test. A reset does that itself."""
+        yield
+        test, self._test = self._test, _Test()
+        self._used = set(self._clusters.values())
+        for shared in self._used if test.is_prepared else ():
+            shared.end_test()
+            if marks.isolation(item) != marks.RESET:
+                shared.evict_consumers()
 
-            text = "\n".join([*map(printable, lines), _ADVICE])
-            outcome.get_result().sections.append(("Kafka leftovers from earlier tests", text))
+    @pytest.hookimpl(hookwrapper=True)
+    def pytest_runtest_makereport(self, item: pytest.Item) -> Generator[None, Any, None]:
+        """If a test has failed, show in its report how earlier tests may have caused that."""
+        outcome = yield
+        if outcome.excinfo is not None or not outcome.get_result().failed or not self._test.is_prepared:
+            return
+        from blumfeld.checks.events import printable
+
+        sections = outcome.get_result().sections
+        if self._test.leftovers:
+            text = "\n".join([*map(printable, self._test.leftovers), _ADVICE])
+            sections.append(("Kafka leftovers from earlier tests", text))
+        lost = sorted(topic for shared in self._clusters_of(item) for topic in shared.lost_fixture_topics)
+        if lost and marks.isolation(item) != marks.RESET:
+            sections.append(("Kafka topics deleted under a consumer", _LOST_TOPICS.format(", ".join(lost))))
+
+
+def _reset(shared: Isolation) -> None:
+    from blumfeld.control.client import ControlError
+
+    try:
+        shared.reset()
+    except ControlError as error:
+        pytest.fail(
+            f"cannot reset the cluster: {error}. The cluster cannot be recreated either, because that would delete "
+            "the data directory given with data=. Remove the data= argument, or use the kafka_cluster fixture in "
+            "tests that restart brokers",
+            pytrace=False,
+        )

@@ -18,13 +18,13 @@ from blumfeld.testing.pytest_support.summary import SummarySection
 
 if TYPE_CHECKING:
     from blumfeld.testing.faults.request_faults import Fault
-    from blumfeld.testing.pytest_support.isolation import Isolation
+    from blumfeld.testing.pytest_support.isolation import SharedClusters
 
 
 class UnfiredFaults:
     """The pytest plugin that reports injected faults that ended without affecting any request."""
 
-    def __init__(self, config: pytest.Config, isolation: Isolation) -> None:
+    def __init__(self, config: pytest.Config, isolation: SharedClusters) -> None:
         self._isolation = isolation
         self._summary = SummarySection(config, "blumfeld_unfired_faults", "Kafka faults that never fired")
 
