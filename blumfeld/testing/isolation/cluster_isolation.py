@@ -11,7 +11,7 @@ The rule: a test sees no record of an earlier test, and a running service receiv
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from blumfeld.control.client import ControlError
@@ -153,16 +153,25 @@ class Isolation:
         if self._baseline is None:
             return
         self.start_brokers()
-        self._baseline.topics -= self._recreated_topics
-        self._recreated_topics = set()
         if unreported := self._fixture_topics - self.lost_fixture_topics:
             self.lost_fixture_topics |= unreported & leaked_state.consumed_topics(self.cluster)
-        if self._kafka:
-            self._deleted_topics |= self._baseline.restore(self._kafka)
-        else:
-            with self.cluster._connect() as kafka:  # a test can close `cluster.kafka`
-                kafka._controlled = self.cluster
-                self._deleted_topics |= self._baseline.restore(kafka)
+        # A consumer that created its topic again, and found no record in it, is still at offset 0 and need not rejoin.
+        unused = leaked_state.empty_topics(self.cluster, self._recreated_topics & self._baseline.topics)
+        self._baseline.topics -= self._recreated_topics
+        self._recreated_topics = unused
+        with nullcontext(self._kafka) if self._kafka else self._connect() as kafka:
+            self._deleted_topics |= self._baseline.restore(kafka) - unused
+
+    def _connect(self) -> Kafka:
+        """Return a new client, because a test can close `Cluster.kafka`."""
+        return self.cluster.kafka.with_timeout(timeout_s=self.cluster._timeout_s)
+
+    def clean_up_periods(self, periods_ms: Sequence[tuple[int, int]]) -> None:
+        """Delete what was created during earlier tests that had no baseline."""
+        current, self._baseline = self._baseline, None
+        self.begin_test(periods_ms)
+        self.clean_up()
+        self._baseline = current
 
     def end_test(self) -> None:
         """Discard the baseline. What `clean_up` has not deleted outlives the test."""
@@ -210,6 +219,8 @@ class Isolation:
         """
         cluster = self.cluster
         self.end_test()
+        if len(cluster.brokers) > 1:  # only a single broker keeps tracking the consumers of an earlier eviction
+            self.wait_for_consumers()
         self._deleted_topics, self._recreated_topics = set(), set()
         with cluster._loss.limited_to(()):
             cluster.start()

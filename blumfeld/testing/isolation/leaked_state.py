@@ -82,6 +82,20 @@ def consumed_topics(cluster: Cluster) -> set[str]:
     return found
 
 
+def empty_topics(cluster: Cluster, topics: set[str]) -> set[str]:
+    """Return those of `topics` that have never had a record."""
+    found: set[str] = set()
+
+    async def collect(client: ClusterClient) -> None:
+        for topic in topics.intersection(topic.name for topic in (await client.metadata()).topics):
+            if not any((await Consumer(client).offsets(topic, None, LATEST)).values()):
+                found.add(topic)
+
+    if topics:
+        _run(cluster, collect)
+    return found
+
+
 async def _active_groups(groups: Groups) -> list[ListGroupsResponse.Group]:
     return [group for group in await groups.listed() if group.group_state not in ("Empty", "Dead")]
 

@@ -46,5 +46,5 @@ def restore(kafka: Kafka, saved: Sequence[Consumed] | None) -> None:
         if error.code != ErrorCode.TOPIC_ALREADY_EXISTS:  # a request to the registry also creates the topic
             raise
     if saved:
-        messages = [Message(record.value, record.key, timestamp=record.timestamp) for record in saved]
+        messages = [Message(record.value, record.key) for record in saved]
         kafka._run(kafka._producer.send(SCHEMAS_TOPIC, messages, now_ms=kafka._now_ms()))

@@ -22,6 +22,7 @@ import pytest
 
 from blumfeld.env.unpatched import real_files, wall_time
 from blumfeld.testing.pytest_support import marks, mocks, options, short_names
+from blumfeld.testing.pytest_support.shared_broker import SHARED_BROKER
 
 if TYPE_CHECKING:
     from blumfeld.testing.cluster import Cluster
@@ -77,24 +78,37 @@ class SharedClusters:
             raise pytest.UsageError(f"kafka_isolation: expected {marks.TOPICS} or {marks.RESET}, got {level!r}")
         try:
             self._keeps_fixture_topics = any(options.ini_values(config, KEEP_OPTION))
-        except (TypeError, ValueError) as error:
+        except (TypeError, ValueError, pytest.UsageError) as error:
             raise pytest.UsageError(f"kafka{KEEP_OPTION}: expected true or false: {error}") from None
         self._clusters: dict[str, Isolation] = {}
         """The shared clusters by `marks.cluster_key`."""
         self._used: set[Isolation] = set()
         self._session_broker: Cluster | None = None
         self._test = _Test()
+        self._early: Isolation | None = None
+        """The broker that `blumfeld_env` has started. Any test can use it, through the service."""
+        self._unclaimed_periods_ms: list[tuple[int, int]] = []
+        """The periods of the latest tests that requested none of the fixtures, if there is such a broker."""
 
     def is_session_broker(self, cluster: Cluster) -> bool:
         """Return whether a cluster is the value of the `kafka_broker` fixture."""
         return cluster is self._session_broker
 
+    def pytest_collection_finish(self, session: pytest.Session) -> None:
+        """Share the broker of `blumfeld_env`. What the service has created at import is part of its initial state."""
+        if (cluster := session.config.stash[SHARED_BROKER].running) and session.items:
+            self._early = self._share("", cluster, session)
+
     def register(self, key: str, cluster: Cluster, request: pytest.FixtureRequest) -> None:
         """Share a cluster between tests, until the fixture of `request` is torn down."""
-        needs_reset = any(marks.isolation(item) == marks.RESET for item in request.session.items)
+        if cluster.isolation is not self._early:
+            self._share(key, cluster, request.session)
+            request.addfinalizer(lambda: self._clusters.pop(key, None))
+
+    def _share(self, key: str, cluster: Cluster, session: pytest.Session) -> Isolation:
         self._clusters[key] = cluster.isolation
-        cluster.isolation.share(needs_reset=needs_reset)
-        request.addfinalizer(lambda: self._clusters.pop(key, None))
+        cluster.isolation.share(needs_reset=any(marks.isolation(item) == marks.RESET for item in session.items))
+        return cluster.isolation
 
     def _clusters_of(self, item: pytest.Item) -> list[Isolation]:
         """Return the session's broker and the cluster of a test's mark, if they have been started."""
@@ -120,21 +134,23 @@ class SharedClusters:
         level = marks.isolation(item)
         if level not in (marks.TOPICS, marks.RESET):
             pytest.fail(f"isolation: expected {marks.TOPICS!r} or {marks.RESET!r}, got {level!r}", pytrace=False)
-        own = self._clusters.get(marks.cluster_key(marks.cluster_arguments(item)))
-        for shared in self._used.intersection(self._clusters_of(item)):
-            if level == marks.RESET:
+        unclaimed_ms, self._unclaimed_periods_ms = self._unclaimed_periods_ms, []
+        test.set_owner(is_test=test.owned_since_ms is not None)  # ends the current period
+        for shared in self._clusters_of(item):
+            earlier_ms = unclaimed_ms if shared is self._early and level == marks.TOPICS else []
+            if shared in self._used and level == marks.RESET:
                 _reset(shared)
-                continue
+            if test.has_begun:
+                shared.begin_test(earlier_ms + test.owned_periods_ms)
+            if earlier_ms:
+                shared.clean_up_periods(earlier_ms)
             shared.evict_consumers()
             shared.wait_for_consumers()
-            if shared is own:
-                test.leftovers = shared.find_leftovers()
+        own = self._clusters.get(marks.cluster_key(marks.cluster_arguments(item)))
+        if own and own in self._used and level == marks.TOPICS:
+            test.leftovers = own.find_leftovers()
         for shared in self._used.intersection(self._clusters.values()):
             shared.clear_logs()
-        if test.has_begun:
-            test.set_owner(is_test=True)
-            for shared in self._clusters_of(item):
-                shared.begin_test(test.owned_periods_ms)
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_fixture_setup(self, fixturedef: Any, request: pytest.FixtureRequest) -> Generator[None, Any, None]:
@@ -231,6 +247,9 @@ class SharedClusters:
         yield
         test, self._test = self._test, _Test()
         self._used = set(self._clusters.values())
+        if self._early and not test.is_prepared:
+            test.set_owner(is_test=False)
+            self._unclaimed_periods_ms += test.owned_periods_ms
         for shared in self._used if test.is_prepared else ():
             shared.end_test()
             if marks.isolation(item) != marks.RESET:

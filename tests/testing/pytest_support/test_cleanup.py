@@ -149,3 +149,110 @@ def test_topics_and_schemas_belong_to_the_scope_that_created_them(tmp_path):
     assert (
         "test_kill[1]: the broker restarted empty, so assertions no longer see the records of menu, prices." in warning
     )
+
+
+LATE_SUITE = """
+import asyncio
+import os
+from unittest import mock
+
+import pytest
+
+from blumfeld.control.client import Control
+from blumfeld.testing import Kafka, SchemaRegistry
+
+addresses = {}
+
+def write(name):
+    with Kafka(addresses["servers"]) as client:
+        client.produce(name, "hello")
+    SchemaRegistry(addresses["registry"]).register(name, '"int"')
+
+def test_start(kafka, kafka_registry):
+    addresses.update(servers=kafka.bootstrap_servers, registry=kafka_registry.url)
+
+@pytest.fixture(scope="class")
+def calls():
+    with mock.patch.object(asyncio, "run_coroutine_threadsafe") as first, mock.patch.object(Control, "call") as second:
+        yield first, second
+
+class TestWithoutKafka:
+    @pytest.mark.parametrize("run", [1, 2])
+    def test_no_calls(self, calls, request, tmp_path, capsys, run):
+        assert [mocked.call_count for mocked in calls] == [0, 0]
+
+def test_without_fixtures():
+    write("of-a-test")
+
+@pytest.fixture(scope="module")
+def wide():
+    write("of-a-module")
+
+@pytest.fixture
+def early(request):
+    write("early")
+    request.getfixturevalue("wide")
+
+def test_late_request(early, request):
+    write("in-the-body")
+    assert "early" in request.getfixturevalue("kafka").topics()
+
+def test_what_is_left(kafka, kafka_registry):
+    expected = ["of-a-module"] if "SERVERS" in os.environ else ["of-a-module", "of-a-test"]
+    assert kafka.topics() == kafka_registry.subjects() == expected
+"""
+DOCTESTS = """
+def first():
+    '''
+    >>> _ = getfixture("kafka").produce("orders", "tea")
+    '''
+
+def second():
+    '''
+    >>> "orders" in getfixture("kafka").topics()
+    False
+    '''
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("options", [(), ("-o", "blumfeld_env=SERVERS")], ids=["fixtures", "blumfeld_env"])
+def test_a_test_causes_no_calls_until_it_requests_a_fixture(tmp_path, options):
+    assert "8 passed" in run(tmp_path, "--doctest-modules", *options, test_a=LATE_SUITE, test_b=DOCTESTS)
+
+
+ENSURING_SUITE = """
+from contextlib import closing
+
+import pytest
+from confluent_kafka import Consumer
+
+@pytest.fixture(scope="module")
+def consumer(kafka_bootstrap_servers):
+    settings = {"bootstrap.servers": kafka_bootstrap_servers, "group.id": "shop", "heartbeat.interval.ms": 100}
+    with closing(Consumer(settings)) as consumer:
+        yield consumer
+
+@pytest.fixture
+def ensured(kafka_broker):
+    kafka_broker.kafka.produce("orders", "tea")
+    kafka_broker.kafka.produce("unread", "tea")
+
+def test_first(consumer, ensured, kafka):
+    kafka.produce("own", "tea")
+    consumer.subscribe(["orders", "own"])
+    kafka.wait_until(lambda: consumer.poll(0.05) is None and consumer.assignment())
+
+def test_second(consumer, kafka):
+    assert kafka.topics() == ["orders", "unread"]
+"""
+
+
+@pytest.mark.slow
+def test_fixture_topics_are_kept_on_request_and_a_failure_names_the_option(tmp_path):
+    output = run(tmp_path, test_suite=ENSURING_SUITE, code=1)
+    assert "1 failed, 1 passed" in output
+    assert "the cleanup deleted orders while a consumer" in output
+    assert "`kafka_keep_fixture_topics = true`" in output
+    assert "2 passed" in run(tmp_path, "-o", "kafka_keep_fixture_topics=true")
+    assert "expected true or false" in run(tmp_path, "-o", "kafka_keep_fixture_topics=maybe", code=4)

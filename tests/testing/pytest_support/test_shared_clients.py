@@ -99,8 +99,6 @@ CONSUMER_SUITE = """
         def poll():
             for group in GROUPS:
                 received[group] += polls[group]()
-            # A stopped event loop sends no heartbeat between tests, so one fetch can precede the rejoin.
-            received["aio"] = list(set(received["aio"]))
             return received
 
         for index in (0, 1):

@@ -1,0 +1,79 @@
+"""Tests which fetches get no records after an eviction, and when the wait for an evicted consumer ends."""
+
+import asyncio
+import threading
+
+import aiokafka
+import pytest
+from kafka import KafkaConsumer
+
+from blumfeld.protocol.messages.fetch import FetchRequest
+from blumfeld.testing import Cluster, Kafka, unique_name
+from tests.helpers.waiting import until, wait_until
+
+pytestmark = pytest.mark.slow
+
+
+def has_records(kafka, topic):
+    """Send one Fetch request, and return whether its response has records."""
+    partition = FetchRequest.Topic.Partition(partition=0, fetch_offset=0, partition_max_bytes=1000)
+    topic_id = kafka._run(kafka._cluster.topic(topic)).topic_id
+    request = FetchRequest(topics=[FetchRequest.Topic(topic=topic, topic_id=topic_id, partitions=[partition])])
+    (result,) = kafka._run(kafka._cluster.broker(1, request)).responses[0].partitions
+    assert (result.error_code, result.high_watermark) == (0, 1)
+    return bool(result.records)
+
+
+@pytest.mark.parametrize("client_id", ["blumfeld-testing", "another client"])
+def test_only_the_evicted_client_gets_no_records_until_it_rejoins(kafka, client_id):
+    async def start():
+        settings = {"client_id": client_id, "group_id": unique_name("shop"), "heartbeat_interval_ms": 200}
+        consumer = aiokafka.AIOKafkaConsumer(orders, bootstrap_servers=kafka.bootstrap_servers, **settings)
+        await consumer.start()
+        return consumer
+
+    orders, bills = kafka.topic(), kafka.topic()
+    for topic in (orders, bills):
+        kafka.produce(topic, "tea")
+        assert has_records(kafka, topic)
+    with asyncio.Runner() as runner:  # the consumer sends nothing while its loop is stopped
+        consumer = runner.run(start())
+        try:
+            assert kafka.cluster.control().call("state/evict", topics=[orders]) == [orders]
+            assert has_records(kafka, bills)
+            with Kafka(kafka.bootstrap_servers) as later:
+                assert has_records(later, orders)
+            assert has_records(kafka, orders) == (client_id == "another client")
+            runner.run(until(lambda: kafka.cluster.control().call("state/evicted")["rejoined"]))
+            assert has_records(kafka, orders)
+        finally:
+            runner.run(consumer.stop())
+
+
+@pytest.mark.parametrize("brokers", [1, 3])
+def test_a_blocking_consumer_receives_each_record_once_after_a_reset(brokers):
+    received = []
+
+    def serve(consumer):
+        for record in consumer:
+            if record.value == b"stop":
+                break
+            received.append(record.value)
+        consumer.close(autocommit=False)
+
+    with Cluster(brokers) as cluster:
+        settings = {"group_id": "shop", "auto_offset_reset": "earliest", "heartbeat_interval_ms": 700}
+        consumer = KafkaConsumer("orders", bootstrap_servers=cluster.bootstrap_servers, **settings)
+        thread = threading.Thread(target=serve, args=[consumer], daemon=True)
+        thread.start()
+        for turn in range(3):
+            if turn:
+                cluster.reset()
+            received.clear()
+            cluster.kafka.produce("orders", "first")
+            cluster.kafka.wait_for_assignment("shop")
+            cluster.kafka.produce("orders", "second")
+            wait_until(lambda: b"second" in received)
+            assert received == [b"first", b"second"]
+        cluster.kafka.produce("orders", "stop")
+        thread.join()
