@@ -23,8 +23,8 @@ FIXES: Final = {
     ),
     "skipped-redelivery": (
         "The commit is in the right place, but the service takes a half-finished input for a duplicate. Write the "
-        "remaining effects also when the row or ID exists, or store all of them in one transaction, with an outbox for "
-        "the output records."
+        "remaining rows and records also when the row or ID exists, or store all of them in one transaction, with an "
+        "outbox for the output records."
     ),
     "unfinished-shutdown": (
         "At SIGTERM, stop polling, finish the records in progress, flush the producer and check the results. Only then "
@@ -43,7 +43,7 @@ FIXES: Final = {
         "Check the result of every request to a database or an API, including the HTTP status. If it failed, retry "
         "it, send the input to a dead letter topic, or exit without committing it or any later offset. Do not commit "
         "in a finally block or after the last retry. If the service skips the IDs that it has seen, store an ID in "
-        "the same transaction as its effects, or after them."
+        "the same transaction as its rows, or after them."
     ),
     "unfinished-rebalance": (
         "When partitions are revoked, finish their records, flush the producer, commit only the finished records, and "
@@ -86,7 +86,7 @@ FIXES: Final = {
     ),
     "no-deduplication": (
         "A record whose offset is not committed is delivered again. For a database, store an ID from the input under a "
-        "unique key, in the same transaction as the effect; an ID that is generated or kept in memory does not survive "
+        "unique key, in the same transaction as the change; an ID that is generated or kept in memory does not survive "
         "a restart. For topics, write the output and the offsets in one Kafka transaction. For an API, derive an "
         "idempotency key from the input. If the field counts attempts, pass --ignore-field."
     ),
@@ -151,7 +151,7 @@ def _cause_of_loss(
     if stages := sorted({cell.place for cell in cells} & record.consumed):
         return COMMIT_CAUSES.get(scenario, EARLY_COMMIT), f"The input reached {stages[0]}, which the service consumes."
     if is_missing_at_redelivery:
-        evidence = "The input was delivered again, and then had no such effect"
-        return "skipped-redelivery", f"{evidence}{', although its row exists' * has_row}."
+        evidence = "The input was delivered again, but the service did not repeat the missing write"
+        return "skipped-redelivery", f"{evidence}{'; its row already existed' * has_row}."
     outbox = "The input has a row; if that is an outbox, mark it as sent only after the acknowledgement."
     return COMMIT_CAUSES.get(scenario, EARLY_COMMIT), outbox * (has_row and not has_rows(outcomes[0].place))

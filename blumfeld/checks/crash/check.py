@@ -20,6 +20,7 @@ from blumfeld.checks.crash.run import Run
 from blumfeld.checks.crash.scenarios import SCENARIOS, Scenario
 from blumfeld.checks.crash.verdict.judge import judge
 from blumfeld.checks.crash.verdict.outcome import KINDS, Evidence, Experiment, Outcome
+from blumfeld.checks.crash.wording import counted
 from blumfeld.client.errors import ClientError
 from blumfeld.control.evidence.events import Write
 from blumfeld.rpc.node_client import NodeConnectionError
@@ -72,7 +73,7 @@ class Check:
             self.report.abandon(self.scenarios, service.redact(str(reason)) + hints.unreachable(service))
             return
         for line in findings.describe_effects(baseline.expectation):
-            self.show(f"  Effects: {line}\n")
+            self.show(f"  Writes: {line}\n")
         written = {event.topic for event in first.events if isinstance(event, Write)}
         self._add_notes(CLEAN, findings.clean_notes(service, baseline, written))
         self._add_clean_gaps()
@@ -238,7 +239,7 @@ class Check:
         self._add_notes(name, (outcome.reason for outcome in outcomes if outcome.result == "explained"))
         self._add_notes(name, run.remarks)
         if run.exits and not kinds:
-            self._add_notes(name, [f"the service exited {run.exits} time(s) and was restarted"])
+            self._add_notes(name, [f"the service exited {counted(run.exits, 'time')} and was restarted"])
 
     def _add_notes(self, name: str, notes: Iterable[str]) -> None:
         for note in dict.fromkeys(notes):

@@ -10,9 +10,10 @@ from typing import TYPE_CHECKING, Final
 from blumfeld.checks.crash.advice import FIXES, find_cause, is_redelivered
 from blumfeld.checks.crash.report import AffectedInput, Finding, shorten
 from blumfeld.checks.crash.timeline import timeline
-from blumfeld.checks.crash.verdict.content import PROBE, has_rows, is_topic, place_name
+from blumfeld.checks.crash.verdict.content import PROBE, place_name
 from blumfeld.checks.crash.verdict.expectation import Expectation, ignored_in
 from blumfeld.checks.crash.verdict.fields import is_selected
+from blumfeld.checks.crash.wording import affected, counted, effects_in, missing
 
 if TYPE_CHECKING:
     from blumfeld.checks.crash.baseline import Baseline, Service
@@ -33,12 +34,13 @@ def finding(kind: Kind, scenario: str, outcomes: Sequence[Outcome], run: Run, co
     inputs = [record.fed[index] for index in sorted({index for outcome in outcomes for index in outcome.inputs})]
     odd = [fed for fed in record.inputs if fed.is_odd]
     cause, evidence = find_cause(kind, scenario, outcomes, record, run.baseline.expectation)
+    subject, is_one = affected(outcomes)
     match kind:
         case "lost":
-            summary = f"{len(effects)} effect(s) never happened, although the service is past their inputs."
-            inputs = odd + inputs
+            summary, inputs = missing(outcomes), odd + inputs
         case "wrong":
-            summary = f"{len(effects)} effect(s) have other values, which no redelivery or retry explains."
+            summary = f"{subject} {'has' if is_one else 'have'} other values than in a run without faults."
+            summary += " No redelivery or retry explains that."
         case "stuck":
             waiting = [fed for fed in inputs or record.fed.values() if fed.index not in record.committed]
             summary, inputs = _stuck_summary(record, waiting), odd or waiting or inputs
@@ -46,7 +48,7 @@ def finding(kind: Kind, scenario: str, outcomes: Sequence[Outcome], run: Run, co
             summary = f"The service was still running {record.grace_s:g} s after SIGTERM."
         case "duplicated":
             repeat = "a redelivery" if is_redelivered(outcomes, record) else "a retry"
-            summary = f"{len(effects)} effect(s) were repeated or counted again after {repeat}."
+            summary = f"{subject} {'was' if is_one else 'were'} duplicated, or counted an input twice, after {repeat}."
     return Finding(
         kind=kind,
         scenario=scenario,
@@ -68,7 +70,8 @@ def _stuck_summary(record: RunRecord, waiting: Sequence[Fed]) -> str:
     if not waiting:
         return f"The service {record.behaviour}, and leaves records in {min(record.backlog)} uncommitted."
     topic, number = partition = waiting[0].partition
-    return f"The service {record.behaviour}, and {topic}-{number} stays at offset {record.commits.get(partition, 0)}."
+    offset = record.commits.get(partition, 0)
+    return f"The service {record.behaviour}, and the committed offset of {topic}-{number} stays at {offset}."
 
 
 def masks(expectation: Expectation) -> list[tuple[str, str]]:
@@ -82,14 +85,15 @@ def masks(expectation: Expectation) -> list[tuple[str, str]]:
 def describe_effects(expectation: Expectation) -> Iterator[str]:
     """Yield a line for each place in which the inputs have effects."""
     for place, count in Counter(effect.content.place for effect in expectation.caused).items():
-        unit = "record(s) in" if is_topic(place) else "row(s) in" if has_rows(place) else "request(s) to"
-        what = "line(s) of --probe" if place == PROBE else f"{unit} {place_name(place)}"
+        what = effects_in(place, count)
         if any(batched == place for batched, _ in expectation.batches):
-            what = f"input(s) in the batches of {place_name(place)}, whose other values are not compared"
+            what = (
+                f"{counted(count, 'input')} in the batches of {place_name(place)}, whose other values are not compared"
+            )
         if any(table == place for table, _ in expectation.tables):
             what += ", the last of each key"
         paths = ", ".join(path for name, path in masks(expectation) if name == place_name(place))
-        yield f"{count} {what}{f'; masked because they vary: {shorten(paths)}' if paths else ''}"
+        yield f"{what}{f'; masked because they vary: {shorten(paths)}' if paths else ''}"
 
 
 def clean_notes(service: Service, baseline: Baseline, written_topics: set[str]) -> Iterator[str]:
@@ -97,7 +101,7 @@ def clean_notes(service: Service, baseline: Baseline, written_topics: set[str]) 
     expectation, first = baseline.expectation, baseline.evidence.clean[0]
     mentioned = {index for content, _ in expectation.caused for index in expectation.ownership.mentioned(content)}
     if idle := sorted(first.committed - mentioned - {*baseline.effectful}):
-        yield f"{len(idle)} input(s) had no effect of their own: {_sources(first, idle)}"
+        yield f"the service wrote nothing that names {counted(len(idle), 'input record')}: {_sources(first, idle)}"
     for place, _ in sorted(expectation.heartbeats):
         yield f"the records in {place_name(place)} that name no input are taken for heartbeats or notices"
     if baseline.commit_s > SLOW_COMMIT_S:
@@ -122,7 +126,8 @@ def clean_gaps(service: Service, baseline: Baseline) -> Iterator[str]:
             why = "the last record of each partition is never committed; commit the offset after a record, not its own"
         else:
             why = "a filter that does not commit looks the same as a blocked partition"
-        yield f"{len(uncommitted)} input(s) stay uncommitted without any fault ({_sources(first, uncommitted)}): {why}"
+        records = f"{counted(len(uncommitted), 'input record')} uncommitted"
+        yield f"the service leaves {records} without any fault ({_sources(first, uncommitted)}): {why}"
     rows, idle_rows = ({c.text for c in effects if c.place == PROBE} for effects in (first.effects, first.idle))
     if service.probe is not None and rows == idle_rows:
         yield "--probe showed no change, so it adds nothing to the comparison"

@@ -23,6 +23,7 @@ from blumfeld.checks.crash.output import ServiceOutput
 from blumfeld.checks.crash.processes import Instance, run_shell
 from blumfeld.checks.crash.verdict.content import Content, probe_lines
 from blumfeld.checks.crash.verdict.record import FaultKind, Fed, Partition, RunRecord, Snapshot
+from blumfeld.checks.crash.wording import counted
 from blumfeld.control.evidence.events import Begin, Closed, Commit, End, Event, Member
 
 INSTANCE_VARIABLE: Final = "BLUMFELD_INSTANCE"
@@ -121,7 +122,7 @@ class Run:
     def feed_records(self, records: Sequence[tuple[Input, int | None]]) -> None:
         """Write records, each given with its position among the inputs."""
         if records:
-            self.note(f"{len(records)} input record(s) arrive")
+            self.note(f"the input topic gets {counted(len(records), 'record')}")
             self.note_progress()
         for partition in dict.fromkeys(item.partition for item, _ in records):
             batch = [(item, index) for item, index in records if item.partition == partition]

@@ -133,7 +133,7 @@ def _sigterm(waiter: Waiter, topic: str | None) -> None:
             return run.is_fetching and (has_effect or run.has_committed_all() or is_drained(run))
 
         if not run.until(has_begun, restarts=False):
-            raise NotChecked("the service had no effect before SIGTERM was due")
+            raise NotChecked("the service wrote nothing before SIGTERM was due")
     held = [topic] if topic else []
 
     def is_kill_due(since_signal_s: float) -> bool:
@@ -268,7 +268,7 @@ def _once(_: Baseline) -> Sequence[str | None]:
 
 def _each_output(baseline: Baseline) -> Sequence[str | None]:
     if not baseline.outputs:
-        raise NotChecked("the service writes to no topic", applies=False)
+        raise NotChecked("the service writes to no topic in a run without faults", applies=False)
     return baseline.outputs
 
 

@@ -7,6 +7,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
+from blumfeld.checks.crash.wording import counted
 from blumfeld.checks.events import offsets
 from blumfeld.control.evidence.events import NO_RESPONSE, Commit, End, Event, Read, Write
 
@@ -62,10 +63,8 @@ def _summaries(events: Sequence[Event], input_topics: Collection[str]) -> Iterat
         counts: Counter[str] = Counter()
         for write in writes:
             counts[write.topic] += write.count
-        yield (
-            writes[0].at_ms,
-            f"the service writes {', '.join(f'{n} record(s) to {topic}' for topic, n in counts.items())}",
-        )
+        written = (f"{counted(count, 'record')} to {topic}" for topic, count in counts.items())
+        yield writes[0].at_ms, f"the service writes {', '.join(written)}"
     commits = [event for event in events if isinstance(event, Commit) and event.topic in input_topics]
     for error in dict.fromkeys(commit.error for commit in commits if commit.error != NO_RESPONSE):
         alike = [commit for commit in commits if commit.error == error]
@@ -75,4 +74,4 @@ def _summaries(events: Sequence[Event], input_topics: Collection[str]) -> Iterat
         yield alike[-1].at_ms, f"a commit fails with {error}: {listed}" if error else f"the service {verb} {listed}"
     ends = [event for event in events if isinstance(event, End) and event.committed and not event.error]
     if ends:
-        yield ends[-1].at_ms, f"the service commits {len(ends)} transaction(s)"
+        yield ends[-1].at_ms, f"the service commits {counted(len(ends), 'transaction')}"

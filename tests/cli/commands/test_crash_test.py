@@ -131,7 +131,7 @@ def test_schema_encoded_records_on_a_seeded_broker():
     options = ["--registry", "--seed", "seed.json", "--scenario", "reject-output"]
     done = crash_test(*ORDERS, *options, "--", *SERVICE, "avro", "ignore-errors")
     assert done.returncode == 3, done.stderr + done.stdout
-    assert "12 record(s) in invoices; masked because they vary: value.id\n" in done.stdout
+    assert "12 records in invoices; masked because they vary: value.id\n" in done.stdout
     assert '"order": "o-1' in done.stdout.partition("Missing:")[2]
 
 
