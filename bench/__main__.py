@@ -9,6 +9,7 @@ history     restart, failover and CPU time with a long history of offset commits
 assertions  CPU time of the test client's waits on a large topic
 overhead    CPU time per request, compared with the bare system calls
 metrics     CPU time that metrics add to a request
+crash_test  duration of `blumfeld crash-test` for services with PostgreSQL
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ import importlib
 import sys
 
 WITH_COLD_JVM = ("broker", "neighbours", "cluster", "scale")
-BENCHMARKS = (*WITH_COLD_JVM, "workloads", "history", "assertions", "overhead", "metrics")
+BENCHMARKS = (*WITH_COLD_JVM, "workloads", "history", "assertions", "overhead", "metrics", "crash_test")
 COLD_JVM = "Apache Kafka's JVM is cold in this benchmark. `python -m bench workloads` compares with a warm JVM.\n"
 
 
