@@ -29,8 +29,10 @@ if TYPE_CHECKING:
     from blumfeld.control.node import Node
     from blumfeld.coordinator.group.member import Member
 
-REJOIN_S: Final = 2.0
-"""How long a member has to rejoin once it fetches records. A client that was suspended sends its heartbeat then."""
+HEARTBEAT_S: Final = 1.0
+"""How long records are withheld from a member whose heartbeat is overdue. A suspended client sends it on resuming."""
+REJOIN_S: Final = 0.2
+"""How long records are withheld from a notified member. It rejoins before its next fetch, or when it is next polled."""
 RETRY_DELAY_S: Final = 0.05
 """The delay of a response whose records were withheld, because the client fetches again at once."""
 MAX_TRACKED: Final = 1_000
@@ -47,6 +49,7 @@ class StaleMember:
     """The client ID and host."""
     topics: AbstractSet[str] = frozenset()
     earlier_connections: AbstractSet[int] = frozenset()
+    is_notified: bool = False
     rejoin_deadline_s: float | None = None
     """The end of the withholding, which is set when it begins."""
 
@@ -79,12 +82,16 @@ class StaleMembers(Middleware):
         self._earlier_connections = connections = self.connections()
         earlier = self.members if self._is_single_broker else {}
         self.members = {name: member for name, member in earlier.items() if member.connection_id in connections}
-        for name in self.members.keys() & self._flag.notified:
-            self.members[name].heartbeat_deadline_s = 0
+        self._note_notifications()
         self._senders = {cast("int", member.connection_id): name for name, member in self.members.items()}
         self._flag.happened = True
         self._flag.notified.clear()
         self._rejoined.clear()
+
+    def _note_notifications(self) -> None:
+        for name in self.members.keys() & self._flag.notified:
+            if not (member := self.members[name]).is_notified:
+                member.is_notified, member.heartbeat_deadline_s, member.rejoin_deadline_s = True, 0, None
 
     def add_classic(self, member: Member, topics: set[str], deadline_s: float) -> None:
         """Track a member of a classic group, which is about to be removed because of `topics`."""
@@ -130,6 +137,7 @@ class StaleMembers(Middleware):
 
     def _find_senders(self, context: Context) -> list[StaleMember]:
         """Return the members from whose clients a fetch may come."""
+        self._note_notifications()
         client, now_s = (context.client_id, f"/{context.client_host}"), self._broker.env.clock.monotonic()
         return [
             member
@@ -142,7 +150,7 @@ class StaleMembers(Middleware):
 
     async def _withhold(self, pending: Any, members: list[StaleMember]) -> Any:
         response = await maybe_await(pending)
-        is_changed, deadline_s = False, self._broker.env.clock.monotonic() + REJOIN_S
+        is_changed, now_s = False, self._broker.env.clock.monotonic()
         for topic in response.responses if isinstance(response, FetchResponse) else ():
             name = topic.topic or name_of(self._broker, topic.topic_id)
             readers = [member for member in members if name in member.topics]
@@ -150,7 +158,8 @@ class StaleMembers(Middleware):
                 if readers and partition.records:
                     partition.records, is_changed = b"", True
                     for member in readers:
-                        member.rejoin_deadline_s = member.rejoin_deadline_s or deadline_s
+                        limit_s = REJOIN_S if member.is_notified else HEARTBEAT_S
+                        member.rejoin_deadline_s = member.rejoin_deadline_s or now_s + limit_s
         if is_changed:
             await asyncio.sleep(RETRY_DELAY_S)
         return response

@@ -10,14 +10,14 @@ The rule: a test sees no record of an earlier test, and a running service receiv
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from blumfeld.control.client import ControlError
 from blumfeld.env.unpatched import real_files
 from blumfeld.launch.cluster_control.snapshots import restore
-from blumfeld.testing.helpers.polling import poll
+from blumfeld.testing.helpers.polling import blocked_loop_hint, poll
 from blumfeld.testing.isolation import leaked_state
 from blumfeld.testing.isolation.baseline import Baseline
 
@@ -55,6 +55,7 @@ class Isolation:
         self.is_shared = False
         self.lost_fixture_topics: set[str] = set()
         self._initial_offsets: leaked_state.EndOffsets = {}
+        self._lasting_offsets: dict[str, Mapping[int, int]] = {}
         self._baseline: Baseline | None = None
         self._kafka: Kafka | None = None
         self._fixture_topics: set[str] = set()
@@ -72,6 +73,7 @@ class Isolation:
         """Record the cluster's initial state, before its first test."""
         self.is_shared = self.keeps_schema_ids = True
         self._initial_offsets = leaked_state.end_offsets(self.cluster)
+        self._lasting_offsets = dict(self._initial_offsets)
         self._call_brokers("state/created")
         if needs_reset:
             self._save()
@@ -133,6 +135,9 @@ class Isolation:
         before = self._states_before.pop(owner, None)
         if after := self._read_state():
             self._lasting_topics[owner] = after.topics.difference(before.topics if before else self._initial_offsets)
+            if topics := self._lasting_topics[owner]:
+                ends = leaked_state.end_offsets(self.cluster)
+                self._lasting_offsets.update((topic, ends[topic]) for topic in topics & ends.keys())
             if self._baseline:
                 self._baseline.extend(before or self._baseline, after)
 
@@ -193,6 +198,8 @@ class Isolation:
             done = {member for status in statuses for step in steps for member in status[step]}
             return all(done.issuperset(status["expected"]) for status in statuses)
 
+        if len(self.cluster.brokers) == 1 and blocked_loop_hint():
+            return  # the wait could keep a consumer on this event loop from its heartbeat
         if self._has_evicted or after_reset:
             self._has_evicted = False
             poll(lambda: have_reached("notified", "rejoined"), MAX_NOTIFICATION_WAIT_S)
@@ -245,6 +252,16 @@ class Isolation:
         """Describe the state that earlier tests left in the cluster, with one line for each finding."""
         return leaked_state.find_leftovers(self.cluster, self._initial_offsets)
 
+    def find_written_topics(self) -> set[str]:
+        """Return the topics of the initial state and of `end_lasting` to which a test has since written."""
+        ends = leaked_state.end_offsets(self.cluster) if self._lasting_offsets else {}
+        return {topic for topic, first in self._lasting_offsets.items() if ends.get(topic, first) != first}
+
+    @property
+    def read_topics(self) -> set[str]:
+        """The topics that the current test has consumed or searched."""
+        return self._kafka._read_topics if self._kafka else set()
+
     def clear_logs(self) -> None:
         """Leave the requests and broker warnings of earlier tests out of the next failure report."""
         if self.cluster._logs_requests:
@@ -254,14 +271,19 @@ class Isolation:
 
     @contextmanager
     def isolated(self) -> Iterator[None]:
-        """Run all steps around one test."""
+        """Run all steps around one test, or around a part of one."""
         self.start_brokers()
         self.wait_for_consumers()
+        outer = self._baseline, self._kafka, self._fixture_topics
+        if self._baseline:  # the enclosing test owns these topics
+            self._baseline.topics -= self._recreated_topics
+            self._recreated_topics = set()
+        self.end_test()
         self._baseline = Baseline(self.cluster.kafka)
         try:
             yield
         finally:
             self.clean_up()
-            self.end_test()
+            self._baseline, self._kafka, self._fixture_topics = outer
             self.cluster._refresh_registry()
             self.evict_consumers()

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from blumfeld.testing.cluster import Cluster
     from blumfeld.testing.isolation.cluster_isolation import Isolation
     from blumfeld.testing.kafka import Kafka
+    from blumfeld.testing.pytest_support.summary import SummarySection
 
 KEEP_OPTION: Final = "_keep_fixture_topics"
 _SHARING_FIXTURES: Final = frozenset(
@@ -45,6 +46,10 @@ _LOST_TOPICS: Final = (
     "The test had created the topic before `kafka` was set up, probably in a function-scoped fixture. To keep such\n"
     "topics, set `kafka_keep_fixture_topics = true` in the pytest configuration, or give the fixture a wider scope."
 )
+_OLD_RECORDS: Final = (
+    "A test read the topic {}, which held records of an earlier test, so an assertion can pass by mistake. A topic "
+    "that is created at import or by a wider-scoped fixture is not deleted: set kafka_isolation = reset."
+)
 
 
 class _Test:
@@ -61,6 +66,7 @@ class _Test:
         self.external: Callable[[], object] | None = None
         """The cleanup of an external cluster."""
         self.leftovers: list[str] = []
+        self.topics_with_old_records: set[str] = set()
 
     def set_owner(self, *, is_test: bool) -> None:
         """Note whether the test owns what is created from now on."""
@@ -73,7 +79,8 @@ class _Test:
 class SharedClusters:
     """The pytest plugin that isolates the tests that share a cluster."""
 
-    def __init__(self, config: pytest.Config) -> None:
+    def __init__(self, config: pytest.Config, notes: SummarySection) -> None:
+        self._notes = notes
         if (level := marks.default_isolation(config)) not in (marks.TOPICS, marks.RESET):
             raise pytest.UsageError(f"kafka_isolation: expected {marks.TOPICS} or {marks.RESET}, got {level!r}")
         try:
@@ -149,6 +156,7 @@ class SharedClusters:
         own = self._clusters.get(marks.cluster_key(marks.cluster_arguments(item)))
         if own and own in self._used and level == marks.TOPICS:
             test.leftovers = own.find_leftovers()
+            test.topics_with_old_records = own.find_written_topics() if own is self._early else set()
         for shared in self._used.intersection(self._clusters.values()):
             shared.clear_logs()
 
@@ -232,13 +240,15 @@ class SharedClusters:
             from blumfeld.testing.pytest_support.wrong_cluster import warn_about_wrong_cluster
 
             warn_about_wrong_cluster(item, self._clusters[""].cluster, test.kafka)
+        for topic in sorted(test.topics_with_old_records & self._early.read_topics) if self._early else ():
+            self._notes.add_once(_OLD_RECORDS.format(topic))
         if test.external:
             test.external()
+            return
         # If an earlier fixture failed, `kafka` was requested but not set up.
-        elif test.kafka or (
-            not self._keeps_fixture_topics and _CLEANING_FIXTURES & short_names.requested(item, autouse=True)
-        ):
-            for shared in self._clusters_of(item):
+        is_requested = bool(_CLEANING_FIXTURES & short_names.requested(item, autouse=True))
+        for shared in self._clusters_of(item):
+            if test.kafka or (not self._keeps_fixture_topics if is_requested else shared is self._early):
                 shared.clean_up()
 
     @pytest.hookimpl(hookwrapper=True)

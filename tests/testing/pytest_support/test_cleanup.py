@@ -181,6 +181,9 @@ class TestWithoutKafka:
     def test_no_calls(self, calls, request, tmp_path, capsys, run):
         assert [mocked.call_count for mocked in calls] == [0, 0]
 
+def test_with_the_address_only(kafka_bootstrap_servers):
+    write("of-a-client")
+
 def test_without_fixtures():
     write("of-a-test")
 
@@ -198,7 +201,7 @@ def test_late_request(early, request):
     assert "early" in request.getfixturevalue("kafka").topics()
 
 def test_what_is_left(kafka, kafka_registry):
-    expected = ["of-a-module"] if "SERVERS" in os.environ else ["of-a-module", "of-a-test"]
+    expected = ["of-a-module"] if "SERVERS" in os.environ else ["of-a-client", "of-a-module", "of-a-test"]
     assert kafka.topics() == kafka_registry.subjects() == expected
 """
 DOCTESTS = """
@@ -218,7 +221,7 @@ def second():
 @pytest.mark.slow
 @pytest.mark.parametrize("options", [(), ("-o", "blumfeld_env=SERVERS")], ids=["fixtures", "blumfeld_env"])
 def test_a_test_causes_no_calls_until_it_requests_a_fixture(tmp_path, options):
-    assert "8 passed" in run(tmp_path, "--doctest-modules", *options, test_a=LATE_SUITE, test_b=DOCTESTS)
+    assert "9 passed" in run(tmp_path, "--doctest-modules", *options, test_a=LATE_SUITE, test_b=DOCTESTS)
 
 
 ENSURING_SUITE = """
@@ -256,3 +259,39 @@ def test_fixture_topics_are_kept_on_request_and_a_failure_names_the_option(tmp_p
     assert "`kafka_keep_fixture_topics = true`" in output
     assert "2 passed" in run(tmp_path, "-o", "kafka_keep_fixture_topics=true")
     assert "expected true or false" in run(tmp_path, "-o", "kafka_keep_fixture_topics=maybe", code=4)
+
+
+@pytest.mark.slow
+def test_an_isolated_block_in_a_test_deletes_only_its_own_topics(kafka_cluster):
+    cluster = kafka_cluster()
+    with cluster.isolated():
+        cluster.kafka.topic("outer")
+        with cluster.isolated():
+            cluster.kafka.topic("inner")
+        assert cluster.kafka.topics() == ["outer"]
+    assert cluster.kafka.topics() == []
+
+
+IMPORTING_SUITE = """
+import os
+
+import pytest
+
+from blumfeld.testing import Kafka
+
+with Kafka(os.environ["SERVERS"]) as client:
+    client.produce("menu", "tea")
+    client.topic("orders")
+
+@pytest.mark.parametrize("run", [1, 2])
+def test_order(kafka, run):
+    kafka.produce("orders", "tea")
+    assert kafka.consume("orders") and kafka.consume("menu")
+"""
+
+
+@pytest.mark.slow
+def test_the_summary_names_a_topic_of_the_import_that_has_old_records(tmp_path):
+    output = run(tmp_path, "-o", "blumfeld_env=SERVERS", test_suite=IMPORTING_SUITE)
+    assert output.count("held records of an earlier test") == output.count("read the topic orders") == 1
+    assert "held records" not in run(tmp_path, "-o", "blumfeld_env=SERVERS", "-o", "kafka_isolation=reset")
