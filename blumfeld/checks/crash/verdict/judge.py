@@ -100,7 +100,10 @@ class _Judge:
             return
         per_input = ceil(len(difference.clean) / len(inputs))
         if letters and (leftovers or not cell.is_shared or 0 < difference.shortage <= per_input * len(letters)):
-            yield _outcome("explained", cell, difference.absent, f"inputs went to {place_name(letters[0])} instead")
+            explained = _outcome(
+                "explained", cell, difference.absent, f"inputs went to {place_name(letters[0])} instead"
+            )
+            yield replace(explained, dead_letters=frozenset(letters))
         elif leftovers:
             yield replace(_outcome("lost", cell, ()), effects=[f"the removal of {row}" for row in leftovers])
         elif difference.shortage > 0:

@@ -55,6 +55,7 @@ class Outcome:
         inputs: The inputs concerned.
         effects: The effects concerned, as text.
         needs: The experiment that could decide an outcome that is not checked.
+        dead_letters: The places of the dead letters that explain the difference.
     """
 
     result: Result
@@ -63,3 +64,4 @@ class Outcome:
     inputs: Collection[int] = ()
     effects: Sequence[str] = ()
     needs: Experiment | None = None
+    dead_letters: Collection[str] = ()

@@ -124,9 +124,10 @@ class ValueJudge:
             return change.unknown("no run with one input at a time shows why", needs="stepwise")
         readings = [self._read(self._evidence.history, change, path) for path in sorted(change.paths)]
         kinds = {reading.kind for reading in readings} - {"none"}
-        has_letter = any(index in self._letters.certain for index in inputs)
-        if (has_letter or self._record.excused) and kinds != {"lacks"}:
-            return change.outcome("explained", "values changed because of odd records or dead letters")
+        letters = frozenset(self._letters.certain[index] for index in inputs if index in self._letters.certain)
+        if (letters or self._record.excused) and kinds != {"lacks"}:
+            explained = change.outcome("explained", "values changed because of odd records or dead letters")
+            return replace(explained, dead_letters=letters)
         if kinds == {"repeats"}:
             return self.repetition(change)
         if "stop" in self._record.faults or "second-instance" in self._record.faults:

@@ -367,3 +367,10 @@ def test_deeply_nested_and_huge_values_are_only_text():
 
 def test_a_probe_may_print_one_json_array():
     assert [line.text for line in probe_lines('[{"id": 1},\n{"id": 2}]\n')] == ['{"id": 1}', '{"id": 2}']
+
+
+@pytest.mark.parametrize("model", [invoices, totals])
+def test_an_outcome_names_the_dead_letter_topic_that_explains_it(model):
+    bench = Bench(model)
+    outcomes = bench.judge(bench.run(*without(5), faults=["error"], extra=[letter(5, "parked")]))
+    assert [place for outcome in outcomes for place in outcome.dead_letters] == ["parked"]
