@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from decimal import Decimal
 from functools import cached_property, lru_cache
 from itertools import islice
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from blumfeld.client import exact_json
 
@@ -21,9 +21,18 @@ MAX_FIELDS: Final = 2_000
 MAX_WORDS: Final = 2_000
 MAX_PHRASE_WORDS: Final = 6
 """The number of words in the longest ID that is found inside other text. A UUID has five."""
+MAX_ANCESTORS: Final = 10
+"""The number of foreign keys that are followed from a row. Rows can reference each other in a cycle."""
 _WORD: Final = re.compile(r"[^\W_]+")
 _NUMBER: Final = re.compile(r"-?[0-9]{1,40}(\.[0-9]{1,40})?")
 _SEPARATORS: Final = re.compile(r"[\s|,;=()\x00-\x1f]+")
+
+
+class Reference(NamedTuple):
+    """A foreign key, and the row that it references. `paths` maps the child's columns to the parent's."""
+
+    paths: Mapping[str, str]
+    row: Content
 
 
 @dataclass(frozen=True)
@@ -35,12 +44,16 @@ class Content:
         fields: Each value as text, by a path such as `value.lines.0.sku`.
         text: The key and value, for reports.
         data: The bytes of the key, the value and the headers.
+        references: The parents of a table's row, as they were when the row was read.
+        serials: The paths of a row's columns whose sequences the service has drawn numbers from.
     """
 
     place: str
     fields: Mapping[str, str]
     text: str
     data: bytes = field(default=b"", repr=False)
+    references: list[Reference] = field(default_factory=list, repr=False, compare=False)
+    serials: frozenset[str] = field(default=frozenset(), repr=False, compare=False)
 
     @classmethod
     def of(cls, place: str, parts: Mapping[str, str | None], data: bytes = b"") -> Content:
@@ -77,6 +90,18 @@ def has_rows(place: str) -> bool:
 def place_name(place: str) -> str:
     """Return the name of a place for reports."""
     return place if is_topic(place) else place[1:-1]
+
+
+def with_ancestors(effects: Iterable[Content]) -> list[Content]:
+    """Return the effects, followed by the other rows that their foreign keys lead to."""
+    found = list(effects)
+    seen = set(map(str, found))
+    for content in found:  # the list grows
+        for _, parent in content.references:
+            if str(parent) not in seen:
+                seen.add(str(parent))
+                found.append(parent)
+    return found
 
 
 def probe_lines(text: str) -> list[Content]:

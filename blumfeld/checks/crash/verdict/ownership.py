@@ -1,7 +1,8 @@
 """Find the inputs that each effect belongs to, from an ID that both contain.
 
 For each place, the ID is the input field that distinguishes the most effects. An ID that several inputs share, such as
-a customer, makes all of them the owner of an effect.
+a customer, makes all of them the owner of an effect. A foreign key counts as the ID of the row that it references, so
+an item belongs to its order rather than to its product, which more inputs share.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from blumfeld.checks.crash.verdict.content import Content, has_rows, number, phrases
+from blumfeld.checks.crash.verdict.content import MAX_ANCESTORS, Content, has_rows, number, phrases, with_ancestors
 
 MANY_IDS: Final = 3
 """The number of matching values from which even short ones are taken for IDs rather than for a coincidence."""
@@ -21,7 +22,7 @@ _INDEX: Final = re.compile(r"\.\d+(?=\.|$)")
 _COUNTER: Final = re.compile(r"(?<!ac)count|processed|handled|offset|total|size", re.IGNORECASE)
 
 Column = tuple[str, str]
-"""An input topic and the path of a field."""
+"""An input topic and the path of a field. `*` stands for any index of an array."""
 
 
 class Owner(NamedTuple):
@@ -38,10 +39,11 @@ class Owner(NamedTuple):
 
 
 class _Rule(NamedTuple):
-    """An input field that is an ID, and the path at which effects repeat it. `*` stands for any index of an array."""
+    """An input field that is an ID, and the path at which effects repeat it, or reference a row that has it."""
 
     column: Column
     path: str
+    is_inherited: bool = False
 
 
 class Ownership:
@@ -50,39 +52,47 @@ class Ownership:
     def __init__(self, inputs: Sequence[Content], effects: Sequence[Content]) -> None:
         self._inputs = inputs
         self._known: dict[object, list[Owner]] = {}
-        found: dict[tuple[str, Column], list[int]] = defaultdict(list)
+        found: dict[tuple[str, Column], set[int]] = defaultdict(set)
         for index, content in enumerate(inputs):
-            for path, value in content.fields.items():
+            for path, value in _own_fields(content):
                 if value not in ("", "null", "true", "false"):
-                    found[value.lower(), (content.place, path)].append(index)
+                    found[value.lower(), (content.place, path)].add(index)
         self._owners: dict[str, list[Owner]] = defaultdict(list)
         for (text, column), indexes in found.items():
-            self._owners[text].append(Owner(text, tuple(indexes), column))
-        self._rules: dict[str, list[_Rule]] = defaultdict(list)
-        for place in dict.fromkeys(effect.place for effect in effects):
-            rest = [effect for effect in effects if effect.place == place]
-            while rule := self._best_rule(rest):
-                self._rules[place].append(rule)
-                rest = [effect for effect in rest if not self._find_owners(effect)]
+            self._owners[text].append(Owner(text, tuple(sorted(indexes)), column))
+        self._rules: dict[str, list[_Rule]] = {}
+        self._learn(with_ancestors(effects))
         self._rule_columns = {rule.column for rules in self._rules.values() for rule in rules}
         self._shared_columns = {column for (_, column), indexes in found.items() if len(indexes) > 1}
 
-    def owners(self, effect: Content) -> list[Owner]:
-        """Return the owners that an effect names. The first is its own, and only a batch record has more."""
-        if (key := (effect.place, effect.text, effect.data)) not in self._known:
+    def owners(self, effect: Content, depth: int = MAX_ANCESTORS) -> list[Owner]:
+        """Return the owners that an effect names or inherits. The first is its own, and only a batch has more."""
+        for rule in self._rules.get(effect.place, ()):
+            if found := self._apply(rule, effect, depth):
+                return found
+        return []
+
+    def _apply(self, rule: _Rule, effect: Content, depth: int) -> list[Owner]:
+        if not rule.is_inherited:
+            return self._named(effect, rule)
+        parents = (parent for paths, parent in effect.references if depth and ",".join(paths) == rule.path)
+        return [owner for parent in parents for owner in self.owners(parent, depth - 1) if owner.column == rule.column]
+
+    def _named(self, effect: Content, rule: _Rule) -> list[Owner]:
+        if (key := (rule, effect.place, effect.text, effect.data)) not in self._known:
             if len(self._known) >= MAX_KNOWN_EFFECTS:
                 self._known.clear()
-            self._known[key] = self._find_owners(effect)
+            self._known[key] = self._find_named(effect, rule)
         return list(self._known[key])
 
-    def _find_owners(self, effect: Content) -> list[Owner]:
-        for column, path in self._rules.get(effect.place, ()):
-            if found := {owner for at, owner in self._matches(effect) if owner.column == column and at == path}:
-                named = {o for _, o in self._matches(effect) if o.column == column and _is_distinctive_text(o.id)}
-                ordered = sorted(found | named, key=lambda o: (o in found, len(o.id), o), reverse=True)
-                parts = {phrase for owner in ordered for phrase in phrases(owner.id) - {owner.id}}
-                return [owner for owner in ordered if owner.id not in parts]  # o-1-2 does not name o-1
-        return []
+    def _find_named(self, effect: Content, rule: _Rule) -> list[Owner]:
+        matches = [(path, owner) for path, owner in self._matches(effect) if owner.column == rule.column]
+        if not (found := {owner for path, owner in matches if path == rule.path}):
+            return []
+        named = {owner for _, owner in matches if _is_distinctive_text(owner.id)}
+        ordered = sorted(found | named, key=lambda o: (o in found, len(o.id), o), reverse=True)
+        parts = {phrase for owner in ordered for phrase in phrases(owner.id) - {owner.id}}
+        return [owner for owner in ordered if owner.id not in parts]  # o-1-2 does not name o-1
 
     def mentioned(self, effect: Content) -> set[int]:
         """Return the inputs that an effect such as a dead letter mentions anywhere, by its most specific IDs."""
@@ -107,24 +117,47 @@ class Ownership:
 
     def _matches(self, effect: Content) -> Iterator[tuple[str, Owner]]:
         """Yield each owner whose ID an effect contains, with the path."""
-        has_arrays = "[" in effect.text and effect.text.endswith(("]", "}"))  # the words of a line are numbered too
-        for path, value in effect.fields.items():
+        fields = list(_own_fields(effect))
+        for path, value in fields:
             for phrase in phrases(value):
                 for owner in self._owners.get(phrase, ()):
-                    yield _INDEX.sub(".*", path) if has_arrays else path, owner
-        for phrase in effect.phrases & self._owners.keys():
+                    yield path, owner
+        anywhere = frozenset[str]().union(*(phrases(v) for _, v in fields)) if effect.references else effect.phrases
+        for phrase in anywhere & self._owners.keys():
             if _is_distinctive(phrase):
                 yield from ((_ANYWHERE, owner) for owner in self._owners[phrase])
+
+    def _learn(self, effects: Sequence[Content]) -> None:
+        """Find the rules of each place. Those of child tables are found again until their parents' have settled."""
+        for _ in range(MAX_ANCESTORS):
+            before = dict(self._rules)
+            children = {effect.place for effect in effects if effect.references}
+            for place in dict.fromkeys(effect.place for effect in effects):
+                if place in children or place not in before:
+                    self._learn_place(place, [effect for effect in effects if effect.place == place])
+            if self._rules == before:
+                break
+
+    def _learn_place(self, place: str, rest: Sequence[Content]) -> None:
+        self._rules[place] = []  # so that two tables never inherit from each other
+        while (rule := self._best_rule(rest)) and rule not in self._rules[place]:
+            self._rules[place].append(rule)
+            rest = [effect for effect in rest if not self.owners(effect)]
 
     def _best_rule(self, effects: Sequence[Content]) -> _Rule | None:
         matched: dict[_Rule, dict[int, set[Owner]]] = defaultdict(lambda: defaultdict(set))
         for position, effect in enumerate(effects):
             for path, owner in self._matches(effect):
                 matched[_Rule(owner.column, path)][position].add(owner)
+            for paths, parent in effect.references:
+                for owner in self.owners(parent):
+                    matched[_Rule(owner.column, ",".join(paths), is_inherited=True)][position].add(owner)
         credible = [rule for rule, found in matched.items() if self._is_credible(rule, set().union(*found.values()))]
         return max(credible, key=lambda rule: self._rank(rule, matched[rule], effects), default=None)
 
     def _is_credible(self, rule: _Rule, owners: set[Owner]) -> bool:
+        if rule.is_inherited:
+            return True
         is_counter = _COUNTER.search(_name(rule.path)) and _name(rule.path) != _name(rule.column[1])
         if is_counter and all(number(owner.id) is not None for owner in owners):
             return False
@@ -135,13 +168,14 @@ class Ownership:
 
     def _rank(self, rule: _Rule, found: Mapping[int, set[Owner]], effects: Sequence[Content]) -> tuple[object, ...]:
         owners = set().union(*found.values())
-        is_text = any(number(owner.id) is None for owner in owners)
+        is_text = rule.is_inherited or any(number(owner.id) is None for owner in owners)
         # A total can equal the amount of an input now and then, but not in every effect of its form.
         forms = {frozenset(effects[position].fields) for position in found}
         is_sure = is_text or len(found) == sum(frozenset(effect.fields) in forms for effect in effects)
         # A row that holds a customer and the customer's last order belongs to the customer.
         input_count = sum(content.place == rule.column[0] for content in self._inputs)
-        covers_all = has_rows(effects[0].place) and sum(len(owner.inputs) for owner in owners) == input_count
+        covered_count = len({index for owner in owners for index in owner.inputs})
+        covers_all = has_rows(effects[0].place) and covered_count == input_count
         # A row number can look like a numeric ID, but its row does not share other values with that input.
         shared = sum(
             len({*effects[position].fields.values()} & {*self._inputs[max(named).inputs[-1]].fields.values()})
@@ -149,22 +183,44 @@ class Ownership:
         )
         is_same_name = _name(rule.column[1]) == _name(rule.path)
         is_placed = rule.path != _ANYWHERE
+        # An order's products can outnumber the orders, but they tell no more inputs apart than the order's ID does.
+        is_listed = "*" in rule.column[1]
         return (
             is_sure,
             is_text or is_placed,
-            len(owners),
+            min(len(owners), covered_count),
+            not self._rests_on_serial(rule, effects[min(found)]),
             covers_all,
+            not is_listed,
             is_text,
             len(found),
             is_placed,
+            not rule.is_inherited,
             shared,
             is_same_name,
             rule,
         )
 
+    def _rests_on_serial(self, rule: _Rule, row: Content, depth: int = MAX_ANCESTORS) -> bool:
+        """Return whether a rule takes a number from a sequence for an ID, in this row or in an ancestor."""
+        if not rule.is_inherited:
+            return rule.path in row.serials
+        parent = next(parent for paths, parent in row.references if ",".join(paths) == rule.path)
+        source = next(other for other in self._rules[parent.place] if self._apply(other, parent, depth))
+        return self._rests_on_serial(source, parent, depth - 1)
+
+
+def _own_fields(content: Content) -> Iterator[tuple[str, str]]:
+    """Yield the paths and values of the fields that are not foreign keys, with `*` for each index of an array."""
+    has_arrays = "[" in content.text and content.text.endswith(("]", "}"))  # the words of a line are numbered too
+    foreign_keys = {path for reference in content.references for path in reference.paths}
+    for path, value in content.fields.items():
+        if path not in foreign_keys:
+            yield _INDEX.sub(".*", path) if has_arrays else path, value
+
 
 def _name(path: str) -> str:
-    return path.rpartition(".")[2].lower()
+    return path.removesuffix(".*").rpartition(".")[2].lower()
 
 
 def _is_named(effect: Content, owner: Owner) -> bool:
