@@ -13,7 +13,7 @@ from typing import Final
 
 MAX_MISSES: Final = 2
 """The number of inputs in a row without the next request, after which no input is taken to have it."""
-MAX_NUMBER: Final = 30
+MAX_NUMBER: Final = 100
 MAX_TRIES: Final = 2
 SIZE_TOLERANCE: Final = 0.2
 """The share by which the size of the same request may differ between inputs."""
@@ -51,6 +51,21 @@ class Coverage:
     def is_complete(self) -> bool:
         """Whether all requests of an input without a fault were tried."""
         return 0 < len(self.usual) <= self.highest and not self._shifted()
+
+    def describe_rest(self, dependency: str) -> str:
+        """Return what an incomplete sweep has left out, and how to check it."""
+        if not self.tried:
+            return (
+                f"no request to {dependency} met the fault; its client may bypass the proxy after it discovers the "
+                "server"
+            )
+        total = f" of about {len(self.usual)}" if len(self.usual) > self.highest else ""
+        if self.highest >= MAX_NUMBER:
+            advice = "use inputs that need fewer requests, such as orders with fewer items"
+        else:
+            advice = "add inputs that have their own IDs and keys, and that need as many requests as the largest one"
+        tried = f"only the first {self.highest}{total} requests of an input to {dependency} met the fault"
+        return f"{tried}; to check the rest, {advice}"
 
     def after_fault(self, number: int, size: int, lasted_s: float) -> Coverage:
         """Return the coverage after a request has met the fault."""

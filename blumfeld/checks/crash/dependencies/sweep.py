@@ -3,7 +3,9 @@
 Inputs arrive one at a time, so that each request belongs to a known input. A run ends when the inputs are used up, or
 when the service has not recovered from a fault soon. Unless that run has a finding, the sweep continues in a new one.
 
-Invariant: no wait in this module ends a run. `Waiter.finish` waits for the verdict.
+Invariants:
+- No wait in this module ends a run. `Waiter.finish` waits for the verdict.
+- A sweep ends, because all its runs but two try a further request, and `Coverage` limits those.
 """
 
 from __future__ import annotations
@@ -20,13 +22,14 @@ from blumfeld.checks.crash.dependencies.coverage import Coverage
 from blumfeld.checks.crash.dependencies.traffic import Action, Hit, Trap
 from blumfeld.checks.crash.run import MAX_PATIENCES, Run
 from blumfeld.checks.crash.verdict.content import has_rows
+from blumfeld.checks.crash.verdict.expectation import Cell
 from blumfeld.checks.crash.waiting import HOLD_S, IDLE_WATCH_S, QUIET_S, Waiter, settle
 
 if TYPE_CHECKING:
     from blumfeld.checks.crash.baseline import Baseline
     from blumfeld.checks.crash.dependencies.proxy import Proxy
+    from blumfeld.checks.crash.verdict.fields import Effect
 
-MAX_RUNS: Final = 8
 OUTAGE_SHARE: Final = 1 / 3
 """The share of `--timeout` for which the long outage of each dependency lasts."""
 BRIEF_OUTAGE_S: Final = 0.5
@@ -54,7 +57,6 @@ class Plan:
     coverage: Mapping[str, Coverage]
     needs_batches: bool = False
     is_eager: bool = False
-    run_number: int = 1
 
 
 def sweep(run: Run, action: Action, topic: str) -> None:
@@ -71,10 +73,9 @@ def _perform(proxy: Proxy, plan: Plan, run: Run) -> None:
     has_advanced = any(coverage.tried != plan.coverage[name].tried for name, coverage in after.coverage.items())
     has_next = any(coverage.next_number for coverage in unfinished.values())
     run.remarks += _describe(after)
-    run.obstacle = "; ".join(_obstacle(name, coverage) for name, coverage in unfinished.items())
-    if has_next and plan.run_number < MAX_RUNS and (has_advanced or not plan.is_eager):
-        following = replace(after, is_eager=plan.is_eager or not has_advanced, run_number=plan.run_number + 1)
-        run.sequel = partial(_perform, proxy, following)
+    run.obstacle = "; ".join(coverage.describe_rest(name) for name, coverage in unfinished.items())
+    if has_next and (has_advanced or not plan.is_eager):
+        run.sequel = partial(_perform, proxy, replace(after, is_eager=plan.is_eager or not has_advanced))
 
 
 def _describe(plan: Plan) -> Iterator[str]:
@@ -82,15 +83,10 @@ def _describe(plan: Plan) -> Iterator[str]:
         if coverage.tried:
             numbers = "request 1" if coverage.highest == 1 else f"requests 1 to {coverage.highest}"
             text = f"{name}: tried {numbers} of {'a batch' if plan.needs_batches else 'an input'}"
+            if len(coverage.usual) > coverage.highest:
+                text += f", which makes about {len(coverage.usual)}"
             fault = {"hold": "hold", "fail": "outage"}.get(plan.action)
             yield f"{text}; the longest {fault} lasted {coverage.longest_s:.1f} s" if fault else text
-
-
-def _obstacle(name: str, coverage: Coverage) -> str:
-    if not coverage.tried:
-        return f"no request to {name} met the fault; its client may bypass the proxy after it discovers the server"
-    advice = "; add inputs with other keys" if coverage.next_number else ""
-    return f"only the first {coverage.highest} request(s) of an input to {name} met the fault{advice}"
 
 
 def _targets(baseline: Baseline, topic: str) -> list[int]:
@@ -100,13 +96,23 @@ def _targets(baseline: Baseline, topic: str) -> list[int]:
     """
     inputs = baseline.inputs_of(topic)
     effectful = sorted({*inputs} & {*baseline.effectful}) or inputs
-    owners = (owner for content, owner in baseline.expectation.caused if owner and has_rows(content.place))
-    sharing = [[index for index in owner.inputs if index in inputs] for owner in owners if owner.is_shared]
+    owners = (effect.owner for effect in baseline.expectation.caused if _may_be_overwritten(baseline, effect))
+    sharing = [[index for index in owner.inputs if index in inputs] for owner in owners if owner]
     last = {index for indexes in sharing for index in indexes[-1:]}
     overwritten = {index for indexes in sharing for index in indexes} - last
     lasting = [index for index in effectful if index not in overwritten]
     copies = Counter(baseline.inputs[index].content.text for index in inputs)
     return [index for index in lasting if copies[baseline.inputs[index].content.text] == 1] or lasting
+
+
+def _may_be_overwritten(baseline: Baseline, effect: Effect) -> bool:
+    """Return whether an effect is a shared row with a value that not all its inputs have, unlike a customer's name."""
+    content, owner = effect
+    if owner is None or not owner.is_shared or not has_rows(content.place):
+        return False
+    fields = baseline.expectation.fields.get(Cell(content.place, owner).stream)
+    values = {value for path, value in content.fields.items() if fields is None or path not in fields.masked}
+    return not all(values <= set(baseline.inputs[index].content.fields.values()) for index in owner.inputs)
 
 
 class _Sweep:

@@ -45,3 +45,11 @@ def test_a_sweep_whose_inputs_run_out_is_not_complete(inputs):
 def test_a_sweep_ends_at_its_limit():
     coverage, tried = sweep(repeat((10,) * (MAX_NUMBER + 1)))
     assert (len(tried), coverage.is_complete) == (MAX_NUMBER, False)
+    assert "to check the rest, use inputs that need fewer requests" in coverage.describe_rest("DB")
+
+
+def test_an_incomplete_sweep_says_how_far_it_came_and_how_to_check_the_rest():
+    coverage = Coverage().after_input(TRANSACTION).after_fault(1, 10, 0.0).after_fault(2, 100, 0.0)
+    assert coverage.describe_rest("DB").startswith(
+        "only the first 2 of about 4 requests of an input to DB met the fault; to check the rest, add inputs"
+    )
