@@ -13,10 +13,15 @@ from blumfeld.checks.crash.verdict.record import RunRecord
 from blumfeld.checks.crash.verdict.values import FORGOTTEN
 
 EARLY_COMMIT: Final = "early-commit"
+UNCONFIRMED_DEAD_LETTER: Final = "unconfirmed-dead-letter"
 FIXES: Final = {
     EARLY_COMMIT: (
         "Commit an offset only after the effects of its record are complete. Turn off automatic commits, wait until "
         "the broker has acknowledged the output and the database has committed, and then commit."
+    ),
+    UNCONFIRMED_DEAD_LETTER: (
+        "Treat a dead letter like any other output: wait until the broker has acknowledged it, check the result, and "
+        "only then commit its input or any later offset."
     ),
     "skipped-input": (
         "Use the same group.id at every start, and begin at its committed offsets instead of seeking to the end."

@@ -13,6 +13,7 @@ from typing import Final
 from blumfeld.checks.crash import NotChecked, clean_runs, findings, hints
 from blumfeld.checks.crash.baseline import Baseline, Service
 from blumfeld.checks.crash.broker import Broker
+from blumfeld.checks.crash.held_dead_letter import repeat_with_held_topic
 from blumfeld.checks.crash.inputs import ODD_INPUT, ODDITIES, Input, with_partitions
 from blumfeld.checks.crash.odd_input import odd_input
 from blumfeld.checks.crash.report import CLEAN, NO_FAULT_OUTSIDE_KAFKA, Report, shorten
@@ -135,15 +136,36 @@ class Check:
             self.report.add_gap(ODD_INPUT, "the odd records passed one by one, but not together")
 
     def _perform(self, name: str, label: str, drive: _Drive) -> tuple[Run, list[Outcome]]:
-        """Judge the runs of a scenario up to the first finding. Return the last run, and the outcomes of all."""
+        """Judge the runs of a scenario up to the first finding. Return the run to report, and the outcomes of all."""
         self._begin(label)
         run, outcomes = self._judge(label, drive)
-        while run.sequel and not any(o.result in KINDS and (name, o.result) not in self.accepted for o in outcomes):
-            exits = run.exits
-            run, further = self._judge(f"{label} continued", run.sequel)
+        drives = dict.fromkeys(findings.dead_letter_topics(outcomes), drive)
+        while run.sequel and not self._has_finding(name, outcomes):
+            self._end("continues")
+            for remark in run.remarks:
+                self.show(f"  So far: {remark}\n")
+            self._begin(label)
+            exits, drive = run.exits, run.sequel
+            run, further = self._judge(f"{label} continued", drive)
             run.exits += exits
             outcomes += further
+            drives = dict.fromkeys(findings.dead_letter_topics(further), drive) | drives
+        for topic in () if self._has_finding(name, outcomes) else drives:
+            excused = [outcome for outcome in outcomes if topic in outcome.dead_letters]
+            repeat = partial(repeat_with_held_topic, drives[topic], topic, {outcome.place for outcome in excused})
+            try:
+                held, further = self._judge(f"{label} with {topic} held", repeat)
+            except NotChecked as reason:
+                doubt = f"a crash may lose the dead letters in {topic}, which could not be held: {reason}"
+                outcomes.append(replace(excused[0], result="unknown", reason=doubt))
+                continue
+            outcomes += further
+            if self._has_finding(name, further):
+                return held, outcomes
         return run, outcomes
+
+    def _has_finding(self, name: str, outcomes: Iterable[Outcome]) -> bool:
+        return any(outcome.result in KINDS and (name, outcome.result) not in self.accepted for outcome in outcomes)
 
     def _judge(self, label: str, drive: _Drive) -> tuple[Run, list[Outcome]]:
         """Drive one run, and then each experiment that its verdict needs. Raises `NotChecked`."""
@@ -237,6 +259,8 @@ class Check:
         shown = ", ".join(kind + " (accepted)" * ((name, kind) in self.accepted) for kind in kinds)
         self._end(shown or ("not checked" if not is_checked else "partly checked" if gaps else "ok"))
         self._add_notes(name, (outcome.reason for outcome in outcomes if outcome.result == "explained"))
+        topics = findings.dead_letter_topics(outcomes)
+        self._add_notes(name, (f"{topic} was taken for a dead letter topic" for topic in topics))
         self._add_notes(name, run.remarks)
         if run.exits and not kinds:
             self._add_notes(name, [f"the service exited {counted(run.exits, 'time')} and was restarted"])

@@ -7,10 +7,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.checks.crash.advice import FIXES, find_cause, is_redelivered
+from blumfeld.checks.crash.advice import FIXES, UNCONFIRMED_DEAD_LETTER, find_cause, is_redelivered
 from blumfeld.checks.crash.report import AffectedInput, Finding, shorten
 from blumfeld.checks.crash.timeline import timeline
-from blumfeld.checks.crash.verdict.content import PROBE, place_name
+from blumfeld.checks.crash.verdict.content import PROBE, is_topic, place_name
 from blumfeld.checks.crash.verdict.expectation import Expectation, ignored_in
 from blumfeld.checks.crash.verdict.fields import is_selected
 from blumfeld.checks.crash.wording import affected, counted, effects_in, missing
@@ -34,6 +34,9 @@ def finding(kind: Kind, scenario: str, outcomes: Sequence[Outcome], run: Run, co
     inputs = [record.fed[index] for index in sorted({index for outcome in outcomes for index in outcome.inputs})]
     odd = [fed for fed in record.inputs if fed.is_odd]
     cause, evidence = find_cause(kind, scenario, outcomes, record, run.baseline.expectation)
+    if kind == "lost" and run.held_dead_letters:
+        cause = UNCONFIRMED_DEAD_LETTER
+        evidence = f"The service committed before its dead letter to {run.held_dead_letters} was acknowledged."
     subject, is_one = affected(outcomes)
     match kind:
         case "lost":
@@ -72,6 +75,11 @@ def _stuck_summary(record: RunRecord, waiting: Sequence[Fed]) -> str:
     topic, number = partition = waiting[0].partition
     offset = record.commits.get(partition, 0)
     return f"The service {record.behaviour}, and the committed offset of {topic}-{number} stays at {offset}."
+
+
+def dead_letter_topics(outcomes: Sequence[Outcome]) -> list[str]:
+    """Return the topics whose records have excused a missing effect."""
+    return sorted({place for outcome in outcomes for place in outcome.dead_letters if is_topic(place)})
 
 
 def masks(expectation: Expectation) -> list[tuple[str, str]]:

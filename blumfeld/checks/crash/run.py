@@ -64,6 +64,10 @@ class Run:
         """The reason why the fault could not be carried out, if the run went on without it."""
         self.sequel: Callable[[Run], None] | None = None
         """Drives a further run, if this one could not do all its work."""
+        self.held_dead_letters = ""
+        """The dead letter topic whose writes were held and discarded."""
+        self.on_wait: Callable[[], None] | None = None
+        """Is called again and again while the run waits for the service. It may raise to interrupt the scenario."""
         self.result = RunRecord((), ())
         """The latest record. `RunRecord` describes the attributes that follow."""
         self.faults: set[FaultKind] = set()
@@ -216,6 +220,8 @@ class Run:
             if is_kill_due(waited_s):
                 self.kill(number, "is killed, as at the end of its grace period")
                 return
+            if self.on_wait is not None:
+                self.on_wait()
             time.sleep(POLL_S)
         self.kill(number, _exit_text(instance) if has_stopped else f"still runs after {grace_s:g} s, and is killed")
         self.has_outlived_sigterm |= not has_stopped and wait_s is None
@@ -238,6 +244,8 @@ class Run:
             self._poll()
             if condition():
                 return True
+            if self.on_wait is not None:
+                self.on_wait()
             for number, instance in list(self.instances.items()):
                 if instance.exit_code is not None:
                     self.exits += 1

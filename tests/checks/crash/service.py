@@ -1,8 +1,9 @@
 """A service for the tests of `crash-test`. It is correct, unless its arguments name a bug.
 
-Forms: `consumer-protocol`, `transactions`, `table` (SQLite instead of a topic), `avro`, `join`, `outbox`, `notice`.
+Forms: `consumer-protocol`, `transactions`, `table` (SQLite instead of a topic), `avro`, `join`, `outbox`, `notice`,
+`dead-letters`.
 Bugs: `commit-first`, `ignore-errors`, `offsets-outside`, `no-dedup`, `drop-batch`, `no-flush`, `ignore-sigterm`,
-`zombie`, `no-commit`, `short-flush`, `commit-at-revoke`.
+`zombie`, `no-commit`, `short-flush`, `commit-at-revoke`, `unconfirmed` (dead letters).
 """
 
 import json
@@ -48,15 +49,20 @@ if "avro" in traits:
 
 
 def send(value):
-    producer.produce("invoices", value, on_delivery=lambda error, _: error and failures.append(error))
+    producer.produce("invoices", value, on_delivery=lambda error, _: error and failures.append((error, value)))
 
 
 def flush():
     while producer.flush(0.05):
         if stopping.is_set() and "no-flush" in traits:
             return
+    if failures and "dead-letters" in traits:
+        while failures:
+            producer.produce("orders.dlq", failures.pop()[1])
+        if "unconfirmed" not in traits:
+            producer.flush()
     if failures and "ignore-errors" not in traits:
-        raise KafkaException(failures[0])
+        raise KafkaException(failures[0][0])
 
 
 def handle(message):

@@ -124,6 +124,18 @@ def test_a_correct_service_has_no_finding(scenarios, options, traits):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(
+    ("traits", "causes"),
+    [("unconfirmed", ["unconfirmed-dead-letter"]), pytest.param("", [], marks=pytest.mark.full)],
+)
+def test_a_dead_letter_excuses_a_loss_only_if_it_is_acknowledged_before_the_commit(traits, causes):
+    done = crash_test("--json", *ORDERS, "--scenario", "reject-output", "--", *SERVICE, "dead-letters", traits)
+    report = json.loads(done.stdout)
+    assert ([finding["cause"] for finding in report["findings"]], report["not_checked"]) == (causes, [])
+    assert {"scenario": "reject-output", "note": "orders.dlq was taken for a dead letter topic"} in report["notes"]
+
+
+@pytest.mark.slow
 def test_schema_encoded_records_on_a_seeded_broker():
     fields = [{"name": name, "type": "string"} for name in ("id", "customer", "total")]
     schema = {"type": "record", "name": "Order", "fields": fields}
