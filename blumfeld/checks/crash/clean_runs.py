@@ -15,6 +15,7 @@ from blumfeld.checks.crash.run import Run
 from blumfeld.checks.crash.verdict.content import Content, has_rows
 from blumfeld.checks.crash.verdict.expectation import Cell
 from blumfeld.checks.crash.verdict.fields import is_now
+from blumfeld.checks.crash.verdict.history import RESTART_SHARES
 from blumfeld.checks.crash.waiting import HOLD_S, IDLE_WATCH_S, LATE_EFFECT_SHARE, is_settled, settle
 from blumfeld.control.evidence.events import End, GroupEvent, Write
 
@@ -206,7 +207,7 @@ def _catch_up(run: Run) -> None:
 
 
 def stepwise(run: Run, *, has_restart: bool = False) -> None:
-    """Feed one input at a time, and take a snapshot after each. With `has_restart`, restart the service halfway.
+    """Feed one input at a time, and take a snapshot after each. With `has_restart`, restart the service twice.
 
     A step waits for an effect rather than for the commit, which an automatic commit would delay by seconds.
     """
@@ -216,8 +217,9 @@ def stepwise(run: Run, *, has_restart: bool = False) -> None:
         indexes = baseline.inputs_of(topic)
         size = ceil(len(indexes) / MAX_STEPS)
         steps = [indexes[at : at + size] for at in range(0, len(indexes), size)]
+        restarts = {int(share * len(steps)) for share in RESTART_SHARES}
         for number, step in enumerate(steps):
-            if has_restart and topic == baseline.topics[-1] and number == len(steps) // 2:
+            if has_restart and topic == baseline.topics[-1] and number in restarts:
                 _catch_up(run)
                 run.until(lambda: is_settled(run))
                 if not run.has_committed_all():

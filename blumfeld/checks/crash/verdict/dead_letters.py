@@ -1,6 +1,8 @@
 """Find the inputs that a service has set aside instead of handling them.
 
-Invariant: a dead letter accounts only for the inputs that it mentions.
+Invariants:
+- A dead letter accounts only for the inputs that it mentions.
+- The only names that count are the usual ones of dead letter topics.
 """
 
 from __future__ import annotations
@@ -10,12 +12,26 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Final
 
-from blumfeld.checks.crash.verdict.content import Content, has_rows, number
-from blumfeld.checks.crash.verdict.expectation import Difference, Expectation
+from blumfeld.checks.crash.verdict.content import PROBE, Content, has_rows, is_topic
+from blumfeld.checks.crash.verdict.expectation import Difference
+from blumfeld.checks.crash.verdict.outcome import Evidence
 from blumfeld.checks.crash.verdict.record import RunRecord
 
-_DEAD: Final = re.compile(r"dead|dlq|dlt", re.IGNORECASE)
-_FAILURE: Final = re.compile(r"dead|dlq|dlt|error|exception|fail|invalid|park|poison|quarantin|reject", re.IGNORECASE)
+_WORD: Final = re.compile(r"[A-Z]+(?![a-z])|[^\W\d_][^\W\d_A-Z]*")
+_DEAD_LETTER: Final = re.compile(r"dlqs?|dlts?|dead(letter(s|ed|queue|topic)?)?")
+_FAILURE: Final = re.compile(
+    rf"{_DEAD_LETTER.pattern}|error(s|ed)?|exception|fail(s|ed|ure)?|invalid|parked|poison(ed)?|quarantined?|rejected"
+)
+
+
+def words(texts: Iterable[str]) -> set[str]:
+    """Return the words of some texts in lower case, without numbers. `ordersDLQ-2` has `orders` and `dlq`."""
+    return {word.lower() for text in texts for word in _WORD.findall(text)}
+
+
+def is_dead_letter_topic(place: str) -> bool:
+    """Return whether a topic has one of the usual names. `orders.dead` has, and `deadline-retry` has not."""
+    return is_topic(place) and any(map(_DEAD_LETTER.fullmatch, words([place])))
 
 
 class DeadLetters:
@@ -28,39 +44,73 @@ class DeadLetters:
         anonymous: The number of additional effects in each place that mention no input.
     """
 
-    def __init__(self, expectation: Expectation, record: RunRecord, differences: Iterable[Difference]) -> None:
-        self._expectation, self._record = expectation, record
+    def __init__(self, evidence: Evidence, record: RunRecord, differences: Iterable[Difference]) -> None:
+        self._evidence, self._record = evidence, record
         self.certain: dict[int, str] = {}
         self.possible: dict[int, str] = {}
         self.retried: dict[int, str] = {}
         self.anonymous: Counter[str] = Counter()
+        ownership = evidence.expectation.ownership
         for difference in differences:
             cell, nameless = difference.cell, 0
             for content in difference.unexpected:
-                mentioned = expectation.ownership.mentioned(content)
+                mentioned = ownership.mentioned(content)
                 nameless += not mentioned
                 if not mentioned and record.has_errors and not record.excused and not difference.clean:
-                    self.possible |= dict.fromkeys(expectation.ownership.possibly_mentioned(content), cell.place)
-                if not expectation.is_initial(cell, content):
+                    self.possible |= dict.fromkeys(ownership.possibly_mentioned(content), cell.place)
+                if not evidence.is_earlier_state(cell, content):
                     self._mapping_for(difference, content).update(dict.fromkeys(mentioned, cell.place))
             if cell.owner is None:
                 self.anonymous[cell.place] = max(nameless + len(difference.repeated) - len(difference.absent), 0)
 
+    def places(self, inputs: Iterable[int]) -> list[str]:
+        """Return the place of the dead letter of each of these inputs that has one."""
+        return [self.certain[index] for index in inputs if index in self.certain]
+
     def _mapping_for(self, difference: Difference, content: Content) -> dict[int, str]:
         """Return the mapping to which an unexpected effect adds its inputs, or an unused one."""
-        place, has_errors = content.place, self._record.has_errors
-        # Some frameworks also consume their dead letter topic, to log its records.
-        if place in self._record.consumed and not _DEAD.search(place):
-            if difference.clean:
-                return {}
-            return self.possible if _FAILURE.search(place) and "retry" not in place.lower() else self.retried
-        is_new_place = not difference.clean or difference.cell.owner is None
-        usual = {value for clean in difference.clean for value in clean.fields.values()}
-        news = set(self._expectation.compared(difference.cell, content).values()) - usual
-        is_failure = any(map(_FAILURE.search, [place, *news] if is_new_place else news))
-        if is_failure and (has_errors or difference.shortage < 0):
+        if self._is_retry(content):
+            return {} if difference.clean else self.retried
+        if self._is_dead_letter(difference, content) or self._states_failure(difference, content):
             return self.certain
-        if is_new_place and not has_rows(place):
-            return self.certain if has_errors else self.possible
-        is_total = difference.cell.is_shared and not is_new_place and all(number(value) is not None for value in news)
-        return self.possible if has_errors and not is_total else {}
+        return self.possible if self._may_record_error(difference, content) else {}
+
+    def _is_retry(self, content: Content) -> bool:
+        """Return whether the service consumes a record. Some frameworks consume their dead letters, to log them."""
+        return content.place in self._record.consumed and not is_dead_letter_topic(content.place)
+
+    def _is_dead_letter(self, difference: Difference, content: Content) -> bool:
+        """Return whether an error has left an effect in a place where its input has none otherwise."""
+        place, expectation = content.place, self._evidence.expectation
+        if not _is_apart(difference):
+            return False
+        if not has_rows(place):
+            return self._record.has_errors or is_dead_letter_topic(place)
+        usual = {i for found, owner in expectation.caused if owner and found.place == place for i in owner.inputs}
+        # The service deletes the rows of an outbox or of locks. A probe may show such a table too.
+        is_kept = place != PROBE and place not in self._evidence.clean[0].consumed
+        return self._record.has_errors and is_kept and usual.isdisjoint(expectation.ownership.mentioned(content))
+
+    def _states_failure(self, difference: Difference, content: Content) -> bool:
+        """Return whether an effect says that its input has failed. A row that only says `pending` is unfinished."""
+        is_caused = self._record.has_errors or difference.shortage < 0
+        return is_caused and any(map(_FAILURE.fullmatch, self._new_words(difference, content)))
+
+    def _may_record_error(self, difference: Difference, content: Content) -> bool:
+        """Return whether an effect may be a dead letter. A shared row that only lacks an input has no new words."""
+        if _is_apart(difference):
+            return self._record.has_errors or not has_rows(content.place)
+        return self._record.has_errors and (not difference.cell.is_shared or bool(self._new_words(difference, content)))
+
+    def _new_words(self, difference: Difference, content: Content) -> set[str]:
+        """Return the words of an effect's values that neither its inputs nor the clean runs have."""
+        cell, expectation, history = difference.cell, self._evidence.expectation, self._evidence.history
+        usual = [*difference.clean, *(history.versions(cell) if history else ())]
+        usual += (expectation.inputs[index] for index in expectation.ownership.mentioned(content))
+        known = words(value for effect in usual for value in effect.fields.values())
+        return words(expectation.compared(cell, content).values()) - known
+
+
+def _is_apart(difference: Difference) -> bool:
+    """Return whether the unexpected effects of a cell are no versions of its clean ones."""
+    return not difference.clean or (difference.cell.owner is None and difference.shortage < 0)

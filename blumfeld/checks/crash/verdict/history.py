@@ -6,19 +6,22 @@ therefore explained only by steps whose amounts add up to the difference exactly
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
 from decimal import Decimal
+from itertools import groupby, pairwise
 from typing import Final
 
 from blumfeld.checks.crash.verdict.content import EMPTY, Content, has_rows, number
-from blumfeld.checks.crash.verdict.expectation import Cell, Expectation
+from blumfeld.checks.crash.verdict.expectation import Cell, Expectation, Stream
 from blumfeld.checks.crash.verdict.record import RunRecord, Snapshot
 
 TOLERANCE: Final = Decimal("1e-6")
 """The error that sums of floating-point numbers may have."""
 MAX_SUMS: Final = 50_000
+RESTART_SHARES: Final = (1 / 2, 3 / 4)
+"""The shares of the inputs after which the restart run restarts the service."""
 
 
 class TooManySums(Exception):
@@ -51,10 +54,18 @@ class History:
         snapshots = [*stepwise.snapshots, Snapshot(stepwise.effects, frozenset(stepwise.fed))]
         self._states = [(snapshot.fed, expectation.cells(snapshot.effects)) for snapshot in snapshots]
 
-    def has_had(self, cell: Cell, row: Content) -> bool:
-        """Return whether a cell has held a row after any step."""
-        rows = (other for _, cells in self._states for other in cells.get(cell, ()))
-        return any(not self._expectation.changes(cell, row, other) for other in rows)
+    def versions(self, cell: Cell) -> list[Content]:
+        """Return the effects that a cell has held after any step."""
+        return [effect for _, cells in self._states for effect in cells.get(cell, ())]
+
+    def values_in_turn(self, stream: Stream, path: str) -> list[str]:
+        """Return the values that the steps write to a field. Steps in a row that write the same value count once."""
+        states = (
+            Counter(c.fields.get(path, "") for cell in cells if cell.stream == stream for c in cells[cell])
+            for cells in (self._expectation.idle, *(cells for _, cells in self._states))
+        )
+        written = (value for before, after in pairwise(states) for value in after - before if value not in EMPTY)
+        return [value for value, _ in groupby(written)]
 
     def steps(self, cell: Cell, effect: Content, path: str) -> list[Step]:
         """Return the steps that lead to a field of a clean effect."""

@@ -7,7 +7,7 @@ Invariants:
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Sequence, Sized
 from dataclasses import replace
 from itertools import pairwise
 from math import ceil
@@ -43,7 +43,7 @@ class _Judge:
     def __init__(self, evidence: Evidence, record: RunRecord, repeat: RunRecord | None) -> None:
         self._evidence, self._expectation, self._record = evidence, evidence.expectation, record
         self._differences = list(self._expectation.differences(record.effects))
-        self._letters = DeadLetters(self._expectation, record, self._differences)
+        self._letters = DeadLetters(evidence, record, self._differences)
         self._values = ValueJudge(evidence, record, self._letters, repeat)
 
     def outcomes(self) -> Iterator[Outcome]:
@@ -84,8 +84,8 @@ class _Judge:
         cell = difference.cell
         if difference.absent and not self._is_committed(cell):
             return _outcome("stuck", cell, difference.absent)
-        inputs = set(self._expectation.inputs_of(cell))
-        if difference.shortage > len(inputs & self._record.excused) * ceil(len(difference.clean) / len(inputs)):
+        excused = self._record.excused.intersection(self._expectation.inputs_of(cell))
+        if difference.shortage > self._share(difference, excused):
             reason = "effects are missing, but they name no single input, so the odd record may account for them"
             return _outcome("undecided", cell, difference.absent, reason)
         return _outcome("explained", cell, difference.absent, "odd records changed the effects of their own keys")
@@ -94,16 +94,12 @@ class _Judge:
 
     def _judge_absent(self, difference: Difference) -> Iterator[Outcome]:
         cell, inputs = difference.cell, self._expectation.inputs_of(difference.cell)
-        letters = [self._letters.certain[index] for index in inputs if index in self._letters.certain]
-        leftovers = self._leftovers(difference)
+        letters, leftovers = self._letters.places(inputs), self._leftovers(difference)
         if not difference.absent and not leftovers:
             return
-        per_input = ceil(len(difference.clean) / len(inputs))
-        if letters and (leftovers or not cell.is_shared or 0 < difference.shortage <= per_input * len(letters)):
-            explained = _outcome(
-                "explained", cell, difference.absent, f"inputs went to {place_name(letters[0])} instead"
-            )
-            yield replace(explained, dead_letters=frozenset(letters))
+        if letters and (leftovers or not cell.is_shared or 0 < difference.shortage <= self._share(difference, letters)):
+            reason = f"inputs went to {place_name(letters[0])} instead"
+            yield replace(_outcome("explained", cell, difference.absent, reason), dead_letters=frozenset(letters))
         elif leftovers:
             yield replace(_outcome("lost", cell, ()), effects=[f"the removal of {row}" for row in leftovers])
         elif difference.shortage > 0:
@@ -111,17 +107,15 @@ class _Judge:
         else:
             yield from self._judge_changes(difference)
 
+    def _share(self, difference: Difference, inputs: Sized) -> int:
+        """Return how many of a cell's effects some of its inputs can account for."""
+        return len(inputs) * ceil(len(difference.clean) / len(self._expectation.inputs_of(difference.cell)))
+
     def _leftovers(self, difference: Difference) -> list[Content]:
         """Return the rows that the inputs remove in a clean run."""
-        cell, history = difference.cell, self._evidence.history
-        if difference.absent or not has_rows(cell.place):
+        if difference.absent or not has_rows(difference.cell.place):
             return []
-        return [
-            row
-            for row in difference.unexpected
-            if self._expectation.is_initial(cell, row)
-            or (history and cell.is_shared and not difference.clean and history.has_had(cell, row))
-        ]
+        return [row for row in difference.unexpected if self._evidence.is_earlier_state(difference.cell, row)]
 
     def _judge_missing(self, difference: Difference) -> Outcome:
         cell, missing = difference.cell, difference.absent[: difference.shortage]
@@ -189,36 +183,43 @@ class _Judge:
             return replace(outcome, result="undecided", reason=reason, needs=None)
         return outcome
 
+    # --- Other effects that may account for a loss ---
+
     def _doubt_about(self, outcome: Outcome, lost: Sequence[Outcome]) -> str | None:
         """Return why other effects of the run may account for a loss, or None."""
-        letters, record = self._letters, self._record
-        for index in outcome.inputs:
-            if index in letters.possible:
-                name = place_name(letters.possible[index])
-                return f"effects are missing, but {name} has other effects for their inputs, which may record an error"
-        alike = [other for other in lost if other.place == outcome.place]
-        lost_count = len({tuple(o.inputs) for o in alike if o.inputs}) or sum(len(o.effects) for o in alike)
-        odd_count = sum(fed.index is None for fed in record.inputs)
-        if record.has_errors and letters.anonymous.total() - odd_count >= lost_count:
+        letters, alike = self._letters, [other for other in lost if other.place == outcome.place]
+        if places := [letters.possible[index] for index in outcome.inputs if index in letters.possible]:
+            name = place_name(places[0])
+            return f"effects are missing, but {name} has other effects for their inputs, which may record an error"
+        if self._has_anonymous_letters(alike):
             name = place_name(letters.anonymous.most_common(1)[0][0])
             return f"effects are missing, but {name} may hold their dead letters, which name no input"
-        new = (found for found in self._differences if found.cell.place == outcome.place and not found.clean)
-        new = (found for found in new if not record.has_errors or self._is_substitute(found))
-        if sum(len(found.unexpected) - len(self._leftovers(found)) for found in new) >= len(alike):
+        if self._has_substitutes(alike):
             return f"effects are missing in {place_name(outcome.place)}, but others took their place"
-        inputs = self._expectation.inputs
-        keys = {inputs[index].key for index in (*letters.certain, *letters.retried) if index not in outcome.inputs}
-        if self._is_selective(outcome.place) and any(inputs[index].key in keys for index in outcome.inputs):
+        if self._depends_on_set_aside(outcome):
             return "effects are missing, but they may depend on another input of their key that was set aside"
         return None
 
-    def _is_substitute(self, found: Difference) -> bool:
-        return found.cell.owner is not None and self._record.excused.isdisjoint(found.cell.owner.inputs)
+    def _has_anonymous_letters(self, lost: Sequence[Outcome]) -> bool:
+        """Return whether an error has left an effect that names no input for each lost input and each odd record."""
+        lost_count = len({tuple(o.inputs) for o in lost if o.inputs}) or sum(len(o.effects) for o in lost)
+        odd_count = sum(fed.index is None for fed in self._record.inputs)
+        return self._record.has_errors and self._letters.anonymous.total() >= lost_count + odd_count
 
-    def _is_selective(self, place: str) -> bool:
-        """Return whether only a minority of the inputs has effects in a place, such as alerts at a threshold."""
-        cells = (cell for cell in self._expectation.clean if cell.place == place)
-        return sum(len(self._expectation.inputs_of(cell)) for cell in cells) <= len(self._expectation.inputs) / 2
+    def _has_substitutes(self, lost: Sequence[Outcome]) -> bool:
+        """Return whether the place of some losses has as many effects for inputs that usually have none there."""
+        new = [found for found in self._differences if found.cell.place == lost[0].place and not found.clean]
+        if self._record.has_errors:
+            new = [f for f in new if f.cell.owner and self._record.excused.isdisjoint(f.cell.owner.inputs)]
+        return sum(len(found.unexpected) - len(self._leftovers(found)) for found in new) >= len(lost)
+
+    def _depends_on_set_aside(self, lost: Outcome) -> bool:
+        """Return whether few inputs have such an effect, as for alerts, and another one of its key was set aside."""
+        inputs, letters = self._expectation.inputs, self._letters
+        keys = {inputs[index].key for index in (*letters.certain, *letters.retried) if index not in lost.inputs}
+        cells = (cell for cell in self._expectation.clean if cell.place == lost.place)
+        is_selective = sum(len(self._expectation.inputs_of(cell)) for cell in cells) <= len(inputs) / 2
+        return is_selective and any(inputs[index].key in keys for index in lost.inputs)
 
     # --- Effects that the run has in addition ---
 

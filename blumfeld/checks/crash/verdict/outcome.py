@@ -7,7 +7,8 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Final, Literal, get_args
 
-from blumfeld.checks.crash.verdict.expectation import Expectation
+from blumfeld.checks.crash.verdict.content import Content
+from blumfeld.checks.crash.verdict.expectation import Cell, Expectation
 from blumfeld.checks.crash.verdict.history import History
 from blumfeld.checks.crash.verdict.record import RunRecord
 
@@ -28,7 +29,7 @@ class Evidence:
 
     Attributes:
         stepwise: A clean run that got one input at a time, with a snapshot after each.
-        restart: The same with a restart halfway, when all inputs so far were committed.
+        restart: The same with two restarts, each when all inputs so far were committed.
     """
 
     clean: Sequence[RunRecord]
@@ -44,6 +45,12 @@ class Evidence:
     @cached_property
     def history(self) -> History | None:
         return History(self.expectation, self.stepwise) if self.stepwise else None
+
+    def is_earlier_state(self, cell: Cell, effect: Content) -> bool:
+        """Return whether an effect is as it was before any input, or as an earlier input left it."""
+        versions = self.history.versions(cell) if self.history and cell.is_shared else ()
+        expectation = self.expectation
+        return expectation.is_initial(cell, effect) or any(not expectation.changes(cell, effect, v) for v in versions)
 
 
 @dataclass(frozen=True, slots=True)

@@ -114,6 +114,11 @@ class RunRecord:
         """Whether the service was given an error or an odd record."""
         return "error" in self.faults
 
+    @property
+    def has_new_process(self) -> bool:
+        """Whether the service was restarted, or got a second instance."""
+        return not self.faults.isdisjoint(("stop", "second-instance"))
+
     def may_repeat(self, inputs: Sequence[int]) -> bool:
         """Return whether a redelivery or a retry may have applied one of these inputs again."""
         return self.has_errors or any(index in self.redeliveries for index in inputs)

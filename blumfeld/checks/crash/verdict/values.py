@@ -17,7 +17,7 @@ from typing import Final, Literal, NamedTuple
 from blumfeld.checks.crash.verdict.content import EMPTY, Content, has_rows, number, place_name
 from blumfeld.checks.crash.verdict.dead_letters import DeadLetters
 from blumfeld.checks.crash.verdict.expectation import Cell, Difference, Expectation
-from blumfeld.checks.crash.verdict.history import TOLERANCE, History, Step, TooManySums, find_factors
+from blumfeld.checks.crash.verdict.history import RESTART_SHARES, TOLERANCE, History, Step, TooManySums, find_factors
 from blumfeld.checks.crash.verdict.outcome import Evidence, Experiment, Outcome, Result
 from blumfeld.checks.crash.verdict.record import RunRecord
 
@@ -25,10 +25,8 @@ MAX_SHOWN_FIELDS: Final = 3
 RETRIES: Final = 2
 """The number of retries of each input that the search for an explanation of a total allows."""
 FORGOTTEN: Final = "A restart without any redelivery changes them too."
-_LABEL_NAME: Final = re.compile(
-    r"attempt|tries|retry|deliver|generation|epoch|instance|worker|duration|_ms$", re.IGNORECASE
-)
-_DIGITS: Final = re.compile(r"\d+")
+_NO_RESTART_RUN: Final = "no run shows whether a restart alone changes it"
+_DIGITS: Final = re.compile(r"-?([0-9]+(?:\.[0-9]+)?)")
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +57,12 @@ class Change:
     def has_only_other_digits(self, path: str) -> bool:
         """Return whether both values of a field have the same text around their digits."""
         return len({_DIGITS.sub("0", value) for value in self.values(path)}) == 1
+
+    def has_counted(self, path: str) -> bool:
+        """Return whether a number, also one inside a text, starts at about zero and has moved away from it."""
+        clean, actual = (map(Decimal, _DIGITS.findall(value)) for value in self.values(path))
+        before, after = next(((a, b) for a, b in zip(clean, actual, strict=False) if a != b), (0, 0))
+        return self.has_only_other_digits(path) and before <= 1 and before < after
 
     def outcome(self, result: Result, reason: str = "", inputs: Collection[int] = ()) -> Outcome:
         """Return an outcome that shows the changed fields first, since a long effect is cut."""
@@ -92,6 +96,15 @@ def changes_of(expectation: Expectation, difference: Difference) -> Iterator[Cha
         yield Change(cell, clean, actual, frozenset(expectation.changes(cell, clean, actual)))
 
 
+def _is_stored(cell: Cell) -> bool:
+    return has_rows(cell.place) or cell.is_shared
+
+
+def _alike(changes: Sequence[Change], change: Change, path: str) -> list[Change]:
+    """Return the changes that give a field of a change's stream the same value."""
+    return [c for c in changes if c.cell.stream == change.cell.stream and c.values(path) == change.values(path)]
+
+
 class ValueJudge:
     """The rules for the changed values of one run. `repeat` is a second run of the same scenario."""
 
@@ -101,45 +114,59 @@ class ValueJudge:
 
     def judge(self, change: Change) -> Outcome:
         """Return the outcome of a change, as if its inputs were committed."""
-        cell, inputs = change.cell, self._expectation.inputs_of(change.cell)
-        if not cell.is_shared and self._expectation.is_initial(cell, change.actual):
+        if self._is_untouched(change):
             return change.outcome("lost")
         if change.is_rounding:
             return change.outcome("explained", "numbers differ only in their rounding")
-        labels = frozenset(path for path in change.paths if self._is_label(change, path))
-        if labels == change.paths:
-            return self._judge_labels(change)
-        if self._record.excused and not cell.is_shared:
-            if all(map(change.has_only_other_digits, change.paths)):
-                return change.outcome("explained", "odd records changed numbers in other effects, such as offsets")
-            return change.unknown("an odd record may explain that")
-        if (
-            not self._is_state(cell)
-            and (self._letters.retried or self._letters.anonymous.total())
-            and self._record.has_errors
-        ):
-            return change.unknown("an input that was retried later or set aside may explain that")
-        change = replace(change, paths=change.paths - labels)
+        if self._record.excused and not change.cell.is_shared:
+            return self._judge_beside_odd(change)
         if self._evidence.history is None:
             return change.unknown("no run with one input at a time shows why", needs="stepwise")
-        readings = [self._read(self._evidence.history, change, path) for path in sorted(change.paths)]
+        constants = [path for path in change.paths if self._is_constant(change, path)]
+        if constants and self._lacks_restart_run:
+            return change.unknown(_NO_RESTART_RUN, needs="restart")
+        names = {path for path in constants if self._is_generation(change, path) or self._names_instance(change, path)}
+        counters = {path for path in constants if self._is_counter(change, path)} - names
+        if rest := change.paths - names - counters:
+            return self._judge_data(self._evidence.history, replace(change, paths=rest))
+        if any(self._may_be_total(change, path) for path in counters):
+            return self.repetition(change)
+        return change.outcome("explained", "fields changed that name an instance, or count starts, attempts or time")
+
+    def _is_untouched(self, change: Change) -> bool:
+        """Return whether the row of a single input is as it was before that input."""
+        return not change.cell.is_shared and self._expectation.is_initial(change.cell, change.actual)
+
+    def _judge_beside_odd(self, change: Change) -> Outcome:
+        if all(map(change.has_only_other_digits, change.paths)):
+            return change.outcome("explained", "odd records changed numbers in other effects, such as offsets")
+        return change.unknown("an odd record may explain that")
+
+    def _judge_data(self, history: History, change: Change) -> Outcome:
+        if self._may_be_reordered(change):
+            return change.unknown("an input that was retried later or set aside may explain that")
+        readings = [self._read(history, change, path) for path in sorted(change.paths)]
         kinds = {reading.kind for reading in readings} - {"none"}
-        letters = frozenset(self._letters.certain[index] for index in inputs if index in self._letters.certain)
+        letters = self._letters.places(self._expectation.inputs_of(change.cell))
         if (letters or self._record.excused) and kinds != {"lacks"}:
             explained = change.outcome("explained", "values changed because of odd records or dead letters")
-            return replace(explained, dead_letters=letters)
+            return replace(explained, dead_letters=frozenset(letters))
+        if self._is_forgotten(change):
+            return change.outcome("wrong", FORGOTTEN)
         if kinds == {"repeats"}:
             return self.repetition(change)
-        if "stop" in self._record.faults or "second-instance" in self._record.faults:
-            if self._evidence.restart is None:
-                return change.unknown("no run shows whether a restart alone changes it", needs="restart")
-            if self._signatures(change) & self._forgotten:
-                return change.outcome("wrong", FORGOTTEN)
+        if self._lacks_restart_run:
+            return change.unknown(_NO_RESTART_RUN, needs="restart")
         if kinds == {"lacks"}:
             # A count fits any input, so the fields that agree on an input are more exact.
             named = Counter(index for reading in readings for index in reading.inputs)
             return self._judge_lack(change, frozenset(i for i in named if named[i] == max(named.values())))
         return self._judge_unexplained(change)
+
+    def _may_be_reordered(self, change: Change) -> bool:
+        """Return whether a value may depend on the order of the inputs, and an error has changed that order."""
+        has_moved = bool(self._letters.retried or self._letters.anonymous.total())
+        return self._record.has_errors and has_moved and not self._is_state(change.cell)
 
     def repetition(self, change: Change) -> Outcome:
         """Return the outcome of a change that comes from handling an input again."""
@@ -147,48 +174,44 @@ class ValueJudge:
             return change.outcome("duplicated")
         return change.outcome("explained", "totals count an input again, which at-least-once delivery allows")
 
-    # --- Labels: instance names, generations, attempts and durations ---
+    # --- Fields that have one value in the clean runs, and describe the service instead of its data ---
 
     def _is_constant(self, change: Change, path: str) -> bool:
         return (change.cell.stream, path) in self._expectation.constants
 
-    def _is_label(self, change: Change, path: str) -> bool:
-        """Return whether a field that is the same for all inputs has only counted up, as from worker-1 to worker-2."""
-        clean, actual = change.values(path)
-        if not self._is_constant(change, path) or self._expectation.is_initial(change.cell, change.actual):
+    def _is_generation(self, change: Change, path: str) -> bool:
+        """Return whether each restart gives a field a new number. Forgotten state has one default after all of them."""
+        restart = self._evidence.restart
+        values = History(self._expectation, restart).values_in_turn(change.cell.stream, path) if restart else []
+        return len(values) == len(set(values)) == len(RESTART_SHARES) + 1 and change.has_only_other_digits(path)
+
+    def _names_instance(self, change: Change, path: str) -> bool:
+        """Return whether a field has another value with a second instance, but not after a restart of the first."""
+        is_own = change.values(path)[1] not in EMPTY and not _alike(self._restart_changes, change, path)
+        return "second-instance" in self._record.faults and is_own and not self._is_unfinished(change)
+
+    def _is_counter(self, change: Change, path: str) -> bool:
+        """Return whether a field counts attempts or time. It then rises only for the inputs that met the fault."""
+        is_forgotten = len(_alike(self._restart_changes, change, path)) > 1  # a duration can differ once by chance
+        if not change.has_counted(path) or change.cell.owner is None or is_forgotten or self._is_unfinished(change):
             return False
-        before, after = number(clean), number(actual)
-        if before is None or after is None:
-            return change.has_only_other_digits(path)
-        return after > before >= 0 and change.cell.owner is not None
+        alike, stream = _alike(self._changes, change, path), change.cell.stream
+        is_retried = all(self._record.may_repeat(self._expectation.inputs_of(other.cell)) for other in alike)
+        last = max(cell.owner.inputs[-1] for cell in self._expectation.clean if cell.owner and cell.stream == stream)
+        is_lasting = len(alike) > 1 and any(last in self._expectation.inputs_of(other.cell) for other in alike)
+        return is_retried or not is_lasting
 
-    def _judge_labels(self, change: Change) -> Outcome:
-        explained = change.outcome(
-            "explained", "fields changed that name an instance, or count starts, attempts or time"
-        )
-        if "second-instance" in self._record.faults or not (has_rows(change.cell.place) or change.cell.is_shared):
-            return explained
-        # A field that is zero in clean runs is a duration or a count of errors rather than a total.
-        is_count = change.is_numeric and all(number(change.values(path)[0]) for path in change.paths)
-        # A number that also changes without a redelivery is no total, but for example a generation.
-        alike = (c for c in self._changes if c.cell.stream == change.cell.stream and c.paths == change.paths)
-        if is_count and not self._record.excused and all(map(self._is_handled_again, alike)):
-            return self.repetition(change)
-        if all(map(_LABEL_NAME.search, change.paths)):
-            return explained
-        return change.unknown("it may be either a counter or the mark of unfinished work")
-
-    def _is_handled_again(self, change: Change) -> bool:
-        inputs = self._expectation.inputs_of(change.cell)
-        is_retried = self._record.has_errors and not self._record.redeliveries
-        return is_retried or any(index in self._record.redeliveries for index in inputs)
+    def _may_be_total(self, change: Change, path: str) -> bool:
+        """Return whether a counter is stored and counts its input. One that starts at zero counts errors or time."""
+        return _is_stored(change.cell) and bool(number(change.values(path)[0])) and not self._record.excused
 
     # --- Reading a value from the steps that lead to the clean one ---
 
     def _read(self, history: History, change: Change, path: str) -> _Reading:
         steps = history.steps(change.cell, change.clean, path)
         before, after = map(number, change.values(path))
-        if before is None or after is None or self._is_overwritten(steps):
+        is_fixed = self._is_constant(change, path) and not _is_stored(change.cell)  # such as a fee, which is no sum
+        if before is None or after is None or is_fixed or self._is_overwritten(steps):
             return self._read_state(steps, change.values(path)[1]) if self._is_state(change.cell) else _Reading("none")
         if change.cell.is_shared:
             return self._read_total(steps, after - before)
@@ -200,7 +223,7 @@ class ValueJudge:
         return cell.is_shared and (has_rows(cell.place) or cell.stream in self._expectation.tables)
 
     def _is_overwritten(self, steps: Sequence[Step]) -> bool:
-        """Return whether each input replaces a number with one of its own, instead of adding to it."""
+        """Return whether each input replaces a value with one of its own, instead of adding to it."""
         inputs = self._expectation.inputs
         return len(steps) > 1 and all(any(s.after in inputs[i].fields.values() for i in s.inputs) for s in steps)
 
@@ -213,9 +236,13 @@ class ValueJudge:
         lacking = frozenset(index for step in later for index in step.inputs) - self._letters.certain.keys()
         lacking -= self._record.excused
         is_ordered = self._are_ordered(inputs)
-        is_toggle = len({step.after for step in steps}) < len(steps) and self._record.may_repeat(inputs)
+        is_toggle = self._may_toggle(steps) and self._record.may_repeat(inputs)
         is_overtaken = any(index in self._letters.retried for index in inputs)
         return _Reading("lacks" if lacking and is_ordered and not is_toggle and not is_overtaken else "either", lacking)
+
+    def _may_toggle(self, steps: Sequence[Step]) -> bool:
+        """Return whether a field returns to an earlier value, which its inputs do not contain."""
+        return len({step.after for step in steps}) < len(steps) and not self._is_overwritten(steps)
 
     def _are_ordered(self, inputs: Sequence[int]) -> bool:
         return len({self._record.fed[index].partition for index in inputs}) == 1
@@ -251,44 +278,59 @@ class ValueJudge:
 
     def _judge_unexplained(self, change: Change) -> Outcome:
         record, inputs = self._record, self._expectation.inputs_of(change.cell)
-        is_constant = all(self._is_constant(change, path) for path in change.paths)
-        if "second-instance" in record.faults and (is_constant or not change.is_numeric):
+        if "second-instance" in record.faults and not change.is_numeric:
             return change.unknown("it may name the instance")
-        if not record.has_errors and self._is_unfinished(change):
+        if self._is_unfinished(change):
             return self._if_repeatable(change, "lost")
         if not record.may_repeat(list(record.fed)) and change.cell.owner is not None and self._are_ordered(inputs):
             return self._if_repeatable(change, "wrong")
-        is_copied = change.paths <= self._expectation.fields[change.cell.stream].copied
-        is_total = change.is_numeric and self._is_state(change.cell) and not is_copied
-        if self._evidence.is_exactly_once and is_total and any(index in record.redeliveries for index in inputs):
+        if self._evidence.is_exactly_once and self._is_redelivered_total(change):
             return change.outcome("duplicated")
         return change.unknown("a redelivery, a retry, another order or another batch size may explain that")
 
+    def _is_redelivered_total(self, change: Change) -> bool:
+        """Return whether a shared row has computed numbers, such as a mean, and one of its inputs was redelivered."""
+        is_copied = change.paths <= self._expectation.fields[change.cell.stream].copied
+        is_total = change.is_numeric and self._is_state(change.cell) and not is_copied
+        return is_total and any(
+            index in self._record.redeliveries for index in self._expectation.inputs_of(change.cell)
+        )
+
     def _is_unfinished(self, change: Change) -> bool:
-        """Return whether a row has the status or the gap that a stop left, which was before any redelivery."""
+        """Return whether a row has the status or the gap that a stop left, unless a second run shows otherwise."""
+        if self._record.has_errors or not has_rows(change.cell.place) or (self._repeat and not self._recurs(change)):
+            return False
         last = self._expectation.inputs_of(change.cell)[-1]
         stop = next((snapshot for snapshot in self._record.snapshots if last in snapshot.fed), None)
         rows = self._expectation.cells(stop.effects).get(change.cell, ()) if stop else ()
         is_gap = all(self._is_constant(change, path) or change.values(path)[1] in EMPTY for path in change.paths)
-        is_unchanged = any(not self._expectation.changes(change.cell, row, change.actual) for row in rows)
-        return has_rows(change.cell.place) and is_gap and is_unchanged
+        return is_gap and any(not self._expectation.changes(change.cell, row, change.actual) for row in rows)
 
     def _if_repeatable(self, change: Change, result: Result) -> Outcome:
         if self._repeat is None:
             return change.unknown("the run was not repeated", needs="repeat")
-        if self._signatures(change) & self._repeated:
+        if self._recurs(change):
             return change.outcome(result, "A second run changed them too.")
         return change.unknown("a second run did not show that again")
 
-    def _signatures(self, change: Change) -> set[tuple[object, ...]]:
-        """Return what another run must show to repeat a change. A rare random value must not count as a repeat."""
-        return {
-            (change.cell, path, change.values(path)) if self._is_constant(change, path) else (change.cell.stream, path)
-            for path in change.paths
-        }
+    def _recurs(self, change: Change) -> bool:
+        return any(self._is_same(change, other) for other in self._repeat_changes)
 
-    def _changes_in(self, record: RunRecord) -> list[Change]:
-        differences = self._expectation.differences(record.effects)
+    def _is_forgotten(self, change: Change) -> bool:
+        """Return whether a restart alone changes a field. A topic whose records name no input may be a counter."""
+        is_data = change.cell.owner is not None or self._is_state(change.cell)
+        return is_data and any(self._is_same(change, other) for other in self._restart_changes)
+
+    def _is_same(self, change: Change, other: Change) -> bool:
+        """Return whether another run shows a change too. A rare random value of a constant must not count."""
+        return change.cell.stream == other.cell.stream and any(
+            not self._is_constant(change, path)
+            or (change.cell, change.values(path)) == (other.cell, other.values(path))
+            for path in change.paths & other.paths
+        )
+
+    def _changes_in(self, record: RunRecord | None) -> list[Change]:
+        differences = self._expectation.differences(record.effects) if record else ()
         return [change for found in differences for change in changes_of(self._expectation, found)]
 
     @cached_property
@@ -296,15 +338,16 @@ class ValueJudge:
         return self._changes_in(self._record)
 
     @cached_property
-    def _repeated(self) -> set[tuple[object, ...]]:
-        return set().union(*map(self._signatures, self._changes_in(self._repeat) if self._repeat else ()))
+    def _repeat_changes(self) -> list[Change]:
+        return self._changes_in(self._repeat)
 
     @cached_property
-    def _forgotten(self) -> set[tuple[object, ...]]:
-        """The signatures of what a restart changes. A topic whose records name no input may hold only a counter."""
-        restart = self._evidence.restart
-        changes = self._changes_in(restart) if restart and not restart.redeliveries else ()
-        is_steady = restart is not None and restart.committed >= self._evidence.clean[0].committed
-        return set().union(
-            *(self._signatures(c) for c in changes if is_steady and (c.cell.owner or self._is_state(c.cell)))
-        )
+    def _restart_changes(self) -> list[Change]:
+        """What a restart alone changes, if this run has had one."""
+        restart, committed = self._evidence.restart, self._evidence.clean[0].committed
+        is_steady = restart and not restart.redeliveries and restart.committed >= committed
+        return self._changes_in(restart) if is_steady and self._record.has_new_process else []
+
+    @property
+    def _lacks_restart_run(self) -> bool:
+        return self._record.has_new_process and self._evidence.restart is None

@@ -5,15 +5,19 @@ list of batches of inputs.
 """
 
 import json
+import os
 import random
 import uuid
 from dataclasses import replace
+from itertools import pairwise
 
 from blumfeld.checks.crash.verdict.content import PROBE, Content
+from blumfeld.checks.crash.verdict.history import RESTART_SHARES
 from blumfeld.checks.crash.verdict.judge import judge
 from blumfeld.checks.crash.verdict.outcome import Evidence
 from blumfeld.checks.crash.verdict.record import Delivery, Fed, RunRecord, Snapshot
 
+SEEDS = range(int(os.environ.get("VERDICT_SEEDS", "4")))
 NOW_S = 1_800_000_000
 CUSTOMERS = ["ana", "ben", "chi", "dev"]
 CENTS = [1507, 1853, 821, 3990, 2329, 2753, 1091, 761, 643, 401, 2351, 3119]
@@ -105,7 +109,8 @@ states = per_customer(lambda orders: orders[-1]["state"])
 class Bench:
     """Runs a model as the crash test runs a service. Inputs are given as indexes into `orders`."""
 
-    def __init__(self, model, orders=ORDERS, *, batch_size=3, **options):
+    def __init__(self, model, orders=ORDERS, *, batch_size=3, vary=lambda record: record, **options):
+        self._vary = vary
         self.model, self.orders, self._batch_size, self.inputs = model, orders, batch_size, []
         for index, order in enumerate(orders):
             partition = "orders", CUSTOMERS.index(order["customer"]) % 2
@@ -129,7 +134,7 @@ class Bench:
         fetched = [fed for fed in self.inputs for _ in range(max(handled.count(fed.index), 1 + (fed.index in again)))]
         commits = {fed.partition: fed.offset + 1 for fed in self.inputs}
         commits |= {self.inputs[index].partition: self.inputs[index].offset for index in uncommitted}
-        return RunRecord(
+        result = RunRecord(
             inputs=self.inputs,
             effects=[*self.effects(*lives, size=size), *extra],
             deliveries=[Delivery(fed.partition, fed.offset, fed.offset + 1) for fed in fetched],
@@ -138,18 +143,27 @@ class Bench:
             ended_s=NOW_S,
             **record,
         )
+        return self._vary(result)
+
+    def stepwise(self, restart_shares=()):
+        """Return the record of a run that gets one input at a time."""
+        count = len(self.orders)
+        starts = [0, *(int(share * count) for share in restart_shares)]
+
+        def lives(end):
+            return [range(a, min(b, end)) for a, b in pairwise([*starts, count]) if a < end]
+
+        snapshots = [Snapshot(self.effects(*lives(end), size=1), frozenset(range(end))) for end in range(1, count + 1)]
+        return self.run(*lives(count), size=1, snapshots=snapshots)
 
     def judge(self, record, second_run=None):
         """Return the outcomes after all the experiments that they need."""
-        everything, repeat = list(range(len(self.orders))), None
+        repeat = None
         while needs := {o.needs for o in judge(self.evidence, record, repeat)} - {None}:
             if "stepwise" in needs:
-                prefixes = [everything[: index + 1] for index in everything]
-                snapshots = [Snapshot(self.effects(prefix, size=1), frozenset(prefix)) for prefix in prefixes]
-                self.evidence = replace(self.evidence, stepwise=self.run(everything, size=1, snapshots=snapshots))
+                self.evidence = replace(self.evidence, stepwise=self.stepwise())
             elif "restart" in needs:
-                half = len(everything) // 2
-                self.evidence = replace(self.evidence, restart=self.run(everything[:half], everything[half:], size=1))
+                self.evidence = replace(self.evidence, restart=self.stepwise(RESTART_SHARES))
             else:
                 repeat = second_run or record
         return judge(self.evidence, record, repeat)

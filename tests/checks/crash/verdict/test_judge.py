@@ -11,10 +11,14 @@ import pytest
 from blumfeld.checks.crash.advice import find_cause
 from blumfeld.checks.crash.findings import masks
 from blumfeld.checks.crash.verdict.content import PROBE, probe_lines
+from blumfeld.checks.crash.verdict.dead_letters import is_dead_letter_topic
+from blumfeld.checks.crash.verdict.outcome import KINDS
 from blumfeld.checks.crash.verdict.record import Snapshot
 from tests.checks.crash.verdict.models import (
     ALL,
+    NOW_S,
     ORDERS,
+    SEEDS,
     Bench,
     both,
     cents,
@@ -32,6 +36,7 @@ from tests.checks.crash.verdict.models import (
     states,
     totals,
 )
+from tests.checks.crash.verdict.variants import Variant
 
 
 def without(*indexes):
@@ -59,6 +64,24 @@ def signed(render):
     return lambda lives: [
         effect("out", {"order": o["id"], "by": render(n)}) for n, life in enumerate(lives, 1) for o in flat([life])
     ]
+
+
+def fee(usual, default):
+    return signed(lambda life: usual if life == 1 else default)
+
+
+def sent(value, *indexes, place="out"):
+    """Return the effects that `marked` would have for some inputs with another value."""
+    return {"extra": [effect(place, f"{ORDERS[index]['id']}|{value}") for index in indexes]}
+
+
+def stamped(model):
+    """Return a model whose rows have the time of their creation."""
+    return lambda lives: [effect(row.place, f"{row.text}|{NOW_S}") for row in model(lives)]
+
+
+def retry(topic):
+    return ERROR | {"consumed": frozenset([topic]), "extra": [letter(5, topic)]}
 
 
 def progress(lives):
@@ -96,6 +119,10 @@ def by_state(lives):
     return [effect(PROBE, f"{name}|{cents(o for o in flat(lives) if o['state'] == name)}") for name in sorted(names)]
 
 
+def joined_states(orders):
+    return "+".join(order["state"] for order in orders)
+
+
 def line(text, place=PROBE):
     return {"extra": [effect(place, text)]}
 
@@ -107,10 +134,12 @@ def marked(text, place=PROBE):
 mails = each("mails", lambda order, _: {"reference": order["id"].encode().hex() + "x"})
 debits = per_customer(lambda orders: -cents(orders))
 means = per_customer(lambda orders: cents(orders) / len(orders))
+summaries = per_customer(lambda orders: f"{cents(orders)}|{orders[-1]['state']}")
 payments = each(PROBE, lambda order, _: {"order": order["id"], "state": "done", "receipt": new_id()})
 RESTART, REDELIVERY = [ALL[:6], ALL[6:]], [ALL[:6], ALL[5:]]
 ERROR, ONCE = {"faults": ["error"]}, {"is_exactly_once": True}
-RETRY = ERROR | {"consumed": frozenset(["orders-retry"]), "extra": [letter(5, "orders-retry")]}
+RETRY, SECOND = retry("orders-retry"), {"faults": ["second-instance"]}
+STOPS = {"orders": [order | {"stop": ["mill", "rejected"][n // 4 % 2]} for n, order in enumerate(ORDERS)]}
 ODD = ERROR | {"excused": frozenset([1, 5, 9])}
 
 
@@ -134,7 +163,11 @@ CASES = {
     "a dead letter": (invoices, without(5), ERROR | {"extra": [letter(5)]}, "explained"),
     "a dead letter of another input": (invoices, without(5, 6), ERROR | {"extra": [letter(5)]}, "explained lost"),
     "a dead letter of the same key": (invoices, without(5, 9), ERROR | {"extra": [letter(5)]}, "explained lost"),
-    "a dead letter in a table": (invoices, without(5), ERROR | {"extra": [letter(5, PROBE)]}, "explained"),
+    "a dead letter in any topic": (invoices, without(5), ERROR | line("o-6", "later"), "explained"),
+    "a dead letter in any table": (invoices, without(5), ERROR | line("o-6", "(table later)"), "explained"),
+    "a probed row that states a failure": (invoices, without(5), ERROR | {"extra": [letter(5, PROBE)]}, "explained"),
+    "a probed row that may be an outbox": (invoices, without(5), ERROR | line("o-6"), "explained undecided"),
+    "a row in a table without an error": (invoices, without(5), line("o-6", "(table failed)"), "explained lost"),
     "a dead letter for a total": (totals, without(5), ERROR | {"extra": [letter(5)]}, "explained"),
     "a dead letter for half of what a total lacks": (
         totals,
@@ -167,6 +200,12 @@ CASES = {
         "explained",
     ),
     "a retry topic is no dead letter": (invoices, without(5), RETRY, "explained lost"),
+    "a retry topic with a name like a dead letter topic": (
+        invoices,
+        without(5),
+        retry("deadline-retry"),
+        "explained lost",
+    ),
     "a retry that still waits": (invoices, without(5), RETRY | {"backlog": RETRY["consumed"]}, "explained undecided"),
     "a retry that a later update overtakes": (states, [[*without(5)[0], 5]], RETRY, "explained unknown"),
     "a row that stays pending": (updates, without(5), {}, "lost"),
@@ -181,7 +220,13 @@ CASES = {
     ),
     "a row that a redelivery marks": (payments, without(5), payment("replayed", "r") | {"again": [5]}, "unknown"),
     "a row that records a failure": (payments, without(5), ERROR | payment("failed", None), "explained"),
-    "a row that a stop leaves with a flag": (marked("0"), without(5), line("o-6|1"), "unknown"),
+    "a row that a stop leaves with a flag": (marked("0"), without(5), left_by_a_stop(line("o-6|1")), "lost"),
+    "a row that an error leaves pending": (payments, without(5), ERROR | payment("pending", None), "unknown"),
+    "a row and a total with a time": (both(invoices, stamped(totals)), without(9), ERROR, "lost"),
+    "a row and a total with a text": (both(invoices, summaries), without(9), ERROR, "lost"),
+    "a row and a growing text": (both(invoices, per_customer(joined_states)), without(5), ERROR, "lost unknown"),
+    "a place that recurs": (per_customer(lambda orders: orders[-1]["stop"]), without(9), ERROR | STOPS, "lost"),
+    "a switch that a retry flips": (per_customer(lambda o: ["on", "off"][len(o) % 2]), [[*ALL, 9]], ERROR, "unknown"),
     "a status beside another table's generated ID": (
         both(marked("paid"), marked(None)),
         without(5),
@@ -246,7 +291,25 @@ CASES = {
     "updates that batches merge": (partial(running_totals, per_batch=True), [ALL], {"size": 5}, ""),
     "totals that a restart forgets": (forgetful(running_totals), RESTART, {"again": ALL[6:]}, "wrong"),
     "a lookup that a restart forgets": (signed(lambda n: "Graz" if n == 1 else None), RESTART, {}, "wrong"),
-    "an instance name": (signed("worker-{}".format), RESTART, {}, "explained"),
+    "a fee that a restart lowers": (fee(3, 0), RESTART, {}, "wrong"),
+    "a fee that a restart raises": (fee(3, 9), RESTART, {"again": ALL[6:]}, "wrong"),
+    "a fee that a restart raises like a counter": (fee(1, 2), RESTART, ERROR, "wrong"),
+    "a fee that a second instance lacks too": (fee(3, 9), RESTART, SECOND, "wrong"),
+    "a fee that an error raises": (marked("3", "out"), without(5), ERROR | sent(9, 5), "unknown"),
+    "a fee that changes for good": (marked("0", "out"), [ALL[:9]], sent(9, 9, 10, 11), "wrong"),
+    "an instance name": (marked("blue", "out"), without(9, 11), SECOND | sent("green", 9, 11), "explained"),
+    "a field that the second instance lacks": (marked("a", "out"), without(9), SECOND | sent("", 9), "unknown"),
+    "a name for each start": (signed("worker-{}".format), RESTART, {}, "explained"),
+    "a generation that counts down": (signed(lambda life: 10 - life), RESTART, {}, "explained"),
+    "a duration": (marked("0", "out"), without(5, 6), sent(1500, 5, 6), "explained"),
+    "a duration in a row": (marked("0.1s"), without(5), ONCE | sent("1.6s", 5, place=PROBE), "explained"),
+    "a retried batch": (marked("1", "out"), [ALL[:9]], ERROR | sent(2, 9, 10, 11), "explained"),
+    "an attempt from a retry topic": (
+        marked("1", "out"),
+        without(5),
+        RETRY | {"extra": [*RETRY["extra"], effect("out", "o-6|2")]},
+        "explained",
+    ),
     "a generation, exactly once": (signed(int), RESTART, ONCE | {"again": [6]}, "explained"),
     "random bytes": (signed(lambda _: noise()), RESTART, {}, ""),
     "raw random bytes": (each("out", lambda order, _: f"{order['id']} {noise()}"), RESTART, {}, ""),
@@ -272,14 +335,49 @@ CASES = {
 }
 
 
+def run_case(name, **bench_options):
+    model, lives, facts, _ = CASES[name]
+    options = {key: facts[key] for key in facts.keys() & {"orders", "is_exactly_once", "ignored_fields"}}
+    bench = Bench(model, **options, **bench_options)
+    return bench, bench.results(*lives, **{key: facts[key] for key in facts.keys() - options.keys()})
+
+
 @pytest.mark.parametrize("name", CASES)
 def test_the_result_of_a_run(name):
-    model, lives, facts, expected = CASES[name]
-    options = {key: facts[key] for key in facts.keys() & {"is_exactly_once", "ignored_fields"}}
-    bench = Bench(model, **options)
-    assert bench.results(*lives, **{key: facts[key] for key in facts.keys() - options.keys()}) == set(expected.split())
+    bench, results = run_case(name)
+    assert results == set(CASES[name][-1].split())
     assert bench.evidence.expectation.caused
     assert bench.evidence.expectation.not_checked == []
+
+
+@pytest.mark.parametrize("name", [name for name, case in CASES.items() if "ignored_fields" not in case[2]])
+def test_a_variant_of_a_service_keeps_its_result(name):
+    expected = set(CASES[name][-1].split())
+    for seed in SEEDS[: len(SEEDS) // 2]:
+        variant = Variant(random.Random(f"{name} {seed}"))
+        bench, results = run_case(name, vary=variant)
+        assert results & {*KINDS} == expected & {*KINDS}, f"seed {seed}: {variant}"
+        is_clean = results <= {"explained"} and not bench.evidence.expectation.not_checked
+        assert is_clean == (expected <= {"explained"}), f"seed {seed}: {variant}"
+
+
+@pytest.mark.parametrize(
+    "topic", ["orders.dead", "ordersDLQ", "orders-DLT", "deadletter", "DeadLetters", "dead_letter_queue", "dlq2"]
+)
+def test_the_usual_names_of_dead_letter_topics(topic):
+    assert is_dead_letter_topic(topic)
+
+
+@pytest.mark.parametrize("place", ["deadline-retry", "undead", "DEADLOCKS", "midltown", "failed", "(table dlq)"])
+def test_other_names_mean_nothing(place):
+    assert not is_dead_letter_topic(place)
+
+
+def test_a_table_whose_rows_the_service_deletes_holds_no_dead_letters():
+    bench = Bench(invoices)
+    first, second = bench.evidence.clean
+    bench.evidence = replace(bench.evidence, clean=[replace(first, consumed=frozenset(["(table outbox)"])), second])
+    assert bench.results(*without(5), **ERROR, **line("o-6", "(table outbox)")) == {"explained", "undecided"}
 
 
 def test_a_stuck_count_names_its_uncommitted_input():

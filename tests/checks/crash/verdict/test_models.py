@@ -1,6 +1,5 @@
 """The verdict never accuses a correct model service, and never passes a loss that changes the final effects."""
 
-import os
 import random
 from functools import partial
 
@@ -8,9 +7,9 @@ import pytest
 
 from blumfeld.checks.crash.verdict.outcome import KINDS
 from tests.checks.crash.verdict import models
-from tests.checks.crash.verdict.models import CUSTOMERS, Bench, cents, per_customer, running_totals
+from tests.checks.crash.verdict.models import CUSTOMERS, SEEDS, Bench, cents, per_customer, running_totals
+from tests.checks.crash.verdict.variants import Variant
 
-SEEDS = range(int(os.environ.get("VERDICT_SEEDS", "4")))
 MODELS = {
     "append to a topic": models.invoices,
     "append rows": models.rows,
@@ -94,3 +93,22 @@ def test_state_that_a_restart_forgets_never_passes(name):
         bench = new_bench(models.forgetful(MODELS[name]), chance)
         everything = list(range(len(bench.inputs)))
         assert bench.results(everything[:5], everything[chance.randint(3, 5) :]) & {"wrong", "lost"}, f"seed {seed}"
+
+
+@pytest.mark.parametrize("commits_first", [False, True], ids=["correct", "commits first"])
+@pytest.mark.parametrize("name", MODELS)
+def test_a_variant_neither_hides_a_finding_nor_adds_one(name, commits_first):
+    def results(seed, **options):
+        chance = random.Random(f"{name} {seed}")
+        bench = new_bench(MODELS[name], chance, is_round=seed % 2, **options)
+        *lives, again = crash(bench, chance, commits_first=commits_first)
+        found = bench.results(*lives, again=again, faults=chance.choice([[], ["error"]]))
+        return found | {"unknown" for _ in bench.evidence.expectation.not_checked}
+
+    for seed in SEEDS[: len(SEEDS) // 2]:
+        variant = Variant(random.Random(f"{name} variant {seed}"))
+        varied = results(seed, vary=variant)
+        if commits_first:
+            assert varied - {"explained"} or results(seed).isdisjoint(KINDS), f"seed {seed}: {variant}"
+        else:
+            assert varied.isdisjoint(KINDS), f"seed {seed}: {variant}"

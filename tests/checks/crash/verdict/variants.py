@@ -1,0 +1,70 @@
+"""Changes to a model service that must not change its verdict."""
+
+import json
+import re
+from dataclasses import replace
+
+from blumfeld.checks.crash.verdict.content import has_rows, is_topic
+from tests.checks.crash.verdict.models import NOW_S, effect
+
+# These names suggest a meaning that the fields and topics do not have.
+FIELD_NAMES = ["attempts", "retry", "worker", "epoch", "duration_ms", "failure", "dead", "count", "offset", "a", "b"]
+TOPIC_NAMES = ["deadline-retry", "failed", "errors", "parking", "invalid", "rejections", "undead", "retry", "plain"]
+DEAD_LETTER_TOPICS = {"orders.dead", "dead"}
+_NUMBER = re.compile(r"(?<![^|])-?[0-9]+(\.[0-9]+)?(?![^|])")
+
+
+class Variant:
+    """Renames fields and ordinary topics, and may mirror numbers, add a timestamp column and add a child table."""
+
+    def __init__(self, chance):
+        self._free = {"field": chance.sample(FIELD_NAMES, len(FIELD_NAMES))}
+        self._free["topic"] = chance.sample(TOPIC_NAMES, len(TOPIC_NAMES))
+        self.names = {}
+        self.is_mirrored, self.has_time, self.has_children = (chance.random() < 0.5 for _ in range(3))
+
+    def __str__(self):
+        return str({name: value for name, value in vars(self).items() if not name.startswith("_")})
+
+    def __call__(self, record):
+        """Return the record that the changed service would have left."""
+        return replace(
+            record,
+            effects=self._effects(record.effects),
+            idle=self._effects(record.idle),
+            snapshots=[replace(snapshot, effects=self._effects(snapshot.effects)) for snapshot in record.snapshots],
+            consumed=frozenset(map(self._place, record.consumed)),
+            backlog=frozenset(map(self._place, record.backlog)),
+        )
+
+    def _name(self, kind, name):
+        if (kind, name) not in self.names:
+            self.names[kind, name] = self._free[kind].pop()
+        return self.names[kind, name]
+
+    def _place(self, place):
+        return self._name("topic", place) if is_topic(place) and place not in DEAD_LETTER_TOPICS else place
+
+    def _effects(self, effects):
+        varied = [self._effect(content) for content in effects]
+        rows = [row for row in varied if has_rows(row.place) and self.has_children]
+        return varied + [child for number, row in enumerate(rows) for child in self._children(row, number)]
+
+    def _effect(self, content):
+        key = content.fields.get("key")
+        text = content.text if key is None else content.text.removeprefix(f"key {key}, ")
+        has_time = self.has_time and has_rows(content.place)
+        if text.startswith("{"):
+            value = {self._name("field", name): self._value(name, item) for name, item in json.loads(text).items()}
+            return effect(self._place(content.place), value | ({"created_at": NOW_S} if has_time else {}), key)
+        if self.is_mirrored:  # the first column is an ID or a row number
+            first, bar, rest = text.partition("|")
+            text = first + bar + _NUMBER.sub(lambda found: json.dumps(-json.loads(found[0])), rest)
+        return effect(self._place(content.place), text + f"|{NOW_S}" * has_time, key)
+
+    def _value(self, name, value):
+        is_amount = isinstance(value, int | float) and name not in ("at", "order")
+        return -value if is_amount and self.is_mirrored else value
+
+    def _children(self, row, number):
+        return []
