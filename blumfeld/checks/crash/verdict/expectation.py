@@ -18,6 +18,7 @@ from blumfeld.checks.crash.verdict.content import Content, has_rows, is_topic, n
 from blumfeld.checks.crash.verdict.fields import Effect, Fields
 from blumfeld.checks.crash.verdict.ownership import Column, Owner, Ownership
 from blumfeld.checks.crash.verdict.record import RunRecord
+from blumfeld.checks.crash.verdict.references import References
 
 Stream = tuple[str, Column | None]
 
@@ -85,6 +86,7 @@ class Expectation:
         self._idle_texts, final_texts = set(map(str, idle_rows)), set(map(str, first.effects))
         written = [content for content in first.effects if str(content) not in self._idle_texts]
         self.ownership = Ownership(self.inputs, written + [row for row in idle_rows if str(row) not in final_texts])
+        self._references = References(self.ownership, [run.effects for run in runs])
         self.heartbeats: set[Stream] = {(c.place, None) for c in first.idle if not has_rows(c.place)}
         self.batches = {stream for run in runs for stream in self._batched(run.effects)}
         self.tables: set[Stream] = set()
@@ -167,7 +169,7 @@ class Expectation:
             stream = named[0].stream
             if stream not in self.heartbeats and stream not in self._unstable:
                 for cell in named if stream in self.batches or stream in batches else named[:1]:
-                    cells[cell].append(content)
+                    cells[cell].append(self._references.resolve(content))
         for stream in self.tables:
             updates = {cell: cells.pop(cell) for cell in list(cells) if cell.stream == stream}
             cells.update(_last_of_each_key(updates))

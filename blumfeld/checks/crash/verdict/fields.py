@@ -52,6 +52,7 @@ class Fields:
                 for path, value in content.fields.items():
                     columns[path][position].append((owner, value))
         self._known = set(columns)
+        self._serials = {path for effects in runs for effect in effects for path in effect.content.serials}
         self._has_varying_paths = any(len(set(map(len, values))) > 1 for values in columns.values())
         for path, values in columns.items():
             if not is_selected(path, ignored):
@@ -80,7 +81,8 @@ class Fields:
     def _classify(self, path: str, runs: Sequence[_Values], now_s: float) -> None:
         values = [item for run in runs for item in run]
         is_copied = all(self._is_from_input(owner, value) for owner, value in values)
-        is_generated = not is_copied and (any(is_now(value, now_s) for _, value in values) or _is_serial(runs[0]))
+        is_serial = path in self._serials or _is_serial(runs[0])
+        is_generated = not is_copied and (is_serial or any(is_now(value, now_s) for _, value in values))
         if is_copied:
             self.copied.add(path)
         if not is_generated and all(Counter(run) == Counter(runs[0]) for run in runs):
