@@ -106,7 +106,7 @@ def first(run: Run) -> None:
     record = run.record(is_final=True)
     if dependencies is not None:
         run.idle = [*run.idle, *dependencies.pin_updated_rows()]
-        record = replace(record, idle=run.idle)
+        record = replace(record, idle=run.idle, consumed=record.consumed | dependencies.consumed_tables())
     if not has_commits:
         raise NotChecked(hints.no_commit(run))
     baseline.start_s, baseline.gap_s, baseline.commit_s = (

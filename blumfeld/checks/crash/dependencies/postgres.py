@@ -164,6 +164,11 @@ class Postgres:
         with self._explaining_read(), self._connect(self._copies[0], _READER_SETTINGS) as connection:
             return self._tables.pin_updated_rows(connection)
 
+    def consumed_tables(self) -> set[str]:
+        """Return the places of the tables from which this run has deleted rows. Call it after the service stops."""
+        with self._explaining_read():
+            return self._tables.consumed(self._reader)
+
     def has_seen_session(self) -> bool:
         """Return whether a client other than this object has connected to the current copy."""
         with self._explaining("count the sessions"):

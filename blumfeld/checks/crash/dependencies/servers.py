@@ -155,6 +155,10 @@ class Dependencies:
         """Keep reading the rows of large tables that the first run has updated, and return their starting values."""
         return [row for database in self._databases.values() for row in database.pin_updated_rows()]
 
+    def consumed_tables(self) -> set[str]:
+        """Return the places of the tables from which the stopped service has deleted rows, such as an outbox."""
+        return {place for database in self._databases.values() for place in database.consumed_tables()}
+
     def unmatched_tables(self) -> list[str]:
         """Return the values of `--ignore-table` that match no table in any database."""
         counts = Counter(name for database in self._databases.values() for name in set(database.unmatched_tables))

@@ -56,7 +56,8 @@ class RunRecord:
         faults: The kinds of fault that the service met. After an `error`, it may retry or write a dead letter.
         idle: In a clean run, the effects that existed before any input.
         snapshots: The effects after each step of a clean run, or at each stop of a run with faults.
-        consumed: The topics that the service consumes besides its input, such as retry topics.
+        consumed: The topics that the service consumes besides its input, such as retry topics. In the first
+            clean run, also the tables from which it deletes rows.
         backlog: Those of them in which records are not committed.
         excused: The inputs that an odd record may affect. A tombstone can delete the effects of its key.
         behaviour: How the run ended if the service did not finish, such as "exited 6 times".

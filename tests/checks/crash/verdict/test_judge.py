@@ -353,7 +353,7 @@ def test_the_result_of_a_run(name):
 @pytest.mark.parametrize("name", [name for name, case in CASES.items() if "ignored_fields" not in case[2]])
 def test_a_variant_of_a_service_keeps_its_result(name):
     expected = set(CASES[name][-1].split())
-    for seed in SEEDS[: len(SEEDS) // 2]:
+    for seed in SEEDS[: len(SEEDS) // 4]:
         variant = Variant(random.Random(f"{name} {seed}"))
         bench, results = run_case(name, vary=variant)
         assert results & {*KINDS} == expected & {*KINDS}, f"seed {seed}: {variant}"

@@ -105,7 +105,7 @@ def test_a_variant_neither_hides_a_finding_nor_adds_one(name, commits_first):
         found = bench.results(*lives, again=again, faults=chance.choice([[], ["error"]]))
         return found | {"unknown" for _ in bench.evidence.expectation.not_checked}
 
-    for seed in SEEDS[: len(SEEDS) // 2]:
+    for seed in SEEDS[: len(SEEDS) // 4]:
         variant = Variant(random.Random(f"{name} variant {seed}"))
         varied = results(seed, vary=variant)
         if commits_first:

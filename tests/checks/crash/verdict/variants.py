@@ -4,7 +4,7 @@ import json
 import re
 from dataclasses import replace
 
-from blumfeld.checks.crash.verdict.content import has_rows, is_topic
+from blumfeld.checks.crash.verdict.content import Reference, has_rows, is_topic
 from tests.checks.crash.verdict.models import NOW_S, effect
 
 # These names suggest a meaning that the fields and topics do not have.
@@ -47,8 +47,10 @@ class Variant:
 
     def _effects(self, effects):
         varied = [self._effect(content) for content in effects]
-        rows = [row for row in varied if has_rows(row.place) and self.has_children]
-        return varied + [child for number, row in enumerate(rows) for child in self._children(row, number)]
+        parents = [
+            row for row in varied if self.has_children and has_rows(row.place) and len(row.fields) > 1 + self.has_time
+        ]
+        return varied + [_child(row, number) for number, row in enumerate(parents, 1)]
 
     def _effect(self, content):
         key = content.fields.get("key")
@@ -66,5 +68,9 @@ class Variant:
         is_amount = isinstance(value, int | float) and name not in ("at", "order")
         return -value if is_amount and self.is_mirrored else value
 
-    def _children(self, row, number):
-        return []
+
+def _child(parent, number):
+    """Return a row that names no input, and references the first column of another."""
+    path, key = next(iter(parent.fields.items()))
+    child = effect("(table children)", {"id": 7000 + number, "parent": key, "kind": "line"})
+    return replace(child, references=[Reference({"value.parent": path}, parent)], serials=frozenset(["value.id"]))
