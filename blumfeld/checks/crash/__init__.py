@@ -14,3 +14,7 @@ class NotChecked(Exception):
     def __init__(self, reason: str, *, applies: bool = True, output: Sequence[str] = ()) -> None:
         super().__init__(reason)
         self.applies, self.output = applies, output
+
+
+class OriginalReached(Exception):
+    """The service has reached the original database of `--postgres`. This ends the crash test, without a verdict."""

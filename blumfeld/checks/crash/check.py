@@ -67,7 +67,7 @@ class Check:
         self._baseline = baseline = Baseline((), Evidence((), service.is_exactly_once, service.ignored_fields))
         try:
             if service.dependencies is not None:
-                service.dependencies.open()
+                self._add_notes(CLEAN, service.dependencies.open())
             first = self._run_clean(f"{CLEAN} 1", clean_runs.first)
             self._run_clean(f"{CLEAN} 2", clean_runs.second)
         except NotChecked as reason:

@@ -64,9 +64,12 @@ def reset(run: Run) -> str:
 
 
 def unreachable(service: Service) -> str:
-    """Return a further sentence for each dependency whose server the proxy could not reach."""
-    errors = dict(service.dependencies.proxy.errors) if service.dependencies else {}
-    return "".join(f". The proxy for {name} {error}; start that server" for name, error in errors.items())
+    """Return further sentences about the servers that the proxy could not reach, and about locked databases."""
+    if (dependencies := service.dependencies) is None:
+        return ""
+    errors = dict(dependencies.proxy.errors)
+    stopped = "".join(f". The proxy for {name} {error}; start that server" for name, error in errors.items())
+    return stopped + dependencies.describe_waiting()
 
 
 def unused_copy(service: Service) -> str:
@@ -74,9 +77,8 @@ def unused_copy(service: Service) -> str:
     if not (unused := service.dependencies.unused_copies() if service.dependencies else ()):
         return ""
     return (
-        f". It did not connect to the copy of the database that {unused[0]} names. If it takes the address from "
-        f"elsewhere, the original database may have changed. Make it read {unused[0]}, and connect at its start or "
-        "for its first input"
+        f". It did not connect to the copy of the database that {unused[0]} names. Make it read {unused[0]}, and "
+        "connect at its start or for its first input"
     )
 
 

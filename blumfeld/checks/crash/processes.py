@@ -62,7 +62,9 @@ class Instance:
 
     _first: subprocess.Popen[bytes]
 
-    def __init__(self) -> None:
+    def __init__(self, lock_descriptors: Sequence[int] = ()) -> None:
+        """Prepare an instance. If this process gets SIGKILL, `lock_descriptors` stay open until the guard has acted."""
+        self._lock_descriptors = lock_descriptors
         self._marker = os.urandom(8).hex()
         self._others_due_s: float | None = None
         self._pid: int | None = None
@@ -77,6 +79,7 @@ class Instance:
             stdin=subprocess.PIPE,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
+            pass_fds=self._lock_descriptors,
             start_new_session=True,
         )
         self._cleanup.enter_context(guard)
@@ -106,6 +109,15 @@ class Instance:
         """The exit code of the first process, or None while it runs."""
         return self._first.poll()
 
+    def connections(self) -> dict[object, tuple[str, int]]:
+        """Return the remote IP address and port of each open TCP connection, by a key that identifies it."""
+        found: dict[object, tuple[str, int]] = {}
+        for process in self._scan():
+            with suppress(psutil.Error, OSError):
+                sockets = (process.net_connections if psutil.version_info >= (6,) else process.connections)("tcp")
+                found |= {(s.laddr, s.raddr): s.raddr for s in sockets if s.status == psutil.CONN_ESTABLISHED}
+        return found
+
     def terminate(self, others_after_s: float) -> None:
         """Send SIGTERM to the first process.
 
@@ -125,6 +137,7 @@ class Instance:
         # Callers poll this method, so it scans the machine's processes only once the known ones have exited.
         return has_exited and not any(map(_is_alive, self._known)) and not self._scan()
 
+    @_deferring_signals()
     def kill(self) -> None:
         """Kill all processes, and wait until they have exited."""
         deadline_s = time.monotonic() + KILL_TIMEOUT_S
@@ -166,7 +179,7 @@ class Instance:
     def _has_marker(self, process: psutil.Process) -> bool:
         try:
             return bool(process.environ().get(MARKER_VARIABLE) == self._marker)
-        except (psutil.Error, OSError):
+        except (psutil.Error, OSError, SystemError):  # macOS raises the last for some processes
             return False
 
 

@@ -164,7 +164,9 @@ class Run:
         environment = {"PYTHONUNBUFFERED": "1", **self.broker.environment, INSTANCE_VARIABLE: str(number)}
         if self.service.dependencies is not None:
             environment = self.service.dependencies.service_environment(environment)
-        self.instances[number] = Instance()
+        self.instances[number] = Instance(
+            self.service.dependencies.lock_descriptors if self.service.dependencies else ()
+        )
         self.instances[number].start(self.service.command, environment, self.output.begin(f"[{_name(number)} starts]"))
 
     def ensure_started(self) -> None:
@@ -287,6 +289,9 @@ class Run:
         # A transaction's offsets become visible some time after its last request.
         if (self._producers and any(self.uncommitted().values())) or any(isinstance(e, Commit) for e in events):
             self._read_offsets()
+        if (dependencies := self.service.dependencies) is not None and dependencies.lock_descriptors:
+            has_handled_input = bool(self.fed) and self.has_committed_all()
+            dependencies.guard_originals(self.instances.values(), has_handled_input=has_handled_input)
         if self._fault_text:
             status = self.broker.control.call("crash-test/status")
             if status["fired"] and not self.fired:

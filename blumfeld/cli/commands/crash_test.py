@@ -13,11 +13,14 @@ from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 from types import FrameType
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
 from blumfeld.cli.commands import run
+
+if TYPE_CHECKING:
+    from blumfeld.checks.crash.check import Check
 
 TIMEOUT_S: Final = 30.0
 _BROKER_OPTIONS: Final = ("port", "seed_file", "registry_at", "settings", "as_version", "users", "sasl", "tls")
@@ -61,7 +64,7 @@ class _CrashTestCommand(click.Command):
     metavar="VAR",
     multiple=True,
     help="Give each run a copy of the PostgreSQL database in the variable VAR, compare its rows, and hold and fail "
-    "its requests; repeatable.",
+    "its requests; repeatable. Also HOST_VAR:PORT_VAR:DATABASE_VAR.",
 )
 @click.option(
     "--http",
@@ -155,7 +158,8 @@ def command(
     effects, and an effect is wrong if a fault changes its value. The service is stuck if it stops before its effects,
     and no-exit means that it outlives SIGTERM.
 
-    The exit code is 3 if there are findings, 0 if there are none, and 1 if no scenario could be checked.
+    The exit code is 3 if there are findings, 0 if there are none, and 1 if no scenario could be checked or the service
+    reached the original database of --postgres.
 
     \b
     Scenarios:
@@ -183,8 +187,10 @@ def command(
     """
     if os.name != "posix":
         raise click.ClickException("crash-test needs POSIX signals and process groups. On Windows, run it under WSL.")
+    from blumfeld.checks.crash import OriginalReached
     from blumfeld.checks.crash.baseline import Service
     from blumfeld.checks.crash.check import Check
+    from blumfeld.checks.crash.report import Report
     from blumfeld.checks.crash.report_directory import ReportDirectory
     from blumfeld.cli.common.session import parse_pair
     from blumfeld.cli.kafka_tools.scripts import install_client_tools
@@ -229,7 +235,13 @@ def command(
         report = check.report
         try:
             check.run()
+            _check_originals(check)
             code: object = report.exit_code(is_strict=strict)
+        except OriginalReached as reached:
+            check.show("stopped\n")
+            report = Report(notes=report.notes)  # effects in the original were not seen, so no result is reliable
+            report.abandon(selected, service.redact(str(reached)))
+            code = report.exit_code(is_strict=strict)
         except SystemExit as signalled:
             check.show("interrupted\n")
             report.abandon(selected, "the crash test was interrupted")
@@ -241,6 +253,18 @@ def command(
 
 
 command.params[-1:-1] = [option for option in run.command.params if option.name in _BROKER_OPTIONS]
+
+
+def _check_originals(check: Check) -> None:
+    """Raise `OriginalReached` if the last run has written to an original database."""
+    from blumfeld.checks.crash import NotChecked
+    from blumfeld.checks.crash.report import CLEAN
+
+    if (dependencies := check.service.dependencies) is not None:
+        try:
+            dependencies.require_unchanged(is_final=True)
+        except NotChecked as reason:
+            check.report.add_gap(CLEAN, check.service.redact(str(reason)))
 
 
 def _show(text: str, *, err: bool) -> None:

@@ -169,3 +169,11 @@ def test_a_kill_spares_another_instance(instance):
     other.kill()
     assert other.exit_code == -signal.SIGKILL
     assert not has_exited(spared)
+
+
+@pytest.mark.slow
+def test_a_process_whose_environment_cannot_be_read_is_skipped(instance):
+    instance.start(["sleep", "60"], os.environ, print)
+    with patch.object(psutil.Process, "environ", side_effect=SystemError):  # as on macOS
+        instance.kill()
+    assert instance.exit_code == -signal.SIGKILL

@@ -101,7 +101,7 @@ def _port(name: str, text: str) -> int:
     if not re.fullmatch(r"[0-9]{1,5}", text) or not 0 < int(text) <= MAX_PORT:
         raise ValueError(
             f"{name} must give one TCP port from 1 to {MAX_PORT}. "
-            "If the host and the port have separate variables, name both, as in DB_HOST:DB_PORT"
+            "Name separate variables as in --dependency DB_HOST:DB_PORT or --postgres DB_HOST:DB_PORT:DB_NAME"
         )
     return int(text)
 
@@ -120,6 +120,11 @@ def require_local(address: Address) -> None:
             f"{address.name} names {address.host}, which is not this machine. crash-test repeats and breaks real "
             "writes. If the server is disposable, such as a CI service container, add --allow-remote"
         )
+
+
+def is_same_machine(first_ip: str, second_ip: str) -> bool:
+    """Return whether two IP addresses are equal, or both belong to this machine."""
+    return first_ip.removeprefix("::ffff:") == second_ip or (_is_local(first_ip) and _is_local(second_ip))
 
 
 def _is_local(text: str) -> bool:

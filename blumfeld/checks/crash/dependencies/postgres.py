@@ -4,7 +4,7 @@ The original is copied once, to a template, and each run copies that template. A
 rows, even if someone opens the original meanwhile.
 
 Invariants:
-- No statement writes to the original.
+- No statement changes the original. `original.py` keeps the service from doing so.
 - A database is dropped only if this object has created it, or if it is an abandoned copy. Such a copy has a comment
   that repeats its random name, it has no session, and the session that created it has ended.
 """
@@ -12,21 +12,21 @@ Invariants:
 from __future__ import annotations
 
 import os
-import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
-from dataclasses import replace
+from functools import partial
 from typing import Any, Final
 
-from blumfeld.checks.crash import NotChecked
-from blumfeld.checks.crash.dependencies.addresses import LOOPBACK_NAMES, VARIABLE, Address, parse_address
-from blumfeld.checks.crash.dependencies.connection_strings import parse_connection_string
+from blumfeld.checks.crash import NotChecked, OriginalReached
+from blumfeld.checks.crash.dependencies.addresses import is_same_machine
+from blumfeld.checks.crash.dependencies.database_variables import find_aliases, parse_database
 from blumfeld.checks.crash.verdict.content import Content
 
 try:
     import psycopg
     from psycopg.sql import SQL, Identifier
 
+    from blumfeld.checks.crash.dependencies.original import MAX_LOGIN_S, ConnectionLock, WriteWatch
     from blumfeld.checks.crash.dependencies.tables import Tables
 except ImportError as missing:
     raise NotChecked("--postgres needs psycopg. Install it with: pip install 'psycopg[binary]>=3.1.4'") from missing
@@ -35,12 +35,15 @@ MAX_DATABASE_BYTES: Final = 100 << 20
 MIN_VERSION: Final = 14
 """The first version of PostgreSQL that counts the sessions of a database."""
 CONNECT_TIMEOUT_S: Final = 5
+LOCK_WAIT_S: Final = 600
+"""The time for which parallel crash tests may keep the original locked."""
 PREFIX: Final = "blumfeld_crash_test_"
 COMMENT: Final = "Temporary copy made by blumfeld crash-test: "
 _CLIENT_SETTINGS: Final = ("user", "password", "passfile", "sslmode", "sslrootcert", "sslcert", "sslkey", "sslpassword")
 _SSL_MODES: Final = {"no-verify": "require", "verifyca": "verify-ca", "verifyfull": "verify-full"}
 """libpq's names for the modes of node-postgres and Npgsql."""
 _SESSION_SETTINGS: Final = "set statement_timeout = '60s'; set idle_session_timeout = 0"
+_ADMIN_SETTINGS: Final = f"set statement_timeout = '{LOCK_WAIT_S}s'; set lock_timeout = 0"
 # The reader must give way before the server sees a deadlock with the service, and must fail rather than miss rows.
 _READER_SETTINGS: Final = """
     set lock_timeout = '200ms'; set row_security = off; set jit = off;
@@ -78,27 +81,18 @@ class Postgres:
     _admin: psycopg.Connection[Any]
     _reader: psycopg.Connection[Any]
     _tables: Tables
+    _lock: ConnectionLock | None = None
+    _watch: WriteWatch | None = None
 
     def __init__(self, variable: str, environment: Mapping[str, str], ignored_tables: Sequence[str] = ()) -> None:
-        if not re.fullmatch(VARIABLE, variable):
-            raise ValueError(
-                "expected the name of one variable without $, such as DATABASE_URL. If the service has separate "
-                "variables, use --dependency DB_HOST:DB_PORT with --probe and --reset"
-            )
-        self.address = parse_address(variable, environment, scheme="postgresql")
-        string = parse_connection_string(environment[variable])
-        if string.schemes and not any(word.startswith(("postg", "pg", "psql")) for word in string.schemes):
-            raise ValueError(f"{variable} is not a PostgreSQL URL. For other servers, use --dependency with --probe")
-        settings = _credentials(variable, environment) | string.settings
-        self._original = settings.get("dbname") or environment.get("PGDATABASE", "")
-        if not self._original:
-            raise ValueError(f"{variable} names no database. Add one, as in postgresql://localhost:5432/shop")
+        self._named, settings = parse_database(variable, environment)
+        self.address, self._original = self._named.address, settings["dbname"]
         self._client: dict[str, Any] = {name: settings[name] for name in _CLIENT_SETTINGS if name in settings}
         if mode := self._client.get("sslmode", "").lower():
             self._client["sslmode"] = _SSL_MODES.get(mode, mode)
         if not all(text.isprintable() for text in (self._original, *self._client.values())):
             raise ValueError(f"{variable} or its credentials have a control character, or are not UTF-8")
-        self.aliases = {variable: self.address} | _aliases(self.address, self._original, environment)
+        self.aliases = [self._named, *find_aliases(self.address, self._original, environment)]
         """All variables that name the original. Each is pointed at the copy, so that none can be used to change it."""
         self._is_default_database = (environment.get("PGDATABASE") or environment.get("PGUSER")) == self._original
         self._ignored_tables = ignored_tables
@@ -114,8 +108,11 @@ class Postgres:
         """The ignored names that no table has had so far. A service may create its tables when it starts."""
         return self._tables.unmatched
 
-    def open(self) -> None:
-        """Check the original, drop abandoned copies, and make the template. Call `close` even if this fails."""
+    def open(self) -> list[str]:
+        """Check the original, drop abandoned copies, make the template, and lock the original.
+
+        Return notes for the user. Call `close` even if this fails.
+        """
         advice = "Check that the server runs. If the variable lacks the user or password, set PGUSER and PGPASSWORD"
         with self._explaining("connect", advice):
             self._admin = self._cleanup.enter_context(self._connect_admin())
@@ -127,23 +124,32 @@ class Postgres:
             template = self._copy(self._original, self._cleanup)
         with self._explaining_read(), self._connect(template, _READER_SETTINGS) as connection:
             self._tables = Tables(connection, self._ignored_tables)
+        if self._admin.info.dbname == self._original:  # a database with a session cannot be locked
+            with self._explaining("copy the database"):
+                on_original, home = self._admin, self._copy(template, self._cleanup)
+                self._admin = self._cleanup.enter_context(self._connect(home, _ADMIN_SETTINGS))
+                on_original.close()
+        notes = [*self._start_watch(), *self._lock_original()]
+        if others := sorted({name for alias in self.aliases for name in alias.names} - {*self._named.names}):
+            notes.insert(0, f"these variables also lead to the copy of {self._original}: {', '.join(others)}")
+        return notes
 
     def reset(self) -> None:
         """Replace the previous run's copy with a new one."""
         self._run_cleanup.close()
         with self._explaining("copy the database"):
             name = self._copy(self._copies[0], self._run_cleanup)
-            self._reader = self._connect(name, _READER_SETTINGS)
+            self._reader = self._connect(name)
             self._run_cleanup.callback(self._reader.close)
             self._copy_settings(name)
+            self._reader.execute(_READER_SETTINGS)
         self._snapshot, self._effects = "", []
 
     def variables(self, proxy_port: int | None = None) -> dict[str, str]:
         """Return the variables that lead to the current copy, through the proxy if its port is given."""
         variables = {"PGDATABASE": self._copies[-1]} if self._is_default_database else {}
-        for name, address in self.aliases.items():
-            values = {name: parse_connection_string(address.values[name]).with_database(self._copies[-1])}
-            variables |= values if proxy_port is None else replace(address, values=values).variables(proxy_port)
+        for alias in self.aliases:
+            variables |= alias.leading_to(self._copies[-1], proxy_port)
         return variables
 
     def effects(self, *, is_final: bool = False) -> list[Content]:
@@ -179,27 +185,126 @@ class Postgres:
         return bool(count > 1)
 
     def close(self) -> None:
-        """Drop the copies."""
-        with self._cleanup:
-            self._run_cleanup.close()
+        """Unlock the original, and drop the copies."""
+        with self._cleanup, self._run_cleanup:
+            self.unlock()
+
+    # --- The original ---
+
+    @property
+    def lock_descriptors(self) -> list[int]:
+        """The socket that keeps the original locked, if it is locked."""
+        return self._lock.descriptors if self._lock else []
+
+    def is_blocking(self, list_peers: Callable[[], Mapping[object, tuple[str, int]]], proxy_port: int) -> bool:
+        """Return whether the service may be waiting for the lock. Raise `OriginalReached` once that is certain.
+
+        Args:
+            list_peers: Returns the remote IP address and port of each connection of the service.
+        """
+        servers = {proxy_port: "127.0.0.1", self.address.port: self._admin.info.hostaddr}
+
+        def list_connections() -> Collection[object]:
+            peers = list_peers().items()
+            return [own for own, (ip, port) in peers if port in servers and is_same_machine(ip, servers[port])]
+
+        with self._explaining("count the sessions"):
+            blocked_s = self._lock.blocked_s(list_connections) if self._lock else None
+        if blocked_s is not None and blocked_s > MAX_LOGIN_S:
+            raise OriginalReached(
+                f"the service connected to the original database {self._original} instead of its copy, and was "
+                f"killed before that session could run a statement. {self._advice()}"
+            )
+        return blocked_s is not None
+
+    def is_copy_delayed(self) -> bool:
+        """Return whether the service cannot use its copy before the original is unlocked."""
+        with self._explaining("count the sessions"):
+            return self._lock is not None and self._lock.delays_copy()
+
+    def describe_waiting(self) -> str:
+        """Return further sentences if any client has been waiting for the lock, or an empty string."""
+        with suppress(psycopg.Error):
+            if self._lock and self._lock.waiting():
+                return (
+                    f". A client tried to connect to the original database {self._original}, which was locked. "
+                    f"Unless that was a health check, the service, --probe or --reset does not use the copy. "
+                    f"{self._advice()}"
+                )
+        return ""
+
+    def unlock(self) -> None:
+        """Let clients connect to the original again. A service that waits for it must have been killed."""
+        if self._lock:
+            self._lock.release()
+
+    def require_unchanged(self, *, is_final: bool) -> None:
+        """Unlock the original, and raise `OriginalReached` if it was written to. No service may be running."""
+        self.unlock()
+        if self._watch is None:
+            return
+        with self._explaining("check the original for writes"):
+            if is_final:
+                self._watch.wait_for_statistics()
+            changes = self._watch.changes()
+        if changes:
+            raise OriginalReached(
+                f"the original database {self._original} was written to during the test ({', '.join(changes)}). "
+                f"Check its data. If another program did that, stop it. Otherwise the service, --probe or --reset "
+                f"does not always use the copy. {self._advice()}"
+            )
+
+    def _advice(self) -> str:
+        return (
+            f"Take every address of this database from {', '.join(self._named.names)}, also for migrations, or export "
+            "the other variables that hold it. A file such as .env must not override them, as it does with "
+            "load_dotenv(override=True)"
+        )
+
+    def _start_watch(self) -> Iterator[str]:
+        """Start to watch the original for writes, or yield the reason why that is impossible."""
+        connect = partial(self._connect, self._original, timeout_s=LOCK_WAIT_S)
+        try:
+            if self._admin.execute("show track_counts").fetchone() == ("on",):
+                self._watch = WriteWatch(self._admin, self._original, connect)
+                return
+            cause = "track_counts is off"
+        except psycopg.Error as error:
+            cause = _cause(error)
+        yield f"writes to the original database {self._original} will not be noticed: {cause}"
+
+    def _lock_original(self) -> Iterator[str]:
+        """Lock the original, or yield the reason why that is impossible."""
+        self._lock = ConnectionLock(self._admin, self._original, PREFIX, self._owner)
+        try:
+            self._lock.acquire(self._connect(self._admin.info.dbname, _ADMIN_SETTINGS))
+        except psycopg.Error as error:
+            self.unlock()
+            outcome = "is only watched for writes" if self._watch else "is not protected"
+            yield f"the original database {self._original} {outcome}, because it cannot be locked: {_cause(error)}"
+
+    # --- Sessions and copies ---
 
     def _connect_admin(self) -> psycopg.Connection[Any]:
         """Connect to the maintenance database if possible, since a session on the original blocks other copies."""
         try:
-            return self._connect("postgres")
+            return self._connect("postgres", _ADMIN_SETTINGS)
         except psycopg.errors.ConnectionTimeout:
-            raise
+            self._connect("template1").close()  # if this works, a parallel crash test has locked the other database
+            return self._connect("postgres", _ADMIN_SETTINGS, LOCK_WAIT_S)
         except psycopg.OperationalError:
-            return self._connect(self._original)
+            return self._connect(self._original, _ADMIN_SETTINGS, LOCK_WAIT_S)
 
-    def _connect(self, database: str, settings: str = "") -> psycopg.Connection[Any]:
+    def _connect(
+        self, database: str, settings: str = "", timeout_s: int = CONNECT_TIMEOUT_S
+    ) -> psycopg.Connection[Any]:
         connection = psycopg.connect(
             host=self.address.host,
             hostaddr="",  # a default from the environment would replace the host that was checked
             port=self.address.port,
             dbname=database,
             application_name=self._owner,
-            connect_timeout=CONNECT_TIMEOUT_S,
+            connect_timeout=timeout_s,
             client_encoding="utf8",
             autocommit=True,
             prepare_threshold=None,
@@ -245,14 +350,17 @@ class Postgres:
         return name
 
     def _copy_settings(self, database: str) -> None:
-        """Repeat each `ALTER DATABASE … SET` of the original, such as `search_path`, which a template leaves out."""
+        """Repeat each `ALTER DATABASE … SET` of the original, such as `search_path`, which a template leaves out.
+
+        This runs in the copy, because a value may refer to one of its objects, such as a text search configuration.
+        """
         for (setting,) in self._admin.execute(_DATABASE_SETTINGS, (self._original,)).fetchall():
             name, _, value = setting.partition("=")
             alter = SQL("alter database {} set {} from current").format(Identifier(database), Identifier(name))
             advice = f"Connect as a superuser, or remove it with ALTER DATABASE … RESET {name}"
-            with self._explaining(f"copy the setting {name}", advice), self._admin.transaction():
-                self._admin.execute("select set_config(%s, %s, true)", (name, value))  # parses a list as it was stored
-                self._admin.execute(alter)
+            with self._explaining(f"copy the setting {name}", advice), self._reader.transaction():
+                self._reader.execute("select set_config(%s, %s, true)", (name, value))  # parses a list as it was stored
+                self._reader.execute(alter)
 
     def _drop(self, name: str) -> None:
         """Drop a copy, on a new connection because a signal may have interrupted a statement on the other."""
@@ -272,32 +380,11 @@ class Postgres:
         try:
             yield
         except psycopg.Error as error:
-            cause = str(error).partition("\n")[0]
-            raise self._error(f"cannot {action}: {cause}. {advice}".rstrip(". ")) from None
+            raise self._error(f"cannot {action}: {_cause(error)}. {advice}".rstrip(". ")) from None
 
     def _explaining_read(self) -> AbstractContextManager[None]:
         return self._explaining("read the tables", "If the user may not read a table, grant it or add --ignore-table")
 
 
-def _aliases(server: Address, database: str, environment: Mapping[str, str]) -> dict[str, Address]:
-    """Return the variables whose connection strings name a database, such as a second URL for migrations."""
-    hosts, found = LOOPBACK_NAMES if server.host in LOOPBACK_NAMES else (server.host,), {}
-    for name, text in environment.items():
-        with suppress(ValueError):
-            address = parse_address(name, environment, scheme="postgresql")
-            is_same_server = address.host in hosts and address.port == server.port
-            if is_same_server and parse_connection_string(text).settings.get("dbname") == database:
-                found[name] = address
-    return found
-
-
-def _credentials(variable: str, environment: Mapping[str, str]) -> dict[str, str]:
-    """Return the user and password that belong to a URL, such as `DB_USER` and `DB_PASSWORD` for `DB_JDBC_URL`."""
-    found = {}
-    words = variable.split("_")
-    for length in range(1, len(words)):  # the longest common prefix comes last, and wins
-        for setting, suffixes in ("user", ("USER", "USERNAME")), ("password", ("PASS", "PASSWORD")):
-            for suffix in suffixes:
-                if value := environment.get("_".join([*words[:length], suffix])):
-                    found[setting] = value
-    return found
+def _cause(error: psycopg.Error) -> str:
+    return str(error).partition("\n")[0]

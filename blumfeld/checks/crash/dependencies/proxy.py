@@ -21,6 +21,7 @@ from functools import partial
 from typing import Any, Final, TypeVar
 
 from blumfeld.checks.crash.dependencies.traffic import Action, Hit, Request, Trap, repeated
+from blumfeld.env.port_overlap import check_no_overlap
 
 CHUNK_BYTES: Final = 1 << 16
 MAX_LOGGED: Final = 50_000
@@ -62,6 +63,8 @@ class Proxy:
     def listen(self, dependency: str, host: str, port: int, own_port: int = 0) -> int:
         """Forward a loopback port to a server, and return that port. Raises OSError."""
         accept = partial(self._accept, dependency, host, port)
+        for loopback in "127.0.0.1", "::1":
+            check_no_overlap(loopback, own_port)
         self._listeners.append(self._await(asyncio.start_server(accept, "127.0.0.1", own_port)))
         own_port = int(self._listeners[-1].sockets[0].getsockname()[1])
         with suppress(OSError):  # some clients try only the first address of localhost

@@ -3,6 +3,7 @@
 Invariants:
 - No connection is opened before every server has been accepted as local, or allowed as remote.
 - With `--postgres`, the service, the probe and the reset get the copy in every variable that names the original.
+- An original is unlocked only while no service waits for it.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from __future__ import annotations
 import os
 import time
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from typing import TYPE_CHECKING
 
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
     from blumfeld.checks.crash.dependencies.http_endpoint import HttpEndpoint
     from blumfeld.checks.crash.dependencies.postgres import Postgres
     from blumfeld.checks.crash.dependencies.traffic import Request
+    from blumfeld.checks.crash.processes import Instance
     from blumfeld.checks.crash.verdict.content import Content
 
 
@@ -42,6 +44,7 @@ class Dependencies:
         self._ports: dict[str, int] = {}
         self._databases: dict[str, Postgres] = {}
         self._used_copies: set[str] = set()
+        self._has_run = False
         self._endpoints: dict[str, HttpEndpoint] = {}
         self._requests: dict[str, set[Request]] = {}
         """The requests that followed the inputs of each topic in the first clean run."""
@@ -83,8 +86,9 @@ class Dependencies:
         self._add(endpoint.address)
         self._endpoints[variable] = endpoint
 
-    def _leads_to_copy(self, variable: str) -> bool:
-        return any(variable in database.aliases for database in self._databases.values())
+    def _leads_to_copy(self, text: str) -> bool:
+        aliases = [alias for database in self._databases.values() for alias in database.aliases]
+        return any(text.split(":") in (alias.names, [*alias.address.values]) for alias in aliases)
 
     def _add(self, address: Address) -> None:
         for other in self._addresses.values():
@@ -102,21 +106,51 @@ class Dependencies:
             ) from None
         self._addresses[address.name], self._ports[address.name] = address, port
 
-    def open(self) -> None:
-        """Check and copy the databases."""
-        for database in self._databases.values():
-            database.open()
+    def open(self) -> list[str]:
+        """Check, copy and lock the databases, and return notes for the user."""
+        return [note for database in self._databases.values() for note in database.open()]
 
     def close(self) -> None:
         """Drop the copies, and stop the endpoints and the proxy."""
         with self._cleanup:
             self.proxy.reset()
 
+    # --- The original databases ---
+
+    @property
+    def lock_descriptors(self) -> list[int]:
+        """The sockets that keep the originals locked."""
+        return [descriptor for database in self._databases.values() for descriptor in database.lock_descriptors]
+
+    def guard_originals(self, instances: Collection[Instance], *, has_handled_input: bool) -> None:
+        """Raise `OriginalReached` if the service waits for a locked original. Unlock them after its first input."""
+
+        def list_peers() -> dict[object, tuple[str, int]]:
+            return {own: peer for instance in instances for own, peer in instance.connections().items()}
+
+        blocking = [database.is_blocking(list_peers, self._ports[name]) for name, database in self._databases.items()]
+        is_delayed = any(database.is_copy_delayed() for database in self._databases.values())
+        if not any(blocking) and (is_delayed or (has_handled_input and not self.unused_copies())):
+            for database in self._databases.values():
+                database.unlock()
+
+    def describe_waiting(self) -> str:
+        """Return further sentences about the clients that have been waiting for a locked original."""
+        return "".join(database.describe_waiting() for database in self._databases.values())
+
+    def require_unchanged(self, *, is_final: bool) -> None:
+        """Unlock the originals, and raise `OriginalReached` if one was written to. No service may be running."""
+        for database in self._databases.values():
+            database.require_unchanged(is_final=is_final)
+
     # --- One run ---
 
     def reset(self) -> None:
-        """Remove the faults and the effects of the previous run."""
+        """Remove the faults and the effects of the previous run. Raises `OriginalReached` too."""
         self.proxy.reset()
+        if self._has_run:
+            self.require_unchanged(is_final=False)
+        self._has_run = True
         for database in self._databases.values():
             database.reset()
         for endpoint in self._endpoints.values():

@@ -21,6 +21,7 @@ def copied(url, ignored=(), **variables):
     """Yield the copies of a database, and the URL of the first run's copy."""
     with closing(Postgres("DB_URL", {"DB_URL": url, **variables}, ignored)) as copies:
         copies.open()
+        copies.unlock()
         copies.reset()
         yield copies, copies.variables()["DB_URL"]
 
@@ -51,6 +52,14 @@ def test_each_run_starts_from_the_unchanged_original(postgres_server, database_u
         assert rows(copies) == ['table app.t: key a, {"t":1,"id":"a"}']
     assert sql(database_url, "select t from t") == [1]
     assert database_names(postgres_server) == before
+
+
+def test_a_setting_may_refer_to_an_object_of_the_database(database_url):
+    sql(database_url, "create text search configuration fr (copy = french)")
+    sql(database_url, f"alter database {urlsplit(database_url).path[1:]} set default_text_search_config = 'public.fr'")
+    with copied(database_url) as (copies, url):
+        assert not copies.has_seen_session()
+        assert sql(url, "show default_text_search_config") == ["public.fr"]
 
 
 def test_new_tables_are_read_unless_they_are_ignored_or_locked(database_url):

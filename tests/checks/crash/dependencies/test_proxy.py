@@ -1,7 +1,9 @@
 """The proxy between a client and a server that the test plays itself."""
 
+import errno
 import socket
 from contextlib import ExitStack, closing, suppress
+from unittest.mock import Mock
 
 import pytest
 
@@ -145,3 +147,11 @@ def test_a_server_that_does_not_run_is_named(bench):
     bench.servers["db"].close()
     assert rest(bench.client()) == b""
     assert bench.proxy.errors["db"].startswith(f"cannot connect to 127.0.0.1:{port}")
+
+
+def test_a_fixed_port_is_checked_for_overlapping_listeners(monkeypatch):
+    check = Mock(side_effect=OSError(errno.EADDRINUSE, "in use"))
+    monkeypatch.setattr("blumfeld.checks.crash.dependencies.proxy.check_no_overlap", check)
+    with closing(Proxy()) as proxy, pytest.raises(OSError, match="in use"):
+        proxy.listen("db", "127.0.0.1", 5432, own_port=15432)
+    check.assert_called_once_with("127.0.0.1", 15432)

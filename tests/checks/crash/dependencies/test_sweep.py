@@ -72,12 +72,12 @@ def test_a_marker_before_its_effect_is_found_and_no_password_is_kept(url, tmp_pa
     assert PASSWORD not in kept
 
 
-def test_a_service_that_ignores_the_variable_gets_only_one_input(url, tmp_path):
+def test_a_service_that_ignores_the_variable_cannot_change_the_original(url, tmp_path):
     (file := tmp_path / "url").write_text(url)
     report = check("lose-reply", POSTGRES, "url-in-file", DATABASE_URL=url, URL_FILE=str(file))
     assert report["checked"] == []
-    assert "the original database may have changed" in report["not_checked"][0]["reason"]
-    assert sql(url, "select id from inbox") == ["o-101"]
+    assert "the service connected to the original database" in report["not_checked"][0]["reason"]
+    assert sql(url, "select id from inbox") == []
 
 
 def test_a_dependency_that_gets_no_request_is_not_checked(url):

@@ -1,0 +1,166 @@
+"""Keep a service away from the original database of `--postgres`, whose address it may also have from a file.
+
+`ConnectionLock` renames the original in a transaction that is never committed. PostgreSQL lets every new session on
+that database wait before its first statement, and undoes the rename when the connection ends for any reason. The lock
+also stops the user's own tools, so it is short, and `WriteWatch` covers the remaining time.
+
+Invariants:
+- No statement commits the rename.
+- A waiting session alone never fails a run, because it may be a health check.
+- The methods raise `psycopg.Error`.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Collection
+from contextlib import closing, suppress
+from typing import Any, Final
+
+import psycopg
+from psycopg.sql import SQL, Identifier
+
+MAX_LOGIN_S: Final = 1.5
+"""The time after which a connection that has no session is taken to be waiting for the lock."""
+MAX_EXIT_S: Final = 2.0
+"""The time that the sessions of a killed service get to end, which is when they report their last writes."""
+COLLECTOR_DELAY_S: Final = 0.6
+"""The age that statistics can have before PostgreSQL 15."""
+POLL_S: Final = 0.05
+_NO_TIMEOUTS: Final = """
+    select set_config(name, '0', false) from pg_settings
+    where name in ('idle_in_transaction_session_timeout', 'transaction_timeout')
+"""
+# A parallel crash test waits from a session on another database, and is left out.
+_WAITING: Final = """
+    select pid from pg_locks l join pg_database d on l.classid = d.tableoid and l.objid = d.oid
+    where not granted and datname = %s and pid not in (select pid from pg_stat_activity where datname <> d.datname)
+"""
+# A client that is still authenticating is only in pg_locks. Autovacuum and other crash tests are left out.
+_CLIENTS: Final = """
+    (select pid from pg_stat_activity union select pid from pg_locks where pid is not null)
+    except select pid from pg_stat_activity
+    where (usename is null and datname is not null) or starts_with(application_name, %(prefix)s)
+        or (starts_with(datname, %(prefix)s) and not starts_with(datname, %(owner)s))
+"""
+_DELAYED: Final = """
+    select from pg_stat_activity
+    where starts_with(datname, %s) and wait_event = 'transactionid' and %s = any(pg_blocking_pids(pid))
+"""
+_DATABASE_WRITES: Final = "select tup_inserted + tup_updated + tup_deleted from pg_stat_database where datname = %s"
+_TABLE_WRITES: Final = """
+    select relid, case when schemaname = 'pg_catalog' then 'the schema' else 'the table ' || relid::regclass end,
+        n_tup_ins + n_tup_upd + n_tup_del
+    from pg_stat_all_tables s join pg_class c on c.oid = relid
+    where not relisshared and schemaname !~ '^pg_(toast|temp)' and relid not in (
+        'pg_catalog.pg_statistic'::regclass, 'pg_catalog.pg_statistic_ext_data'::regclass)
+"""
+_SESSIONS: Final = "select from pg_stat_activity where datname = %s and usename is not null"
+
+
+class ConnectionLock:
+    """Makes new sessions on a database wait.
+
+    Args:
+        admin: A connection to another database, from which the sessions are observed.
+        prefix: The start of the names of all crash tests' sessions and copies.
+        owner: The start of the names of this crash test's copies.
+    """
+
+    def __init__(self, admin: psycopg.Connection[Any], database: str, prefix: str, owner: str) -> None:
+        self._admin, self._database, self._names = admin, database, {"prefix": prefix, "owner": owner}
+        self._holder: psycopg.Connection[Any] | None = None
+        self._earlier_clients: set[int] = set()
+        self._opened_s: dict[object, float] = {}
+
+    @property
+    def descriptors(self) -> list[int]:
+        """The socket that holds the lock, if it is held. The lock lasts while any process has that socket open."""
+        return [] if self._holder is None else [self._holder.fileno()]
+
+    def acquire(self, holder: psycopg.Connection[Any]) -> None:
+        """Take the lock on a new connection to another database. Call `release` even if this fails."""
+        self._holder = holder
+        holder.execute(_NO_TIMEOUTS)
+        rename = SQL("begin; alter database {} rename to {}")
+        holder.execute(rename.format(Identifier(self._database), Identifier(f"{self._names['owner']}_lock")))
+        self._earlier_clients = self._clients()
+
+    def release(self) -> None:
+        """Let the waiting sessions continue."""
+        holder, self._holder = self._holder, None
+        if holder is not None:
+            with closing(holder), suppress(psycopg.Error):  # `with holder` would commit
+                holder.execute("rollback")
+
+    def waiting(self) -> set[int]:
+        """Return the backend PIDs of the new sessions that wait."""
+        return {pid for (pid,) in self._admin.execute(_WAITING, (self._database,))} if self._holder else set()
+
+    def delays_copy(self) -> bool:
+        """Return whether a session on a copy waits for the lock's transaction, as one that creates a slot does."""
+        if self._holder is None:
+            return False
+        return bool(self._admin.execute(_DELAYED, (self._names["owner"], self._holder.info.backend_pid)).rowcount)
+
+    def blocked_s(self, list_connections: Callable[[], Collection[object]]) -> float | None:
+        """Return for how long the service has been waiting for the lock, or None if it does not wait.
+
+        The server does not say whose session waits. It is the service's if the service has more connections to the
+        server than there are other new sessions.
+        """
+        if not (waiting := self.waiting()):
+            return None
+        admitted = len(self._clients() - self._earlier_clients - waiting)
+        now_s = time.monotonic()
+        self._opened_s = {connection: self._opened_s.get(connection, now_s) for connection in list_connections()}
+        surplus = sorted(self._opened_s.values())[admitted:]
+        return now_s - surplus[0] if surplus else None
+
+    def _clients(self) -> set[int]:
+        """Return the backend PIDs that could belong to the service."""
+        return {pid for (pid,) in self._admin.execute(_CLIENTS, self._names)}
+
+
+class WriteWatch:
+    """Notices writes to a database in the server's statistics.
+
+    The database's total can be read without a session on it, but includes the writes of autovacuum's ANALYZE. The
+    counts of its tables are therefore read when that total has changed.
+
+    Args:
+        admin: A connection to another database.
+        connect: Opens a session on the watched database.
+    """
+
+    def __init__(
+        self, admin: psycopg.Connection[Any], database: str, connect: Callable[[], psycopg.Connection[Any]]
+    ) -> None:
+        self._admin, self._database, self._connect = admin, database, connect
+        self._total = self._read_total()
+        self._tables = self._read_tables()
+
+    def changes(self) -> list[str]:
+        """Return what was written since the watch began, such as `the table orders`. Call it while no service runs."""
+        if (total := self._read_total()) == self._total or not total:
+            return []
+        tables = self._read_tables()
+        written = {name for (oid, name), count in tables.items() if count > self._tables.get((oid, name), 0)}
+        if not written:
+            self._total = total
+        return sorted(written)
+
+    def wait_for_statistics(self) -> None:
+        """Wait until the writes of a service that was just killed are counted."""
+        deadline_s = time.monotonic() + MAX_EXIT_S
+        while self._admin.execute(_SESSIONS, (self._database,)).rowcount and time.monotonic() < deadline_s:
+            time.sleep(POLL_S)
+        if self._admin.info.server_version < 150_000:
+            time.sleep(COLLECTOR_DELAY_S)
+
+    def _read_total(self) -> object:
+        return self._admin.execute(_DATABASE_WRITES, (self._database,)).fetchone()
+
+    def _read_tables(self) -> dict[tuple[int, str], int]:
+        with self._connect() as connection:
+            return {(oid, name): count for oid, name, count in connection.execute(_TABLE_WRITES)}

@@ -1,0 +1,189 @@
+"""The protection of the original database, on a real server."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing, contextmanager
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import psutil
+import psycopg
+import pytest
+
+from blumfeld.checks.crash import OriginalReached
+from blumfeld.checks.crash.dependencies import postgres
+from blumfeld.checks.crash.dependencies.postgres import Postgres
+from tests.helpers.databases import PASSWORD, sql
+from tests.helpers.waiting import wait_until
+
+pytestmark = pytest.mark.interop
+
+ORDERS = Path(__file__).parents[4] / "examples" / "crash_test" / "orders.jsonl"
+SERVICE = [sys.executable, str(Path(__file__).with_name("migrating.py"))]
+TABLES = "select tablename from pg_tables where schemaname = 'public'"
+
+
+def name_of(url):
+    return urlsplit(url).path[1:]
+
+
+def waiting_count(server):
+    return sql(f"{server}/postgres", "select count(*) from pg_locks where not granted")[0]
+
+
+@contextmanager
+def opened(url):
+    """Yield the copies of a database, which is locked, and the notes."""
+    with closing(Postgres("DB_URL", {"DB_URL": url})) as copies:
+        notes = copies.open()
+        copies.reset()
+        yield copies, notes
+
+
+@contextmanager
+def crash_test(directory, other_url, moment, option="DB_URL", **variables):
+    (directory / "other-url").write_text(other_url)
+    command = [sys.executable, "-m", "blumfeld", "crash-test", "--input", f"orders={ORDERS}", "--json", "--timeout=15"]
+    command += ["--scenario", "sigterm", "--postgres", option, "--", *SERVICE, moment]
+    with subprocess.Popen(command, cwd=directory, env=os.environ | variables, stdout=subprocess.PIPE) as process:
+        try:
+            yield process
+        finally:
+            process.terminate()
+
+
+def result(process):
+    report = json.loads(process.communicate()[0])
+    return process.returncode, report
+
+
+@pytest.mark.parametrize(
+    "moment",
+    [pytest.param("start", marks=pytest.mark.full), "background", pytest.param("input", marks=pytest.mark.full)],
+)
+def test_a_service_is_killed_before_it_can_change_the_original(database_url, tmp_path, moment):
+    with crash_test(tmp_path, database_url, moment, DB_URL=database_url) as process:
+        code, report = result(process)
+    assert (code, report["checked"]) == (1, [])
+    assert "the service connected to the original database" in report["not_checked"][0]["reason"]
+    assert sql(database_url, TABLES) == []
+
+
+@pytest.mark.parametrize("moment", ["start-2", pytest.param("start-3", marks=pytest.mark.full)])
+def test_a_later_write_ends_the_test(database_url, tmp_path, moment):
+    with crash_test(tmp_path, database_url, moment, DB_URL=database_url) as process:
+        code, report = result(process)
+    assert (code, report["checked"]) == (1, [])
+    assert "was written to during the test (the schema)" in report["not_checked"][0]["reason"]
+
+
+def test_after_sigkill_the_lock_lasts_until_the_service_is_dead(postgres_server, database_url, tmp_path):
+    with crash_test(tmp_path, database_url, "start", DB_URL=database_url) as process:
+        wait_until(lambda: waiting_count(postgres_server))
+        (guard,) = (child for child in psutil.Process(process.pid).children() if "read group" in str(child.cmdline()))
+        guard.suspend()  # as on a busy machine
+        try:
+            process.kill()
+            process.wait()
+            assert waiting_count(postgres_server)
+        finally:
+            guard.resume()
+    assert sql(database_url, TABLES) == []
+
+
+@pytest.mark.full
+def test_separate_variables_pass_beside_a_health_check_and_another_database(postgres_server, database_url, tmp_path):
+    variables = {"DB_HOST": "localhost", "DB_PORT": str(urlsplit(database_url).port), "DB_NAME": name_of(database_url)}
+    variables |= {"DB_USER": "shop", "DB_PASSWORD": PASSWORD}
+    sql(database_url, f"create database {name_of(database_url)}_other")
+    with crash_test(tmp_path, f"{database_url}_other", "start", "DB_HOST:DB_PORT:DB_NAME", **variables) as process:
+        wait_until((tmp_path / "starts").exists)
+        assert sql(database_url, TABLES) == []
+        code, report = result(process)
+    assert (code, report["checked"], report["not_checked"]) == (0, ["sigterm"], [])
+    assert sql(database_url, TABLES) == []
+
+
+def test_only_a_connection_without_a_session_is_taken_to_wait(postgres_server, database_url, monkeypatch):
+    monkeypatch.setattr(postgres, "MAX_LOGIN_S", -1)
+    server = ("127.0.0.1", urlsplit(database_url).port)
+    with ThreadPoolExecutor() as pool, opened(database_url) as (copies, notes), ExitStack() as sessions:
+        assert notes == []
+        assert not copies.is_blocking(lambda: {1: server}, proxy_port=1)
+        health_check = pool.submit(sql, database_url, "select 1")
+        wait_until(copies.describe_waiting)
+        for url in copies.variables()["DB_URL"], f"{postgres_server}/postgres":
+            sessions.enter_context(closing(psycopg.connect(url)))
+        peers = {1: ("127.0.0.1", 1), 2: server, 3: ("127.0.0.1", 2), 4: ("192.0.2.1", server[1])}
+        assert not copies.is_blocking(lambda: peers, proxy_port=1)
+        with pytest.raises(OriginalReached, match="Take every address of this database from DB_URL"):
+            wait_until(lambda: copies.is_blocking(lambda: {**peers, 5: server}, proxy_port=1))
+        copies.unlock()
+        assert health_check.result() == [1]
+
+
+def test_a_session_on_the_copy_that_waits_for_the_lock_is_noticed(database_url):
+    with ThreadPoolExecutor() as pool, opened(database_url) as (copies, _):
+        sql(copies.variables()["DB_URL"], "create table t (n int)")
+        sql(copies.variables()["DB_URL"], "create index concurrently on t (n)")
+        assert not copies.is_copy_delayed()
+        # A replication slot waits in the same way, but needs wal_level = logical.
+        pool.submit(sql, copies.variables()["DB_URL"], f"grant connect on database {name_of(database_url)} to public")
+        wait_until(copies.is_copy_delayed)
+
+
+def test_a_parallel_crash_test_waits_for_its_turn(postgres_server, database_url):
+    def second():
+        with opened(database_url) as (copies, notes):
+            copies.require_unchanged(is_final=True)
+            return notes
+
+    with ThreadPoolExecutor() as pool, opened(database_url) as (copies, _):
+        parallel = pool.submit(second)
+        wait_until(lambda: waiting_count(postgres_server))
+        assert copies.describe_waiting() == ""
+        copies.reset()
+        copies.require_unchanged(is_final=True)
+        assert parallel.result() == []
+
+
+def test_the_maintenance_database_can_be_the_original(postgres_server):
+    before = sql(f"{postgres_server}/postgres", "select datname from pg_database order by 1")
+    with ThreadPoolExecutor() as pool, opened(f"{postgres_server}/postgres") as (copies, notes):
+        assert notes == []
+        pool.submit(sql, f"{postgres_server}/postgres", "select 1")
+        wait_until(copies.describe_waiting)
+    assert set(sql(f"{postgres_server}/postgres", "select datname from pg_database")) <= set(before)
+
+
+def test_a_user_who_cannot_lock_is_told_so_and_writes_are_noticed(database_url):
+    name = name_of(database_url)
+    sql(database_url, f"create role {name} login createdb password '{PASSWORD}'; alter database {name} is_template on")
+    sql(database_url, f"create table t as select 1 n; grant select on t to {name}")
+    with opened(database_url.replace("//shop:", f"//{name}:")) as (copies, notes):
+        assert notes == [
+            (
+                f"the original database {name} is only watched for writes, because it cannot be locked: "
+                f"must be owner of database {name}"
+            )
+        ]
+        sql(database_url, "select from t; analyze")
+        sql(database_url, "vacuum")
+        copies.require_unchanged(is_final=True)
+        sql(database_url, "delete from t")
+        with pytest.raises(OriginalReached, match=r"\(the table t\)"):
+            copies.require_unchanged(is_final=True)
+
+
+def test_a_timeout_of_the_role_does_not_end_the_lock(postgres_server, database_url):
+    name = name_of(database_url)
+    sql(database_url, f"create role {name} login createdb password '{PASSWORD}'; alter database {name} owner to {name}")
+    sql(database_url, f"alter role {name} in database postgres set idle_in_transaction_session_timeout = 1")
+    with ThreadPoolExecutor() as pool, opened(database_url.replace("//shop:", f"//{name}:")) as (copies, _):
+        pool.submit(sql, database_url, "select 1")
+        wait_until(copies.describe_waiting)
