@@ -20,7 +20,7 @@ from blumfeld.checks.crash.verdict.record import RunRecord
 _WORD: Final = re.compile(r"[A-Z]+(?![a-z])|[^\W\d_][^\W\d_A-Z]*")
 _DEAD_LETTER: Final = re.compile(r"dlqs?|dlts?|dead(letter(s|ed|queue|topic)?)?")
 _FAILURE: Final = re.compile(
-    rf"{_DEAD_LETTER.pattern}|error(s|ed)?|exception|fail(s|ed|ure)?|invalid|parked|poison(ed)?|quarantined?|rejected"
+    rf"{_DEAD_LETTER.pattern}|(error|exception|fail|invalid|parked|poison|quarantin|reject)\w*"
 )
 
 

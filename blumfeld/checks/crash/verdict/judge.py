@@ -223,16 +223,19 @@ class _Judge:
 
     # --- Effects that the run has in addition ---
 
+    def _judge_repeated(self, difference: Difference) -> Outcome:
+        cell, effects = difference.cell, difference.repeated
+        if not self._evidence.is_exactly_once:
+            return _outcome("explained", cell, effects, "effects were repeated, which at-least-once delivery allows")
+        if cell.owner is not None or len(difference.clean) >= len(self._record.fed):
+            return _outcome("duplicated", cell, effects)
+        return _outcome("unknown", cell, effects, f"effects in {place_name(cell.place)} repeat, but name no input")
+
     def _judge_additional(self, difference: Difference) -> Iterator[Outcome]:
         cell, name = difference.cell, place_name(difference.cell.place)
         may_repeat = self._record.may_repeat(self._expectation.inputs_of(cell))
-        if difference.repeated and not self._evidence.is_exactly_once:
-            reason = "effects were repeated, which at-least-once delivery allows"
-            yield _outcome("explained", cell, difference.repeated, reason)
-        elif difference.repeated and (cell.owner is not None or len(difference.clean) >= len(self._record.fed)):
-            yield _outcome("duplicated", cell, difference.repeated)
-        elif difference.repeated:
-            yield _outcome("unknown", cell, difference.repeated, f"effects in {name} repeat, but name no input")
+        if difference.repeated:
+            yield self._judge_repeated(difference)
         if difference.absent or self._leftovers(difference):
             return
         for content in difference.unexpected:

@@ -1,7 +1,8 @@
 """Judge an effect that exists, but with other values than in the clean runs.
 
 Invariant: a value is `lost` or `wrong` only with proof. It is an earlier state of the row, it lacks exactly the amounts
-of some inputs, or it also changes in a second run in which no redelivery or retry can be the cause.
+of some inputs, or it also changes in a second run in which no redelivery or retry can be the cause. The name of a
+field and the direction of a change explain nothing on their own.
 """
 
 from __future__ import annotations
@@ -277,24 +278,33 @@ class ValueJudge:
         return self._if_repeatable(change, "wrong")
 
     def _judge_unexplained(self, change: Change) -> Outcome:
-        record, inputs = self._record, self._expectation.inputs_of(change.cell)
-        if "second-instance" in record.faults and not change.is_numeric:
+        if self._may_name_instance(change):
             return change.unknown("it may name the instance")
         if self._is_unfinished(change):
             return self._if_repeatable(change, "lost")
-        if not record.may_repeat(list(record.fed)) and change.cell.owner is not None and self._are_ordered(inputs):
+        if self._has_no_excuse(change):
             return self._if_repeatable(change, "wrong")
         if self._evidence.is_exactly_once and self._is_redelivered_total(change):
             return change.outcome("duplicated")
         return change.unknown("a redelivery, a retry, another order or another batch size may explain that")
 
+    def _may_name_instance(self, change: Change) -> bool:
+        return "second-instance" in self._record.faults and not change.is_numeric
+
+    def _has_no_excuse(self, change: Change) -> bool:
+        """Return whether the run had no redelivery and no error, and the inputs of a change have a fixed order."""
+        owner = change.cell.owner
+        return (
+            not self._record.may_repeat(list(self._record.fed))
+            and owner is not None
+            and self._are_ordered(owner.inputs)
+        )
+
     def _is_redelivered_total(self, change: Change) -> bool:
         """Return whether a shared row has computed numbers, such as a mean, and one of its inputs was redelivered."""
         is_copied = change.paths <= self._expectation.fields[change.cell.stream].copied
-        is_total = change.is_numeric and self._is_state(change.cell) and not is_copied
-        return is_total and any(
-            index in self._record.redeliveries for index in self._expectation.inputs_of(change.cell)
-        )
+        is_redelivered = not self._record.redeliveries.keys().isdisjoint(self._expectation.inputs_of(change.cell))
+        return change.is_numeric and self._is_state(change.cell) and not is_copied and is_redelivered
 
     def _is_unfinished(self, change: Change) -> bool:
         """Return whether a row has the status or the gap that a stop left, unless a second run shows otherwise."""

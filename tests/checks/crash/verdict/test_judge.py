@@ -2,9 +2,11 @@
 
 import json
 import random
+import re
 from dataclasses import replace
 from functools import partial
 from itertools import count
+from pathlib import Path
 
 import pytest
 
@@ -472,3 +474,11 @@ def test_an_outcome_names_the_dead_letter_topic_that_explains_it(model):
     bench = Bench(model)
     outcomes = bench.judge(bench.run(*without(5), faults=["error"], extra=[letter(5, "parked")]))
     assert [place for outcome in outcomes for place in outcome.dead_letters] == ["parked"]
+
+
+def test_each_rule_on_the_internals_page_names_a_function():
+    root = Path(__file__).parents[4]
+    source = "".join(path.read_text() for path in (root / "blumfeld/checks/crash/verdict").glob("*.py"))
+    names = re.findall(r"\| `(\w+)` \|$", (root / "docs/internals/crash-test.md").read_text(), re.MULTILINE)
+    assert names
+    assert [name for name in names if f"def {name}(" not in source] == []
