@@ -228,15 +228,15 @@ def _decompress_framed(codec: Codec, data: Buffer, max_bytes: int) -> Buffer:
         return memoryview(target)[:written]
 
 
-def _decompress_gzip(data: memoryview, max_bytes: int) -> bytes:
+def _decompress_gzip(data: memoryview, max_bytes: int) -> Buffer:
     """Decompress one or more gzip members with zlib, in steps that let other threads run.
 
     cramjam before 2.14 inflates all of the data before it compares the size with its output buffer.
     """
     import zlib
 
-    pieces: list[bytes] = []
-    position, remaining, step_bytes = 0, max_bytes, _PIECE_BYTES
+    output = bytearray()  # A list of pieces would stay in the heap, but one large block is unmapped when it is freed.
+    position, step_bytes = 0, _PIECE_BYTES
     inflater = zlib.decompressobj(_GZIP_WINDOW_BITS)
     while not inflater.eof or position < len(data):
         if inflater.eof:
@@ -245,15 +245,14 @@ def _decompress_gzip(data: memoryview, max_bytes: int) -> bytes:
         if not compressed:
             raise CorruptCompression("gzip: a member is truncated")
         try:
-            piece = inflater.decompress(compressed, min(remaining + 1, _MAX_INCREMENTAL_BYTES))
+            piece = inflater.decompress(compressed, min(max_bytes - len(output) + 1, _MAX_INCREMENTAL_BYTES))
         except zlib.error as error:
             raise CorruptCompression(f"gzip: {error}") from None
-        remaining -= len(piece)
-        if remaining < 0:
+        if len(output) + len(piece) > max_bytes:
             raise size_limit_error(max_bytes)
-        pieces.append(piece)
+        output += piece
         position += len(compressed) - len(inflater.unused_data if inflater.eof else inflater.unconsumed_tail)
-    return b"".join(pieces)
+    return memoryview(output)
 
 
 def _snappy_pieces(data: Buffer) -> Iterator[bytes]:
