@@ -128,9 +128,9 @@ SCRIPTS = {
 
 
 def sections() -> dict[str, list[str]]:
-    """Return the code blocks of each section that has any."""
+    """Return the code blocks of each section that has any. A `text` block is only output, so it is left out."""
     _, *parts = re.split(r"^##+ (.*)\n", PAGE.read_text(), flags=re.MULTILINE)
-    blocks = [re.findall(r"^```\w*\n.*?^```$", text, re.MULTILINE | re.DOTALL) for text in parts[1::2]]
+    blocks = [re.findall(r"^```(?!text)\w+\n.*?^```$", text, re.MULTILINE | re.DOTALL) for text in parts[1::2]]
     return {title: found for title, found in zip(parts[::2], blocks, strict=True) if found}
 
 
@@ -157,7 +157,8 @@ def test_every_code_block_is_run() -> None:
     assert {title: len(blocks) for title, blocks in found.items()} == {
         title: script.split().count(PRINTED) for title, script in SCRIPTS.items()
     }
-    assert sum(map(len, found.values())) * 2 == PAGE.read_text().count("```")
+    page = PAGE.read_text()
+    assert (sum(map(len, found.values())) + page.count("```text")) * 2 == page.count("```")
     assert all(list(shell_steps(block)) for blocks in found.values() for block in blocks)
 
 
