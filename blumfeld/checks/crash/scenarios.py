@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections import defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -18,6 +19,7 @@ from blumfeld.control.evidence.events import End, Member
 
 if TYPE_CHECKING:
     from blumfeld.checks.crash.dependencies.traffic import Action
+    from blumfeld.checks.crash.verdict.record import Partition
 
 HOLD_AFTER_SIGTERM_S: Final = 1.5
 OUTAGE_S: Final = 2.0
@@ -92,11 +94,33 @@ def _at_commit(run: Run, topic: str | None) -> tuple[Target, str, dict[str, Any]
     return target, f"the commit for offset {offset} of {topic}-{number}", fault
 
 
+def _up_to_overtaker(baseline: Baseline, target: Target) -> list[int]:
+    """Return the inputs of a partition up to one that can finish while the output of an earlier one is held.
+
+    A service that commits its highest finished offset then commits the earlier one too. Of several such partitions,
+    the one that blocks the fewest workers is chosen. The list is empty if every input writes to the target's topic.
+    """
+    if target.effect is None:
+        return []
+    owners = (owner for content, owner in baseline.expectation.caused if content.place == target.effect.content.place)
+    held = {index for owner in owners if owner for index in owner.inputs}
+    earlier: dict[Partition, list[int]] = defaultdict(list)
+    candidates = []
+    for index in baseline.inputs_of(baseline.inputs[target.input].topic):
+        indexes = earlier[baseline.inputs[index].partition]
+        indexes.append(index)
+        if index not in held and not held.isdisjoint(indexes):
+            candidates.append(list(indexes))
+    return min(candidates, key=lambda indexes: len(held.intersection(indexes)), default=[])
+
+
 def _hold_output(waiter: Waiter, topic: str | None) -> None:
     run, topics = waiter.run, [topic or ""]
-    _meet_fault(run, run.baseline.target(output=topic), **_holding(topics))
-    deadline_s = time.monotonic() + max(HOLD_S, 1.2 * run.baseline.commit_s)
-    run.until(lambda: waiter.is_overtaken(topics) or time.monotonic() > deadline_s, restarts=False)
+    target = run.baseline.target(output=topic)
+    # Workers that another partition has blocked could not take the input that overtakes, so that partition comes later.
+    _meet_fault(run, target._replace(burst=_up_to_overtaker(run.baseline, target) or target.burst), **_holding(topics))
+    run.feed(target.burst)
+    run.until(lambda: waiter.is_overtaken(topics), idle_s=max(HOLD_S, 1.2 * run.baseline.commit_s), restarts=False)
     run.kill(text=_KILLED)
     waiter.finish()
 

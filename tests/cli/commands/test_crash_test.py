@@ -136,6 +136,16 @@ def test_a_dead_letter_excuses_a_loss_only_if_it_is_acknowledged_before_the_comm
 
 
 @pytest.mark.slow
+@pytest.mark.full
+def test_a_commit_of_the_highest_finished_offset_is_found_whichever_partition_arrives_first():
+    service = [sys.executable, str(Path(SERVICE[1]).with_name("workers.py")), "o-105"]
+    done = crash_test("--json", *ORDERS, "--scenario", "hold-output", "--timeout", "15", "--", *service)
+    assert [(finding["kind"], *finding["places"]) for finding in json.loads(done.stdout)["findings"]] == [
+        ("lost", "invoices")
+    ]
+
+
+@pytest.mark.slow
 def test_schema_encoded_records_on_a_seeded_broker():
     fields = [{"name": name, "type": "string"} for name in ("id", "customer", "total")]
     schema = {"type": "record", "name": "Order", "fields": fields}

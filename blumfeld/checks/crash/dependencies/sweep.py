@@ -23,6 +23,7 @@ from blumfeld.checks.crash.dependencies.traffic import Action, Hit, Trap
 from blumfeld.checks.crash.run import MAX_PATIENCES, Run
 from blumfeld.checks.crash.verdict.content import has_rows
 from blumfeld.checks.crash.verdict.expectation import Cell
+from blumfeld.checks.crash.verdict.fields import MASK
 from blumfeld.checks.crash.waiting import HOLD_S, IDLE_WATCH_S, QUIET_S, Waiter, settle
 
 if TYPE_CHECKING:
@@ -110,8 +111,7 @@ def _may_be_overwritten(baseline: Baseline, effect: Effect) -> bool:
     content, owner = effect
     if owner is None or not owner.is_shared or not has_rows(content.place):
         return False
-    fields = baseline.expectation.fields.get(Cell(content.place, owner).stream)
-    values = {value for path, value in content.fields.items() if fields is None or path not in fields.masked}
+    values = set(baseline.expectation.compared(Cell(content.place, owner), content).values()) - {MASK}
     return not all(values <= set(baseline.inputs[index].content.fields.values()) for index in owner.inputs)
 
 
