@@ -34,6 +34,8 @@ if TYPE_CHECKING:
 OUTAGE_SHARE: Final = 1 / 3
 """The share of `--timeout` for which the long outage of each dependency lasts."""
 BRIEF_OUTAGE_S: Final = 0.5
+BRIEF_QUIET_S: Final = 0.1
+"""The shortest time without a request after which an input is over, if it is committed and has all its effects."""
 LATE_EFFECT_S: Final = 1.5
 """The time after a commit at which a missing effect ends the faults of a run."""
 _DESCRIPTIONS: Final = {
@@ -286,8 +288,9 @@ class _Sweep:
         run, gap_s, began_s = self._run, self._baseline.gap_s, time.monotonic()
 
         def is_quiet() -> bool:
-            busy_until_s = max(trap.busy_s, began_s) + gap_s if may_pause() else trap.busy_s
-            return time.monotonic() > busy_until_s + QUIET_S
+            if may_pause():
+                return time.monotonic() > max(trap.busy_s, began_s) + gap_s + QUIET_S
+            return time.monotonic() > trap.busy_s + min(max(BRIEF_QUIET_S, gap_s), QUIET_S)
 
         while not run.until(lambda: trap.hit or is_quiet(), idle_s=IDLE_WATCH_S + gap_s) and run.instances:
             if not may_pause() or run.has_committed_all():
