@@ -152,19 +152,37 @@ class Ownership:
             for paths, parent in effect.references:
                 for owner in self.owners(parent):
                     matched[_Rule(owner.column, ",".join(paths), is_inherited=True)][position].add(owner)
-        credible = [rule for rule, found in matched.items() if self._is_credible(rule, set().union(*found.values()))]
+        credible = [rule for rule, found in matched.items() if self._is_credible(rule, found, effects)]
         return max(credible, key=lambda rule: self._rank(rule, matched[rule], effects), default=None)
 
-    def _is_credible(self, rule: _Rule, owners: set[Owner]) -> bool:
+    def _is_credible(self, rule: _Rule, found: Mapping[int, set[Owner]], effects: Sequence[Content]) -> bool:
         if rule.is_inherited:
             return True
-        is_counter = _COUNTER.search(_name(rule.path)) and _name(rule.path) != _name(rule.column[1])
-        if is_counter and all(number(owner.id) is not None for owner in owners):
+        owners = set().union(*found.values())
+        if all(number(owner.id) is not None for owner in owners) and self._may_be_counter(rule, effects):
             return False
         is_rare = all(len(owner.inputs) < max(len(self._inputs), 2) for owner in owners)
         if len(owners) == 1:  # a constant of the service can equal a common value
             is_rare = all(len(owner.inputs) <= max(len(self._inputs) // 2, 1) for owner in owners)
         return len(owners) >= MANY_IDS or (is_rare and all(_is_distinctive(owner.id) for owner in owners))
+
+    def _may_be_counter(self, rule: _Rule, effects: Sequence[Content]) -> bool:
+        """Return whether a number that equals an ID may count inputs instead, as 4, 8, 12 or 1, 2, 3 for each key do.
+
+        A single series 1, 2, 3 is as likely to be IDs, so there only the field's name raises the doubt.
+        """
+        if _name(rule.path) == _name(rule.column[1]):
+            return False
+        if _COUNTER.search(_name(rule.path)):
+            return True
+        series: dict[object, list[int]] = defaultdict(list)
+        for effect in effects:
+            if (text := effect.fields.get(rule.path, "")).isdecimal() and number(text) is not None:
+                series[effect.key].append(int(text))
+        step = min((values[0] for values in series.values()), default=0)
+        is_counting = all(value == n * step for values in series.values() for n, value in enumerate(values, 1))
+        total = sum(values[-1] for values in series.values())
+        return is_counting and 0 < total <= len(self._inputs) and (step > 1 or len(series) > 1)
 
     def _rank(self, rule: _Rule, found: Mapping[int, set[Owner]], effects: Sequence[Content]) -> tuple[object, ...]:
         owners = set().union(*found.values())
