@@ -47,7 +47,8 @@ def postgres_server() -> Iterator[str]:
         options = ["--username=shop", "--pwfile=password", "--auth=scram-sha-256", "--encoding=UTF8", "--no-locale"]
         initdb = [programs / "initdb", *options, "--no-sync", "data"]
         subprocess.run(initdb, cwd=home, user=user, check=True, stdout=subprocess.DEVNULL)
-        command = [programs / "postgres", "-D", "data", "-h", "127.0.0.1", "-k", "", "--fsync=off", "-p"]
+        settings = ["--fsync=off", "--wal_level=logical"]
+        command = [programs / "postgres", "-D", "data", "-h", "127.0.0.1", "-k", "", *settings, "-p"]
         with _server(command, home, "ready to accept connections", user) as port:
             yield f"postgresql://shop:{PASSWORD}@127.0.0.1:{port}"
 

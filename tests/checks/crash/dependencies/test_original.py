@@ -132,9 +132,11 @@ def test_a_session_on_the_copy_that_waits_for_the_lock_is_noticed(database_url):
         sql(copies.variables()["DB_URL"], "create table t (n int)")
         sql(copies.variables()["DB_URL"], "create index concurrently on t (n)")
         assert not copies.is_copy_delayed()
-        # A replication slot waits in the same way, but needs wal_level = logical.
-        pool.submit(sql, copies.variables()["DB_URL"], f"grant connect on database {name_of(database_url)} to public")
+        create_slot = "select from pg_create_logical_replication_slot('outbox', 'pgoutput', temporary => true)"
+        slot = pool.submit(sql, copies.variables()["DB_URL"], create_slot)
         wait_until(copies.is_copy_delayed)
+        copies.unlock()
+        slot.result()
 
 
 def test_a_parallel_crash_test_waits_for_its_turn(postgres_server, database_url):
