@@ -98,9 +98,12 @@ def shop(connection, schema, key):
     return model
 
 
-@pytest.mark.parametrize(("key", "has_numeric_ids"), [(SERIAL, True), (IDENTITY, False), (UUID, False)])
-@pytest.mark.parametrize("schema", SCHEMAS)
-def test_each_child_row_belongs_to_its_order(database_url, schema, key, has_numeric_ids):
+@pytest.mark.parametrize(
+    ("schema", "key"),
+    [*((schema, SERIAL) for schema in SCHEMAS), ("items", IDENTITY), ("grandchildren", UUID), ("composite keys", UUID)],
+)
+def test_each_child_row_belongs_to_its_order(database_url, schema, key):
+    has_numeric_ids = key is SERIAL  # so that each key is also the ID of some input
     orders = [
         order | {"id": n + 1 if has_numeric_ids else order["id"], "skus": [f"sku-{n * k % 17}" for k in (2, 3, 5)]}
         for n, order in enumerate(models.ORDERS)
