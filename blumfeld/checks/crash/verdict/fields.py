@@ -79,10 +79,13 @@ class Fields:
         return fields
 
     def _classify(self, path: str, runs: Sequence[_Values], now_s: float) -> None:
+        if path in self._serials:  # small numbers can equal an input's quantities by chance
+            self.masked.add(path)
+            self._always_set.add(path)
+            return
         values = [item for run in runs for item in run]
         is_copied = all(self._is_from_input(owner, value) for owner, value in values)
-        is_serial = path in self._serials or _is_serial(runs[0])
-        is_generated = not is_copied and (is_serial or any(is_now(value, now_s) for _, value in values))
+        is_generated = not is_copied and (any(is_now(value, now_s) for _, value in values) or _is_serial(runs[0]))
         if is_copied:
             self.copied.add(path)
         if not is_generated and all(Counter(run) == Counter(runs[0]) for run in runs):

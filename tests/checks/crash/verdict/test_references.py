@@ -35,6 +35,12 @@ def shop(lives):
     return [*customers.values(), *products.values(), *rows]
 
 
+def test_other_keys_are_no_difference_even_if_they_equal_quantities():
+    bench = Bench(shop, ORDERS)
+    assert bench.evidence.expectation.not_checked == []
+    assert bench.results(ALL[::-1]) == set()
+
+
 def test_the_loss_of_any_item_is_found_for_its_order():
     bench = Bench(shop, ORDERS)
     record = bench.run(ALL)
