@@ -92,6 +92,9 @@ class Evictions:
         for machine, shard in list(runtime.machines()):
             for group_id in sorted(evicted.intersection([*machine.groups, *machine.modern])):
                 shard.execute(machine.evict(group_id, "a subscribed topic was deleted after a test", now_ms))
+                if classic := machine.groups.get(group_id):
+                    for member_id in list(classic.pending_joins):  # the rejoin would wait for an abandoned one
+                        self.stale.pending_ids.expire(group_id, member_id)
         # A member may have recreated a topic automatically, and committed its old position for the new topic.
         recreated = [(name, topic.id) for name in subscribed if (topic := self._broker.image.topics.get(name))]
         if recreated:
@@ -119,6 +122,7 @@ class Evictions:
                 self.stale.members[member_id] = StaleMember(now_s + wait_s)
             return
         for member in group.members.values():
+            self.stale.pending_ids.watch(group_id, member.connection_id)
             if not member.is_awaiting_response and (assigned := assigned_topics(member.assignment)):
                 self.stale.add_classic(member, topics or assigned, now_s + CLASSIC_WAIT_S)
             # librdkafka leaves missing topics out of its subscription, so earlier subscriptions still count.

@@ -20,6 +20,7 @@ from blumfeld.broker.middleware.chain import Layer, Middleware
 from blumfeld.concurrency.awaitables import maybe_await
 from blumfeld.control.injection.error_injection import name_of
 from blumfeld.control.injection.fault_injector import is_fetch
+from blumfeld.control.injection.pending_ids import PendingIds
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.fetch import FetchResponse
 
@@ -62,6 +63,7 @@ class StaleMembers(Middleware):
         self._broker = cast("Broker", node.member)
         self._flag = self._broker.groups.config.groups_reset
         self.members: dict[str, StaleMember] = {}
+        self.pending_ids = PendingIds(self._broker)
         self._earlier_connections: set[int] = set()
         self._senders: dict[int, str] = {}
         """The member that each connection last spoke for. A member rejoins without its ID."""
@@ -80,6 +82,7 @@ class StaleMembers(Middleware):
     def begin(self) -> None:
         """Prepare for a removal. The classic members that have not rejoined since an earlier one stay tracked."""
         self._earlier_connections = connections = self.connections()
+        self.pending_ids.retain(connections)
         earlier = self.members if self._is_single_broker else {}
         self.members = {name: member for name, member in earlier.items() if member.connection_id in connections}
         self._note_notifications()
@@ -126,6 +129,8 @@ class StaleMembers(Middleware):
                 self._on_rejoin(self._senders.pop(connection, request.member_id))
             elif request.member_id and len(self._senders) < MAX_TRACKED:
                 self._senders[connection] = request.member_id
+            if key is ApiKey.JOIN_GROUP:
+                return self.pending_ids.join(handler, broker, context, request)
             return handler(broker, context, request)
 
         return fetch if key is ApiKey.FETCH else follow if key in _MEMBER_APIS else handler

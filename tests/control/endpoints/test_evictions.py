@@ -1,13 +1,16 @@
-"""Tests which fetches get no records after an eviction, and when the wait for an evicted consumer ends."""
+"""Tests which fetches get no records after an eviction, and what an evicted consumer's rejoin waits for."""
 
 import asyncio
+import struct
 import threading
 
 import aiokafka
 import pytest
 from kafka import KafkaConsumer
 
+from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.fetch import FetchRequest
+from blumfeld.protocol.messages.join_group import JoinGroupRequest
 from blumfeld.testing import Cluster, Kafka, unique_name
 from tests.helpers.waiting import until, wait_until
 
@@ -77,3 +80,48 @@ def test_a_blocking_consumer_receives_each_record_once_after_a_reset(brokers):
             assert received == [b"first", b"second"]
         cluster.kafka.produce("orders", "stop")
         thread.join()
+
+
+class Member:
+    """A classic group member that sends single JoinGroup requests over the connection of a `Kafka` client."""
+
+    def __init__(self, kafka, group, topic):
+        self.kafka, self.group = kafka, group
+        self.subscription = struct.pack(f">hih{len(topic)}si", 0, 1, len(topic), topic.encode(), -1)
+
+    def join(self, member_id):
+        request = JoinGroupRequest(
+            group_id=self.group,
+            session_timeout_ms=300_000,
+            rebalance_timeout_ms=300_000,
+            member_id=member_id,
+            protocol_type="consumer",
+            protocols=[JoinGroupRequest.Protocol(name="range", metadata=self.subscription)],
+        )
+        coordinator = self.kafka._run(self.kafka._cluster.coordinator(self.group))
+        return self.kafka._run(self.kafka._cluster.broker(coordinator, request))
+
+    def request_id(self):
+        return wait_until(lambda: self.join("").member_id)  # the coordinator may still be loading
+
+
+@pytest.mark.parametrize("removal", ["state/evict", "reset"])
+def test_an_id_that_an_evicted_consumer_abandons_delays_no_rebalance(removal):
+    with Cluster() as cluster, Kafka(cluster.bootstrap_servers) as other:
+        member, newcomer = Member(cluster.kafka, "shop", "orders"), Member(other, "shop", "orders")
+        assert member.join(member.request_id()).error_code == ErrorCode.NONE
+        earlier = newcomer.request_id()
+        cluster.control().call(removal, **({"topics": ["orders"]} if removal == "state/evict" else {}))
+        abandoned, used = member.request_id(), member.request_id()
+        assert member.join(abandoned).error_code == ErrorCode.UNKNOWN_MEMBER_ID
+        assert newcomer.join(earlier).error_code == ErrorCode.UNKNOWN_MEMBER_ID
+        assert member.join(used).error_code == ErrorCode.NONE
+
+
+def test_the_ids_of_a_consumer_that_was_not_evicted_stay_pending_as_in_kafka(kafka):
+    topic = kafka.topic()
+    kafka.cluster.control().call("state/evict", topics=[topic])
+    with Kafka(kafka.bootstrap_servers) as client:
+        member = Member(client, unique_name("shop"), topic)
+        first, _ = member.request_id(), member.request_id()
+        assert member.join(first).error_code == ErrorCode.NONE
