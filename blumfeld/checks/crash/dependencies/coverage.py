@@ -45,7 +45,8 @@ class Coverage:
         """The number of the request to try next, or None if the sweep is over."""
         if shifted := self._shifted():
             return shifted[0]
-        return self.highest + 1 if self.misses < MAX_MISSES and self.highest < MAX_NUMBER else None
+        may_have_more = self.misses < MAX_MISSES or len(self.usual) > self.highest
+        return self.highest + 1 if may_have_more and self.highest < MAX_NUMBER else None
 
     @property
     def is_complete(self) -> bool:

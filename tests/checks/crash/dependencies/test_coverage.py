@@ -37,6 +37,12 @@ def test_inputs_without_requests_and_single_short_ones_do_not_end_the_sweep():
     assert sweep([TRANSACTION, (), (), TRANSACTION[:1]] * 5)[1] == TRANSACTION
 
 
+def test_a_sweep_does_not_end_while_the_latest_input_has_untried_requests():
+    short = Coverage().after_fault(1, 10, 0.0).after_fault(2, 100, 0.0).after_input((10, 50)).after_input((10, 50))
+    assert short.next_number == 2
+    assert short.after_input((10, 50, 200)).after_fault(2, 50, 0.0).next_number == 3
+
+
 @pytest.mark.parametrize("inputs", [[], [()] * 5, [TRANSACTION] * 3])
 def test_a_sweep_whose_inputs_run_out_is_not_complete(inputs):
     assert not sweep(inputs)[0].is_complete
