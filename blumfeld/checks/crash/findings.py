@@ -51,7 +51,7 @@ def finding(kind: Kind, scenario: str, outcomes: Sequence[Outcome], run: Run, co
             summary = f"The service was still running {record.grace_s:g} s after SIGTERM."
         case "duplicated":
             repeat = "a redelivery" if is_redelivered(outcomes, record) else "a retry"
-            summary = f"{subject} {'was' if is_one else 'were'} duplicated, or counted an input twice, after {repeat}."
+            summary = f"After {repeat}, the service repeated its write for {subject}."
     return Finding(
         kind=kind,
         scenario=scenario,
