@@ -109,6 +109,14 @@ class Instance:
         """The exit code of the first process, or None while it runs."""
         return self._first.poll()
 
+    def is_running(self, program: str) -> bool:
+        """Return whether one of the processes has this name."""
+        for process in self._scan():
+            with suppress(psutil.Error):
+                if process.name() == program:
+                    return True
+        return False
+
     def connections(self) -> dict[object, tuple[str, int]]:
         """Return the remote IP address and port of each open TCP connection, by a key that identifies it."""
         found: dict[object, tuple[str, int]] = {}

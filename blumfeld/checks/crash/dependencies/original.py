@@ -7,6 +7,7 @@ also stops the user's own tools, so it is short, and `WriteWatch` covers the rem
 Invariants:
 - No statement commits the rename.
 - A waiting session alone never fails a run, because it may be a health check.
+- A session is ended only while it waits for the lock, and only if it may be the service's.
 - The methods raise `psycopg.Error`.
 """
 
@@ -31,14 +32,18 @@ _NO_TIMEOUTS: Final = """
     select set_config(name, '0', false) from pg_settings
     where name in ('idle_in_transaction_session_timeout', 'transaction_timeout')
 """
-# A parallel crash test waits from a session on another database, and is left out.
+# A statement such as DROP DATABASE waits in a session on another database. Those of parallel crash tests are left out.
 _WAITING: Final = """
     select pid from pg_locks l join pg_database d on l.classid = d.tableoid and l.objid = d.oid
-    where not granted and datname = %s and pid not in (select pid from pg_stat_activity where datname <> d.datname)
+    where not granted and datname = %s
+        and pid not in (select pid from pg_stat_activity where starts_with(application_name, %s))
 """
-# A client that is still authenticating is only in pg_locks. Autovacuum and other crash tests are left out.
+_ADMITTED: Final = "select pid from pg_stat_activity where datname is not null"
+# A client that is still authenticating is only in pg_locks. Left out are autovacuum, other crash tests, and clients
+# that wait for any locked database.
 _CLIENTS: Final = """
     (select pid from pg_stat_activity union select pid from pg_locks where pid is not null)
+    except select pid from pg_locks where not granted and classid = 'pg_database'::regclass
     except select pid from pg_stat_activity
     where (usename is null and datname is not null) or starts_with(application_name, %(prefix)s)
         or (starts_with(datname, %(prefix)s) and not starts_with(datname, %(owner)s))
@@ -47,7 +52,9 @@ _DELAYED: Final = """
     select from pg_stat_activity
     where starts_with(datname, %s) and wait_event = 'transactionid' and %s = any(pg_blocking_pids(pid))
 """
-_DATABASE_WRITES: Final = "select tup_inserted + tup_updated + tup_deleted from pg_stat_database where datname = %s"
+_DATABASE_WRITES: Final = """
+    select datid, tup_inserted + tup_updated + tup_deleted from pg_stat_database where datname = %s
+"""
 _TABLE_WRITES: Final = """
     select relid, case when schemaname = 'pg_catalog' then 'the schema' else 'the table ' || relid::regclass end,
         n_tup_ins + n_tup_upd + n_tup_del
@@ -71,6 +78,7 @@ class ConnectionLock:
         self._admin, self._database, self._names = admin, database, {"prefix": prefix, "owner": owner}
         self._holder: psycopg.Connection[Any] | None = None
         self._earlier_clients: set[int] = set()
+        self._earlier_waiting: set[int] = set()
         self._opened_s: dict[object, float] = {}
 
     @property
@@ -94,8 +102,25 @@ class ConnectionLock:
                 holder.execute("rollback")
 
     def waiting(self) -> set[int]:
-        """Return the backend PIDs of the new sessions that wait."""
-        return {pid for (pid,) in self._admin.execute(_WAITING, (self._database,))} if self._holder else set()
+        """Return the backend PIDs of the sessions that wait."""
+        if self._holder is None:
+            return set()
+        return {pid for (pid,) in self._admin.execute(_WAITING, (self._database, self._names["prefix"]))}
+
+    def answer_pings(self, is_pinging: Callable[[], bool]) -> None:
+        """End the sessions that have begun to wait while the service runs `pg_isready`.
+
+        That program takes the resulting error to mean that the server is ready, so the lock need not be released.
+        """
+        if new := self.waiting() - self._earlier_waiting:
+            self._earlier_waiting |= new
+            if is_pinging():
+                self._end_sessions(new)
+
+    def cancel_statements(self) -> None:
+        """End the sessions in which a statement such as DROP DATABASE waits. It would run even without its client."""
+        if waiting := self.waiting():
+            self._end_sessions(waiting & {pid for (pid,) in self._admin.execute(_ADMITTED)})
 
     def delays_copy(self) -> bool:
         """Return whether a session on a copy waits for the lock's transaction, as one that creates a slot does."""
@@ -117,8 +142,13 @@ class ConnectionLock:
         surplus = sorted(self._opened_s.values())[admitted:]
         return now_s - surplus[0] if surplus else None
 
+    def _end_sessions(self, pids: Collection[int]) -> None:
+        for pid in pids:
+            with suppress(psycopg.errors.InsufficientPrivilege):
+                self._admin.execute("select pg_terminate_backend(%s, %s)", (pid, int(MAX_EXIT_S * 1000)))
+
     def _clients(self) -> set[int]:
-        """Return the backend PIDs that could belong to the service."""
+        """Return the backend PIDs that could belong to the service, and do not wait."""
         return {pid for (pid,) in self._admin.execute(_CLIENTS, self._names)}
 
 
@@ -137,12 +167,15 @@ class WriteWatch:
         self, admin: psycopg.Connection[Any], database: str, connect: Callable[[], psycopg.Connection[Any]]
     ) -> None:
         self._admin, self._database, self._connect = admin, database, connect
-        self._total = self._read_total()
+        self._oid, self._total = self._read_total()
         self._tables = self._read_tables()
 
     def changes(self) -> list[str]:
         """Return what was written since the watch began, such as `the table orders`. Call it while no service runs."""
-        if (total := self._read_total()) == self._total or not total:
+        oid, total = self._read_total()
+        if oid != self._oid:
+            return ["it was dropped or renamed"]
+        if total == self._total:
             return []
         tables = self._read_tables()
         written = {name for (oid, name), count in tables.items() if count > self._tables.get((oid, name), 0)}
@@ -158,8 +191,9 @@ class WriteWatch:
         if self._admin.info.server_version < 150_000:
             time.sleep(COLLECTOR_DELAY_S)
 
-    def _read_total(self) -> object:
-        return self._admin.execute(_DATABASE_WRITES, (self._database,)).fetchone()
+    def _read_total(self) -> tuple[int, int]:
+        """Return the database's OID and its count of written rows, or zeros if it does not exist."""
+        return self._admin.execute(_DATABASE_WRITES, (self._database,)).fetchone() or (0, 0)
 
     def _read_tables(self) -> dict[tuple[int, str], int]:
         with self._connect() as connection:

@@ -12,7 +12,7 @@ Invariants:
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from functools import partial
 from typing import Any, Final
@@ -37,6 +37,7 @@ MIN_VERSION: Final = 14
 CONNECT_TIMEOUT_S: Final = 5
 LOCK_WAIT_S: Final = 600
 """The time for which parallel crash tests may keep the original locked."""
+MAINTENANCE_DATABASE: Final = "postgres"
 PREFIX: Final = "blumfeld_crash_test_"
 COMMENT: Final = "Temporary copy made by blumfeld crash-test: "
 _CLIENT_SETTINGS: Final = ("user", "password", "passfile", "sslmode", "sslrootcert", "sslcert", "sslkey", "sslpassword")
@@ -83,6 +84,7 @@ class Postgres:
     _tables: Tables
     _lock: ConnectionLock | None = None
     _watch: WriteWatch | None = None
+    _is_reached = False
 
     def __init__(self, variable: str, environment: Mapping[str, str], ignored_tables: Sequence[str] = ()) -> None:
         self._named, settings = parse_database(variable, environment)
@@ -94,7 +96,8 @@ class Postgres:
             raise ValueError(f"{variable} or its credentials have a control character, or are not UTF-8")
         self.aliases = [self._named, *find_aliases(self.address, self._original, environment)]
         """All variables that name the original. Each is pointed at the copy, so that none can be used to change it."""
-        self._is_default_database = (environment.get("PGDATABASE") or environment.get("PGUSER")) == self._original
+        default_database = environment.get("PGDATABASE") or environment.get("PGUSER") or settings.get("user")
+        self._is_default_database = default_database == self._original
         self._ignored_tables = ignored_tables
         self._owner = PREFIX + os.urandom(8).hex()
         """The application name of this object's sessions, and the start of the names of its copies."""
@@ -196,26 +199,39 @@ class Postgres:
         """The socket that keeps the original locked, if it is locked."""
         return self._lock.descriptors if self._lock else []
 
+    def answer_pings(self, is_pinging: Callable[[], bool]) -> None:
+        """Let the service's `pg_isready` succeed while the original is locked."""
+        with self._explaining("count the sessions"):
+            if self._lock:
+                self._lock.answer_pings(is_pinging)
+
     def is_blocking(self, list_peers: Callable[[], Mapping[object, tuple[str, int]]], proxy_port: int) -> bool:
         """Return whether the service may be waiting for the lock. Raise `OriginalReached` once that is certain.
+
+        ORMs open the maintenance database to see whether their own exists. If that is the original, it is unlocked for
+        a service that connects only through the proxy, because such a service has taken its address from the variables.
 
         Args:
             list_peers: Returns the remote IP address and port of each connection of the service.
         """
         servers = {proxy_port: "127.0.0.1", self.address.port: self._admin.info.hostaddr}
 
-        def list_connections() -> Collection[object]:
+        def list_ports() -> dict[object, int]:
             peers = list_peers().items()
-            return [own for own, (ip, port) in peers if port in servers and is_same_machine(ip, servers[port])]
+            return {own: port for own, (ip, port) in peers if port in servers and is_same_machine(ip, servers[port])}
 
         with self._explaining("count the sessions"):
-            blocked_s = self._lock.blocked_s(list_connections) if self._lock else None
-        if blocked_s is not None and blocked_s > MAX_LOGIN_S:
-            raise OriginalReached(
-                f"the service connected to the original database {self._original} instead of its copy, and was "
-                f"killed before that session could run a statement. {self._advice()}"
-            )
-        return blocked_s is not None
+            blocked_s = self._lock.blocked_s(list_ports) if self._lock else None
+        if blocked_s is None or blocked_s <= MAX_LOGIN_S:
+            return blocked_s is not None
+        if self._original == MAINTENANCE_DATABASE and set(list_ports().values()) == {proxy_port}:
+            self.unlock()
+            return False
+        self._is_reached = True
+        raise OriginalReached(
+            f"the service connected to the original database {self._original} instead of its copy, and was "
+            f"killed before that session could run a statement. {self._advice()}"
+        )
 
     def is_copy_delayed(self) -> bool:
         """Return whether the service cannot use its copy before the original is unlocked."""
@@ -236,6 +252,9 @@ class Postgres:
     def unlock(self) -> None:
         """Let clients connect to the original again. A service that waits for it must have been killed."""
         if self._lock:
+            if self._is_reached:
+                with suppress(psycopg.Error):
+                    self._lock.cancel_statements()
             self._lock.release()
 
     def require_unchanged(self, *, is_final: bool) -> None:
@@ -288,10 +307,10 @@ class Postgres:
     def _connect_admin(self) -> psycopg.Connection[Any]:
         """Connect to the maintenance database if possible, since a session on the original blocks other copies."""
         try:
-            return self._connect("postgres", _ADMIN_SETTINGS)
+            return self._connect(MAINTENANCE_DATABASE, _ADMIN_SETTINGS)
         except psycopg.errors.ConnectionTimeout:
             self._connect("template1").close()  # if this works, a parallel crash test has locked the other database
-            return self._connect("postgres", _ADMIN_SETTINGS, LOCK_WAIT_S)
+            return self._connect(MAINTENANCE_DATABASE, _ADMIN_SETTINGS, LOCK_WAIT_S)
         except psycopg.OperationalError:
             return self._connect(self._original, _ADMIN_SETTINGS, LOCK_WAIT_S)
 

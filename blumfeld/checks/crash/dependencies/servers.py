@@ -128,6 +128,8 @@ class Dependencies:
         def list_peers() -> dict[object, tuple[str, int]]:
             return {own: peer for instance in instances for own, peer in instance.connections().items()}
 
+        for database in self._databases.values():
+            database.answer_pings(lambda: any(instance.is_running("pg_isready") for instance in instances))
         blocking = [database.is_blocking(list_peers, self._ports[name]) for name, database in self._databases.items()]
         is_delayed = any(database.is_copy_delayed() for database in self._databases.values())
         if not any(blocking) and (is_delayed or (has_handled_input and not self.unused_copies())):

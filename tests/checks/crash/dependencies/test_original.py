@@ -18,7 +18,8 @@ import pytest
 from blumfeld.checks.crash import OriginalReached
 from blumfeld.checks.crash.dependencies import postgres
 from blumfeld.checks.crash.dependencies.postgres import Postgres
-from tests.helpers.databases import PASSWORD, sql
+from blumfeld.checks.crash.processes import Instance
+from tests.helpers.databases import PASSWORD, postgres_programs, sql
 from tests.helpers.waiting import wait_until
 
 pytestmark = pytest.mark.interop
@@ -127,6 +128,65 @@ def test_only_a_connection_without_a_session_is_taken_to_wait(postgres_server, d
         assert health_check.result() == [1]
 
 
+def test_a_client_that_waits_for_another_original_does_not_hide_the_service(postgres_server, database_url, monkeypatch):
+    monkeypatch.setattr(postgres, "MAX_LOGIN_S", -1)
+    sql(database_url, f"create database {name_of(database_url)}_other")
+    with ThreadPoolExecutor() as pool, opened(database_url) as (copies, _), opened(f"{database_url}_other"):
+        for url in database_url, f"{database_url}_other":
+            pool.submit(sql, url, "select 1")
+        wait_until(lambda: waiting_count(postgres_server) == 2)
+        with pytest.raises(OriginalReached):
+            wait_until(lambda: copies.is_blocking(lambda: {1: ("127.0.0.1", 1)}, proxy_port=1))
+
+
+def test_pg_isready_of_the_service_succeeds_while_the_original_stays_locked(postgres_server, database_url):
+    # Without a timeout, only the server's answer ends pg_isready.
+    command = [str(postgres_programs() / "pg_isready"), "--timeout=0", "-d", database_url]
+    service = Instance()
+    with ThreadPoolExecutor() as pool, opened(database_url) as (copies, _), ExitStack() as cleanup:
+        users_tool = pool.submit(sql, database_url, "select 1")
+        wait_until(copies.describe_waiting)
+        copies.answer_pings(lambda: service.is_running("pg_isready"))
+        cleanup.callback(service.kill)
+        service.start(command, os.environ, print)
+        wait_until(lambda: waiting_count(postgres_server) == 2)
+        copies.answer_pings(lambda: service.is_running("pg_isready"))
+        wait_until(service.has_stopped)
+        assert (service.exit_code, waiting_count(postgres_server)) == (0, 1)
+        copies.unlock()
+        assert users_tool.result() == [1]
+
+
+def test_the_default_database_is_the_copy_if_the_user_has_the_name_of_the_original(postgres_server):
+    sql(f"{postgres_server}/postgres", "create database shop")
+    try:
+        with opened(f"{postgres_server}/shop") as (copies, _):
+            assert copies.variables()["PGDATABASE"] == name_of(copies.variables()["DB_URL"])
+    finally:
+        sql(f"{postgres_server}/postgres", "drop database shop")
+
+
+def test_a_waiting_drop_of_the_original_is_cancelled(postgres_server, database_url, monkeypatch):
+    monkeypatch.setattr(postgres, "MAX_LOGIN_S", -1)
+    with ThreadPoolExecutor() as pool, opened(database_url) as (copies, _):
+        drop = pool.submit(sql, f"{postgres_server}/postgres", f"drop database {name_of(database_url)}")
+        with pytest.raises(OriginalReached):
+            wait_until(lambda: copies.is_blocking(lambda: {1: ("127.0.0.1", 1)}, proxy_port=1))
+    assert isinstance(drop.exception(), psycopg.errors.AdminShutdown)
+    assert sql(database_url, TABLES) == []
+
+
+@pytest.mark.parametrize("is_recreated", [False, True])
+def test_a_later_drop_of_the_original_is_noticed(postgres_server, database_url, is_recreated):
+    with opened(database_url) as (copies, _):
+        copies.unlock()
+        sql(f"{postgres_server}/postgres", f"drop database {name_of(database_url)}")
+        if is_recreated:
+            sql(f"{postgres_server}/postgres", f"create database {name_of(database_url)}")
+        with pytest.raises(OriginalReached, match="dropped or renamed"):
+            copies.require_unchanged(is_final=True)
+
+
 def test_a_session_on_the_copy_that_waits_for_the_lock_is_noticed(database_url):
     with ThreadPoolExecutor() as pool, opened(database_url) as (copies, _):
         sql(copies.variables()["DB_URL"], "create table t (n int)")
@@ -154,12 +214,17 @@ def test_a_parallel_crash_test_waits_for_its_turn(postgres_server, database_url)
         assert parallel.result() == []
 
 
-def test_the_maintenance_database_can_be_the_original(postgres_server):
+def test_the_maintenance_database_can_be_the_original(postgres_server, monkeypatch):
+    monkeypatch.setattr(postgres, "MAX_LOGIN_S", -1)
+    direct, proxied = ("127.0.0.1", urlsplit(postgres_server).port), ("127.0.0.1", 1)
     before = sql(f"{postgres_server}/postgres", "select datname from pg_database order by 1")
     with ThreadPoolExecutor() as pool, opened(f"{postgres_server}/postgres") as (copies, notes):
         assert notes == []
-        pool.submit(sql, f"{postgres_server}/postgres", "select 1")
-        wait_until(copies.describe_waiting)
+        session = pool.submit(sql, f"{postgres_server}/postgres", "select 1")
+        with pytest.raises(OriginalReached):
+            wait_until(lambda: copies.is_blocking(lambda: {1: proxied, 2: direct}, proxy_port=1))
+        assert not copies.is_blocking(lambda: {1: proxied}, proxy_port=1)
+        assert session.result() == [1]
     assert set(sql(f"{postgres_server}/postgres", "select datname from pg_database")) <= set(before)
 
 
