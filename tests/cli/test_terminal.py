@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from blumfeld.cli.common.session import show
+from blumfeld.cli.common.output import show
 from blumfeld.testing import Kafka
 from tests.cli.shell import TIMEOUT_S, Shell, Terminal, commit, environment, in_terminal
 from tests.helpers.waiting import wait_until

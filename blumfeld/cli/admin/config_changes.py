@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 
 from blumfeld.cli.admin.config_units import without_unit
-from blumfeld.cli.common.session import parse_pair
+from blumfeld.cli.common.option_values import parse_pair
 from blumfeld.client.admin.configs import ConfigEntry, ConfigResourceType, Configs, ConfigSource
 from blumfeld.client.errors import RequestFailed
 from blumfeld.protocol.errors import ErrorCode

@@ -15,7 +15,7 @@ import click
 
 from blumfeld.cli.admin.group_details import record_summary
 from blumfeld.cli.common.advice import advice
-from blumfeld.cli.common.session import EMPTY_CELL, show
+from blumfeld.cli.common.output import EMPTY_CELL, show
 from blumfeld.client.admin.group_members import group as found_group
 from blumfeld.client.admin.group_members import remove_member
 from blumfeld.client.admin.group_offsets import (

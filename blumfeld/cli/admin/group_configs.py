@@ -8,7 +8,9 @@ from difflib import get_close_matches
 import click
 
 from blumfeld.cli.admin.config_changes import apply_changes, display_value, print_changes
-from blumfeld.cli.common.session import client_command, json_option, parse_pair, show
+from blumfeld.cli.common.option_values import parse_pair
+from blumfeld.cli.common.output import json_option, show
+from blumfeld.cli.common.session import client_command
 from blumfeld.client.admin.configs import ConfigResourceType, Configs
 from blumfeld.client.cluster import ClusterClient
 

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from blumfeld.cli.common.advice import advice
-from blumfeld.cli.common.session import EMPTY_CELL, show
+from blumfeld.cli.common.output import EMPTY_CELL, show
 from blumfeld.client.admin import group_members
 from blumfeld.client.admin.backlog import MAX_OFFSET, TIMEOUT_MS, Backlog, Backlogs, first_records
 from blumfeld.client.admin.dead_letters import visible_queue_topic

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import click
 
 from blumfeld.cli.common.advice import advice
+from blumfeld.cli.common.output import EMPTY_CELL, show
 from blumfeld.cli.common.progress import BYTES, ProgressBar
-from blumfeld.cli.common.session import EMPTY_CELL, show
 from blumfeld.client.admin.elections import elect_leaders
 from blumfeld.client.admin.reassignments import Move, alter_reassignments
 from blumfeld.client.admin.rebalancing import (

@@ -10,7 +10,8 @@ from typing import Any
 import click
 
 from blumfeld.cli.common.option_forwarding import ForwardingGroup
-from blumfeld.cli.common.session import bootstrap_option, client_command, command_config_option, json_option, show, warn
+from blumfeld.cli.common.output import json_option, show, warn
+from blumfeld.cli.common.session import bootstrap_option, client_command, command_config_option
 from blumfeld.client.admin.acl_selection import AclSelection
 from blumfeld.client.admin.acls import create_acls, delete_acls, describe_remaining_grants, list_acls
 from blumfeld.client.cluster import ClusterClient

@@ -16,14 +16,8 @@ from blumfeld.cli.admin.config_changes import (
     warn_of_unknown_names,
 )
 from blumfeld.cli.common.option_forwarding import ForwardingGroup
-from blumfeld.cli.common.session import (
-    EMPTY_CELL,
-    bootstrap_option,
-    client_command,
-    command_config_option,
-    json_option,
-    show,
-)
+from blumfeld.cli.common.output import EMPTY_CELL, json_option, show
+from blumfeld.cli.common.session import bootstrap_option, client_command, command_config_option
 from blumfeld.cli.servers.broker_options import Integer
 from blumfeld.client.admin.configs import EVERY_BROKER, ConfigResourceType, Configs, ConfigSource
 from blumfeld.client.admin.topology import describe_brokers, describe_partitions

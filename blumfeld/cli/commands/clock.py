@@ -10,7 +10,7 @@ import click
 
 from blumfeld.cli.common.control_options import Controls, control_command
 from blumfeld.cli.common.option_forwarding import ForwardingGroup
-from blumfeld.cli.common.session import json_option, show
+from blumfeld.cli.common.output import json_option, show
 
 
 @click.group("clock", cls=ForwardingGroup)

@@ -12,7 +12,7 @@ from difflib import get_close_matches
 import click
 from click.core import ParameterSource
 
-from blumfeld.cli.common.session import json_option, show
+from blumfeld.cli.common.output import json_option, show
 from blumfeld.cli.servers import broker_options
 from blumfeld.cli.servers.broker_options import complete_properties
 from blumfeld.cli.servers.startup_errors import report_startup_errors

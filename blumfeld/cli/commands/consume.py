@@ -8,7 +8,9 @@ from typing import Any
 import click
 
 from blumfeld.cli.commands.completion import complete_groups, complete_topics
-from blumfeld.cli.common.session import client_command, parse_escapes, parse_timestamp, warn
+from blumfeld.cli.common.option_values import parse_escapes, parse_timestamp
+from blumfeld.cli.common.output import warn
+from blumfeld.cli.common.session import client_command
 from blumfeld.cli.records.consume_options import ConsumeOptions
 from blumfeld.cli.records.record_output import FIELDS, RecordPrinter, parse_template
 from blumfeld.cli.records.record_reading import explain_corruption, print_from_positions, print_in_group, print_ranges

@@ -15,7 +15,8 @@ import click
 
 from blumfeld.cli.admin.reassignment_plan import ReassignmentPlan, execution_options, format_ids
 from blumfeld.cli.common.advice import advice
-from blumfeld.cli.common.session import client_command, json_option
+from blumfeld.cli.common.output import json_option
+from blumfeld.cli.common.session import client_command
 from blumfeld.cli.servers.broker_options import Integer
 from blumfeld.cli.servers.startup_errors import report_startup_errors
 from blumfeld.client.admin.elections import elect_leaders

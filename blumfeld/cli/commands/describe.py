@@ -10,7 +10,8 @@ import click
 
 from blumfeld.cli.admin.topic_usage import TopicUsage
 from blumfeld.cli.commands.completion import complete_topics
-from blumfeld.cli.common.session import client_command, json_option, show
+from blumfeld.cli.common.output import json_option, show
+from blumfeld.cli.common.session import client_command
 from blumfeld.client.admin.backlog import topic_offsets
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import check

@@ -9,7 +9,8 @@ import re
 import click
 from click.core import ParameterSource
 
-from blumfeld.cli.common.session import bootstrap_option, command_config_option, json_option, read_client_security
+from blumfeld.cli.common.output import json_option
+from blumfeld.cli.common.session import bootstrap_option, command_config_option, read_client_security
 from blumfeld.kernel import FORM, REQUEST_PATH_FORM
 
 

@@ -8,7 +8,8 @@ import click
 
 from blumfeld.cli.commands.completion import complete_topics as complete_topics
 from blumfeld.cli.common.advice import advice
-from blumfeld.cli.common.session import EMPTY_CELL, client_command, json_option, show
+from blumfeld.cli.common.output import EMPTY_CELL, json_option, show
+from blumfeld.cli.common.session import client_command
 from blumfeld.cli.servers.broker_options import Integer
 from blumfeld.client.admin.elections import ElectionResult, elect_leaders
 from blumfeld.client.admin.topology import (

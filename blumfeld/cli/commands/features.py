@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import click
 
-from blumfeld.cli.common.session import client_command, json_option, show
+from blumfeld.cli.common.output import json_option, show
+from blumfeld.cli.common.session import client_command
 from blumfeld.client.admin.features import Feature, describe_features, update_features
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.cluster.metadata.features import (

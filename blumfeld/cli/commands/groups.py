@@ -12,7 +12,8 @@ from blumfeld.cli.admin.group_changes import change_group, change_options, check
 from blumfeld.cli.admin.group_details import show_group, show_groups, show_members
 from blumfeld.cli.commands.completion import complete_groups as groups_like
 from blumfeld.cli.common.advice import advice
-from blumfeld.cli.common.session import client_command, json_option, show
+from blumfeld.cli.common.output import json_option, show
+from blumfeld.cli.common.session import client_command
 from blumfeld.client.admin.dead_letters import dead_letters, queue_topic
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.groups import CLASSIC, SHARE, Groups

@@ -14,7 +14,8 @@ import click
 from click.core import ParameterSource
 
 from blumfeld.cli.commands.completion import complete_topics
-from blumfeld.cli.common.session import client_command, parse_escapes, parse_pair
+from blumfeld.cli.common.option_values import parse_escapes, parse_pair
+from blumfeld.cli.common.session import client_command
 from blumfeld.cli.records.input_lines import BYTES as AS_BYTES
 from blumfeld.cli.records.input_lines import InputLines
 from blumfeld.cli.records.line_sender import LineSender, Stopped, send_all

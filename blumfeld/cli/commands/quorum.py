@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from blumfeld.cli.common.session import EMPTY_CELL, client_command, json_option, show
+from blumfeld.cli.common.output import EMPTY_CELL, json_option, show
+from blumfeld.cli.common.session import client_command
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import check
 from blumfeld.protocol.errors import ErrorCode

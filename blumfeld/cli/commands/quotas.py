@@ -8,15 +8,9 @@ from typing import Any, TypeVar
 import click
 
 from blumfeld.cli.common.option_forwarding import ForwardingGroup
-from blumfeld.cli.common.session import (
-    EMPTY_CELL,
-    bootstrap_option,
-    client_command,
-    command_config_option,
-    json_option,
-    parse_pair,
-    show,
-)
+from blumfeld.cli.common.option_values import parse_pair
+from blumfeld.cli.common.output import EMPTY_CELL, json_option, show
+from blumfeld.cli.common.session import bootstrap_option, client_command, command_config_option
 from blumfeld.client.admin.quotas import CLIENT_ID, IP, USER, Entity, change_quotas, format_entity, list_quotas, rate
 from blumfeld.client.cluster import ClusterClient
 

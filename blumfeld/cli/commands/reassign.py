@@ -12,7 +12,8 @@ from click.core import ParameterSource
 from blumfeld.cli.admin.reassignment_plan import ReassignmentPlan, execution_options, format_ids
 from blumfeld.cli.commands.completion import complete_topics as complete_topics
 from blumfeld.cli.common.advice import advice
-from blumfeld.cli.common.session import client_command, json_option
+from blumfeld.cli.common.output import json_option
+from blumfeld.cli.common.session import client_command
 from blumfeld.cli.servers.broker_options import Integer
 from blumfeld.client.admin.placement import Assignment, NotEnoughBrokers, rebalance
 from blumfeld.client.admin.rebalancing import Layout, read_layout

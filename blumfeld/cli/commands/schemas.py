@@ -13,7 +13,7 @@ from typing import Any, BinaryIO, Final, NamedTuple, NoReturn
 import click
 
 from blumfeld.cli.common.option_forwarding import ForwardingGroup
-from blumfeld.cli.common.session import json_option, show
+from blumfeld.cli.common.output import json_option, show
 from blumfeld.cli.registry.registry_session import connection_options, registry_command
 from blumfeld.cli.servers.broker_options import Integer
 from blumfeld.console.schema_text import readable_text, reference_lines

@@ -20,15 +20,9 @@ from blumfeld.cli.admin.topic_deletion import confirm_deletion
 from blumfeld.cli.admin.topic_usage import TopicUsage
 from blumfeld.cli.commands.completion import complete_topics as topics_like
 from blumfeld.cli.common.option_forwarding import ForwardingGroup
-from blumfeld.cli.common.session import (
-    bootstrap_option,
-    client_command,
-    command_config_option,
-    explain_client_error,
-    json_option,
-    parse_timestamp,
-    show,
-)
+from blumfeld.cli.common.option_values import parse_timestamp
+from blumfeld.cli.common.output import json_option, show
+from blumfeld.cli.common.session import bootstrap_option, client_command, command_config_option, explain_client_error
 from blumfeld.cli.servers.broker_options import Integer
 from blumfeld.client.admin.configs import ConfigResourceType, Configs
 from blumfeld.client.cluster import ClusterClient

@@ -9,7 +9,8 @@ from difflib import get_close_matches
 import click
 
 from blumfeld.cli.commands.completion import complete_transactions as transactions_like
-from blumfeld.cli.common.session import EMPTY_CELL, client_command, json_option, show
+from blumfeld.cli.common.output import EMPTY_CELL, json_option, show
+from blumfeld.cli.common.session import client_command
 from blumfeld.client.admin.transactions import BlockedPartition, Transaction, Transactions
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.env.environment import Env

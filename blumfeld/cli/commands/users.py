@@ -5,7 +5,8 @@ from __future__ import annotations
 import click
 
 from blumfeld.cli.common.option_forwarding import ForwardingGroup
-from blumfeld.cli.common.session import bootstrap_option, client_command, command_config_option, json_option, show
+from blumfeld.cli.common.output import json_option, show
+from blumfeld.cli.common.session import bootstrap_option, client_command, command_config_option
 from blumfeld.client.admin.users import MECHANISMS, change_password, list_users, remove_user
 from blumfeld.client.cluster import ClusterClient
 

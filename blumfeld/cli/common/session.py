@@ -1,19 +1,15 @@
-"""Options, client setup, table output and error messages shared by the client commands."""
+"""Connect a client command to a cluster: its connection options, its client and its connection errors."""
 
 from __future__ import annotations
 
 import asyncio
 import functools
-import json
-import os
-import re
 import signal
 import sys
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Mapping
 from difflib import get_close_matches
 from threading import current_thread, main_thread
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 from click.core import ParameterSource
@@ -24,18 +20,14 @@ from blumfeld.cli.common.client_config import (
     is_generated,
     read_client_config,
 )
+from blumfeld.cli.common.option_values import parse_pair as parse_pair
+from blumfeld.cli.common.output import warn
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError, NoBroker, NoKafka, OutOfReach, RequestFailed
-from blumfeld.client.start_times import parse_time, refuse_ambiguous_number
-from blumfeld.config.durations import refuse_ambiguous_unit
-from blumfeld.env.clock import SystemClock
 from blumfeld.env.environment import Env
-from blumfeld.env.printable import printable, unescaped
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.rpc.node_client import Closed, HandshakeFailed, LoginFailed, NodeConnectionError
 from blumfeld.security.client_security import ClientSecurity
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 DEFAULT_BOOTSTRAP = "127.0.0.1:9092"
 CLIENT_TIMEOUT_S = 10.0
@@ -43,59 +35,8 @@ SHUTDOWN_TIMEOUT_S = 5
 """The time that a command has to clean up after SIGTERM."""
 UNKNOWN_TOPIC_TIMEOUT_S = 1.0
 """The time to wait for an unknown topic, because the metadata of a new topic may not have reached every broker."""
-EMPTY_CELL = "-"
-_COLUMN_GAP = 3
-_QUANTITY = rf"{EMPTY_CELL}|unknown|[0-9.]+ [A-Za-z]+"
 _CLIENT_FILES = "blumfeld.client_files"
 _CONFLICT = "blumfeld.bootstrap_conflict"
-_ESCAPES = {b"t": b"\t", b"n": b"\n", b"r": b"\r", b"0": b"\0", b"\\": b"\\"}
-
-
-def warn(text: str) -> None:
-    """Print a warning to standard error."""
-    click.echo(f"Warning: {text}", err=True)
-
-
-def parse_pair(text: str) -> tuple[str, str]:
-    """Parse a `NAME=VALUE` option into a pair."""
-    name, equals, value = text.partition("=")
-    if not equals or not name:
-        raise click.BadParameter(f"{text!r} is not in the form NAME=VALUE")
-    return name, value
-
-
-def parse_escapes(text: str) -> bytes:
-    """Convert an option value to bytes, decoding its backslash escapes.
-
-    The supported escapes are tab, newline, carriage return, NUL, backslash and hex bytes.
-    """
-
-    def byte(found: re.Match[bytes]) -> bytes:
-        name = found[1]
-        return _ESCAPES[name] if name in _ESCAPES else bytes.fromhex(name[1:].decode())
-
-    return re.sub(rb"\\([tnr0\\]|x[0-9a-fA-F]{2})", byte, os.fsencode(text))
-
-
-def parse_timestamp(given: str) -> int:
-    """Convert a date or an age to Unix milliseconds. A plain number is in that unit, unless it is ambiguous."""
-    try:
-        refuse_ambiguous_number(given)
-        refuse_ambiguous_unit(given)
-    except ValueError as error:
-        raise click.BadParameter(str(error)) from error
-    with suppress(ValueError):
-        if 0 <= int(given) < 1 << 63:
-            if len(given) == 10:
-                click.echo(f"{given} is read as milliseconds, in January 1970. For seconds, use {given}000.", err=True)
-            return int(given)
-    try:
-        return parse_time(given, SystemClock().time_ms())
-    except ValueError as error:
-        raise click.BadParameter(f"{error}, or Unix milliseconds") from error
-
-
-json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON instead of text.")
 
 
 class _BootstrapOption(click.Option):
@@ -294,56 +235,3 @@ async def _suggest_topics(cluster: ClusterClient, missing: str) -> str:
     if close_matches:
         return f"Did you mean {' or '.join(close_matches)}?"
     return "Use `blumfeld topics` to list the topics, or `blumfeld topics create` to create one."
-
-
-def show(
-    rows: Iterable[Sequence[Any]],
-    titles: Sequence[str],
-    *,
-    as_json: bool,
-    empty_message: str = "No results.",
-    headings: Mapping[str, str] | None = None,
-    lists_changes: bool = False,
-) -> None:
-    """Print rows as JSON objects, as a table or as tab-separated lines.
-
-    Unless JSON is requested, a terminal gets a table, and other output gets tab-separated lines with a header.
-
-    Scripts depend on `titles`, which are the JSON keys and the tab-separated header. `headings` maps some of them to
-    more descriptive headings for the table. `empty_message` is printed on a terminal if there are no rows. With
-    `lists_changes`, scripts get it too, on stderr.
-    """
-    found = [list(row) for row in rows]
-    if lists_changes and not (found or as_json or sys.stdout.isatty()):
-        click.echo(empty_message, err=True)
-    if as_json:
-        keys = [title.lower().replace(" ", "_") for title in titles]
-        click.echo(json.dumps([dict(zip(keys, row, strict=True)) for row in found], indent=2))
-    elif not sys.stdout.isatty():
-        click.echo("\t".join(titles))
-        for row in found:
-            click.echo("\t".join(str(cell) for cell in row))
-    elif found:
-        _show_table(found, [(headings or {}).get(title, title) for title in titles])
-    else:
-        click.echo(empty_message)
-
-
-def _show_table(rows: Sequence[Sequence[Any]], titles: Sequence[str]) -> None:
-    from rich.box import SIMPLE_HEAD
-    from rich.console import Console
-    from rich.table import Table
-    from rich.text import Text
-
-    console = Console(file=unescaped(sys.stdout))
-    texts = [[printable(str(cell)) for cell in row] for row in rows]
-    widths = [max(map(len, column)) for column in zip(titles, *texts, strict=True)]
-    if sum(widths) + _COLUMN_GAP * (len(widths) - 1) > console.width:  # otherwise rich would fold names first
-        titles = [title.replace(" ", "\n", 1) for title in titles]
-    table = Table(box=SIMPLE_HEAD, show_edge=False, pad_edge=False)
-    for column, title in enumerate(titles):
-        is_numeric = all(isinstance(row[column], int) or re.fullmatch(_QUANTITY, str(row[column])) for row in rows)
-        table.add_column(title, justify="right" if is_numeric else "left", overflow="fold")
-    for cells in texts:
-        table.add_row(*map(Text, cells))  # Text keeps rich from parsing brackets as markup
-    console.print(table)

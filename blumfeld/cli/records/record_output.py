@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 import click
 
-from blumfeld.cli.common.session import EMPTY_CELL
+from blumfeld.cli.common.output import EMPTY_CELL
 from blumfeld.cli.records.consume_options import ConsumeOptions
 from blumfeld.cli.records.record_selection import RecordSelector
 from blumfeld.client import exact_json

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.cli.common.session import warn
+from blumfeld.cli.common.output import warn
 from blumfeld.client.producer.partitioner import PARTITIONERS
 
 if TYPE_CHECKING:

@@ -7,7 +7,7 @@ import json
 import click
 import pytest
 
-from blumfeld.cli.common.session import parse_timestamp
+from blumfeld.cli.common.option_values import parse_timestamp
 from blumfeld.cli.records.record_output import parse_template
 from blumfeld.cli.records.record_selection import metadata_hint
 from blumfeld.client.consumer.consumer import LATEST, Consumed, Consumer

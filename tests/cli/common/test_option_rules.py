@@ -15,7 +15,7 @@ from click.testing import CliRunner
 
 from blumfeld.cli.admin.reassignment_plan import parse_rate
 from blumfeld.cli.common.option_forwarding import ForwardingGroup
-from blumfeld.cli.common.session import parse_timestamp
+from blumfeld.cli.common.option_values import parse_timestamp
 from blumfeld.cli.main import cli
 from blumfeld.client.start_times import parse_time
 from blumfeld.env.times import parse_timestamp_ms
