@@ -10,7 +10,7 @@ import os
 import shutil
 import tempfile
 import weakref
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import AbstractContextManager, ExitStack
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
@@ -20,15 +20,13 @@ from blumfeld.config.tables.own import as_version_setting
 from blumfeld.env.unpatched import real_files
 from blumfeld.launch.processes.broker import BrokerProcess, StartFailed
 from blumfeld.launch.processes.proxy_bypass import loopback_bypass
-from blumfeld.launch.settings.planning import StartOptions, inherited_settings, plan_cluster, saved_plan
+from blumfeld.launch.settings.planning import StartOptions, saved_plan
 from blumfeld.launch.settings.saved_settings import (
-    CONTROL_PORT,
-    NO_SETTINGS,
     SavedSettings,
-    of_cluster,
     remaining_overrides,
 )
-from blumfeld.node.plan import PLAN_FILE, Plan, PlanError, has_security_files
+from blumfeld.node.plan import PLAN_FILE, PlanError, has_security_files
+from blumfeld.testing.broker_handle import START_TIMEOUT_S, BrokerHandle, Brokers
 from blumfeld.testing.clients import Clients
 from blumfeld.testing.environment import environment_of
 from blumfeld.testing.faults import broker_events
@@ -37,6 +35,7 @@ from blumfeld.testing.helpers.arguments import Configs, Seconds
 from blumfeld.testing.helpers.names import unique_name
 from blumfeld.testing.isolation.cluster_isolation import Isolation
 from blumfeld.testing.kafka import DEFAULT_TIMEOUT_S, Kafka
+from blumfeld.testing.planning import check_keep_data, per_broker, plan_for_tests
 from blumfeld.testing.restarts import RecordLoss
 
 if TYPE_CHECKING:
@@ -47,15 +46,14 @@ if TYPE_CHECKING:
     from blumfeld.launch.security.token_issuer import Issuer
     from blumfeld.launch.seed.seed_file import Seed, SeedSource
     from blumfeld.node.cluster_security import ClusterSecurity
-    from blumfeld.node.ready_file import ReadyBroker
     from blumfeld.testing.faults.clock import Clock
-    from blumfeld.testing.faults.disk import Disk
     from blumfeld.testing.faults.request_faults import Fault
     from blumfeld.testing.faults.request_log import Request
     from blumfeld.testing.faults.undo import UndoHandle
     from blumfeld.testing.registry import SchemaRegistry
 
-START_TIMEOUT_S = 60.0
+__all__ = ["START_TIMEOUT_S", "BrokerHandle", "Cluster"]
+
 DAY_S = 86_400.0
 _DIRECTORY_PROPERTIES = ("log.dirs", "log.dir", "metadata.log.dir")
 _LENIENT_TLS_SETTINGS: dict[TlsFault | None, dict[str, str]] = {
@@ -69,217 +67,6 @@ def _read_seed(source: SeedSource) -> Seed:
     from blumfeld.launch.seed.seed_file import read_seed
 
     return read_seed(source)
-
-
-def _per_broker(label: str, argument: object) -> list[int]:
-    """Convert an optional argument that has one integer for each broker to a list."""
-    if argument is None:
-        return []
-    if isinstance(argument, str | bytes) or not isinstance(argument, Sequence):
-        raise TypeError(f"{label}: expected a list with one int for each broker, got {argument!r:.60}")
-    if not argument:
-        raise ValueError(f"{label}: expected one int for each broker, got an empty list")
-    return [arguments.number(label, number) for number in argument]
-
-
-def _configured_node_id(settings: Sequence[str]) -> int | None:
-    """Return the valid `node.id` or `broker.id` in `settings`, or None. The broker reports an invalid one."""
-    properties = parse_settings(settings)
-    text = properties.get("node.id", properties.get("broker.id", "")).strip()
-    return int(text) if text.isdecimal() else None
-
-
-def _check_keep_data(keep_data: object, brokers: int, *, has_path: bool) -> None:
-    if not isinstance(keep_data, bool | None):
-        raise TypeError(f"keep_data: expected True or False, got {keep_data!r:.60}; pass a directory as data=")
-    if keep_data is False and (has_path or brokers > 1):
-        raise ValueError("keep_data=False: only a single broker without a data directory runs in memory; omit it")
-
-
-def _plan_for_tests(request: StartOptions) -> Plan:
-    """Plan a cluster as `blumfeld up` does, but with a control port and without the saved listener addresses.
-
-    Brokers of a test listen on the plan's ports. The addresses stay saved for `up --brokers N`.
-    """
-    cluster_directory, inherited, addresses = request.data, NO_SETTINGS, tuple[str, ...]()
-    if cluster_directory is not None and (before := Plan.find(cluster_directory)) is not None:
-        addresses = before.address_settings
-        inherited = inherited_settings(of_cluster(replace(before, address_settings=())), request, cluster_directory)
-    plan = plan_cluster(request, cluster_directory, inherited, node_id=_configured_node_id(request.settings))
-    control = () if inherited.profile in (None, "test") else (f"{CONTROL_PORT}=0",)  # for faults and the clock
-    return replace(plan, settings=(*control, *plan.settings), address_settings=addresses)
-
-
-class BrokerHandle:
-    """One broker process of a cluster, available as `cluster.brokers[node_id]`.
-
-    Attributes:
-        id: The broker's node ID.
-        process: The underlying child process.
-        is_paused: Whether the process is suspended by `pause`.
-    """
-
-    def __init__(
-        self, node_id: int, process: BrokerProcess, environment: Callable[[], Mapping[str, str]] | None = None
-    ) -> None:
-        self.id = node_id
-        self.process = process
-        self._environment = environment
-        self.is_paused = False
-        self._is_starting = False
-        self._ready: ReadyBroker | None = None
-        self._control: str | None = None
-        self._metrics: str | None = None
-        self._cluster: Cluster | None = None
-        self._has_restarted = False
-        """Whether the broker has restarted during the current test."""
-        self._log_start = 0
-        """The size of the log file at the start of the current test."""
-
-    def _begin_test(self) -> None:
-        path = self.process.log_file
-        self._has_restarted, self._log_start = False, os.path.getsize(path) if os.path.exists(path) else 0
-
-    def _before_outage(self) -> None:
-        if self._cluster and self._cluster._is_in_memory and self._cluster._warns_of_loss:
-            self._cluster._loss.measure()
-
-    @real_files()
-    def start(self) -> None:
-        """Start the process without waiting for it. Call `wait_ready` to wait until it serves clients."""
-        if self._cluster and not self.is_running:
-            self._cluster._warn_if_empty(reseeds=False)
-        self._launch()
-
-    def _launch(self) -> None:
-        self._has_restarted = self._ready is not None
-        self.process.start(self._environment() if self._environment else None)
-        self.is_paused = False
-        self._is_starting = True
-
-    def wait_ready(self, timeout_s: float = START_TIMEOUT_S) -> None:
-        """Wait until the broker accepts produce requests and group joins.
-
-        Args:
-            timeout_s: The maximum time to wait, in seconds.
-
-        Raises:
-            StartFailed: If the broker exits or is not ready in time. The message includes the end of its log.
-        """
-        ready = self.process.wait_ready(timeout_s)
-        self._is_starting = False
-        self._ready = ready.brokers[0]
-        self._control = ready.control.get(str(self.id))
-        self._metrics = ready.metrics.get(str(self.id))
-        if self._has_restarted and self._cluster and self._cluster._logs_requests:
-            from blumfeld.testing.faults.request_log import start_logging
-
-            start_logging(self)
-        if self._has_restarted and self._cluster and self._cluster.isolation.is_shared:
-            self._cluster.isolation.record_creation_times(self)
-        broker_events.ready(self)
-
-    @property
-    def pid(self) -> int:
-        """The ID of the broker's process."""
-        return self.process.pid
-
-    @property
-    def host(self) -> str:
-        """The host of the broker's client listener."""
-        return self._ready_broker().host
-
-    @property
-    def port(self) -> int:
-        """The port of the broker's client listener."""
-        return self._ready_broker().port
-
-    def _ready_broker(self) -> ReadyBroker:
-        if self._ready is None:
-            raise RuntimeError(f"broker {self.id} is not ready yet: call wait_ready() first")
-        return self._ready
-
-    @property
-    def control(self) -> Control:
-        """The client for this broker's control port."""
-        from blumfeld.control.client import Control
-
-        self._ready_broker()
-        return Control(self._control, f"broker {self.id}", lambda: self.is_paused)
-
-    @property
-    def metrics(self) -> str | None:
-        """The URL of the broker's Prometheus metrics, or None unless `config` sets `blumfeld.metrics.port`."""
-        self._ready_broker()
-        return self._metrics
-
-    @property
-    def disk(self) -> Disk:
-        """The broker's disk, for injecting disk-full and disk-failure faults."""
-        from blumfeld.testing.faults.disk import Disk
-
-        return Disk(self)
-
-    @property
-    def is_running(self) -> bool:
-        """Whether the broker's process is alive, even if it is paused."""
-        return self.process.is_running
-
-    def kill(self) -> None:
-        """Kill the broker, as SIGKILL does."""
-        self._before_outage()
-        broker_events.stopping(self)
-        self.process.kill()
-
-    def stop(self, timeout_s: float = 30.0) -> int:
-        """Shut the broker down cleanly and wait for it to exit.
-
-        Args:
-            timeout_s: The maximum time to wait, in seconds.
-
-        Returns:
-            The exit code of the process.
-        """
-        self._before_outage()
-        broker_events.stopping(self)
-        return self.process.stop(timeout_s)
-
-    def restart(self) -> None:
-        """Start the broker again and wait until it is ready. A running broker is stopped cleanly first.
-
-        Raises:
-            StartFailed: If the broker does not become ready.
-        """
-        if self.is_running:
-            self.stop()
-        self.start()
-        self.wait_ready()
-
-    def pause(self) -> None:
-        """Suspend the process, as SIGSTOP does. Its connections stay open, but it stops responding."""
-        self._before_outage()  # it may be killed while it is paused
-        self.process.suspend()
-        self.is_paused = self.is_running
-
-    def resume(self) -> None:
-        """Continue a paused process."""
-        if self._cluster and self.is_paused and self.is_running:
-            self._cluster._loss.held = None  # more records can arrive
-        self.process.resume()
-        self.is_paused = False
-
-    @property
-    def logs(self) -> str:
-        """The last 200 lines of the broker's log."""
-        return self.process.tail(200)
-
-
-class Brokers(dict[int, BrokerHandle]):
-    """A cluster's brokers by node ID. An unknown ID raises a KeyError that lists the valid IDs."""
-
-    def __missing__(self, node_id: object) -> BrokerHandle:
-        hint = f"the broker IDs are {', '.join(map(str, self))}" if self else "the cluster has not been started"
-        raise KeyError(f"no broker {node_id!r}: {hint}")
 
 
 class Cluster:
@@ -363,10 +150,10 @@ class Cluster:
         directory = None if data is None else os.fspath(data)
         self._scratch = os.path.join(tempfile.gettempdir(), unique_name("blumfeld"))
         """A temporary directory that `start` creates and `stop` removes."""
-        chosen_ids, chosen_ports = _per_broker("node_ids", node_ids), _per_broker("ports", ports)
+        chosen_ids, chosen_ports = per_broker("node_ids", node_ids), per_broker("ports", ports)
         brokers = brokers or len(chosen_ids) or len(chosen_ports) or 1
         has_path = data is not None or any(map(parse_settings(settings).get, _DIRECTORY_PROPERTIES))
-        _check_keep_data(keep_data, brokers, has_path=has_path)
+        check_keep_data(keep_data, brokers, has_path=has_path)
         if directory is None and (brokers > 1 or (keep_data and not has_path)):
             directory = os.path.join(self._scratch, "data")
         self._keep_data = keep_data
@@ -379,7 +166,7 @@ class Cluster:
             brokers, arguments.number("port", port), directory, profile, settings=settings, default_profile="test"
         ).with_brokers(chosen_ids, chosen_ports)
         self._changes = request.changes
-        self._plan = replace(_plan_for_tests(request), is_temporary=data is None)
+        self._plan = replace(plan_for_tests(request), is_temporary=data is None)
         self._tls_fault = arguments.tls_fault(tls)
         self._issuer: Issuer | None = None
         self._is_issuing = False
