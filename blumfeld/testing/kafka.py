@@ -8,30 +8,27 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-import os
-import threading
 from collections.abc import Callable, Coroutine, Mapping, Sequence
-from difflib import get_close_matches
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, overload
 
 from blumfeld.client import waiting
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer.consumer import LATEST, Consumed, Consumer
-from blumfeld.client.errors import ClientError, NoBroker, RequestFailed
+from blumfeld.client.errors import ClientError, RequestFailed
 from blumfeld.client.groups import Groups
 from blumfeld.client.producing import Message as WireMessage
 from blumfeld.client.producing import Producer
 from blumfeld.env.environment import Env
-from blumfeld.env.event_loop import RealTimeEventLoop
 from blumfeld.env.unpatched import real_files, wall_time
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.registry import SCHEMAS_TOPIC
-from blumfeld.rpc.node_client import NodeConnectionError
 from blumfeld.security.client_security import PLAINTEXT_SECURITY, client_security_from_properties
 from blumfeld.testing.helpers import arguments
 from blumfeld.testing.helpers.arguments import Configs, Headers, Key, Message, Seconds, Timestamp, Value
+from blumfeld.testing.helpers.client_thread import ClientThread
 from blumfeld.testing.helpers.names import unique_name
 from blumfeld.testing.helpers.polling import POLL_S, blocked_loop_hint, poll
+from blumfeld.testing.helpers.suggestions import unknown_group_hint, unknown_topic_message
 from blumfeld.testing.watching import Watch
 
 if TYPE_CHECKING:
@@ -100,7 +97,6 @@ class Kafka:
 
     @real_files()
     def _connect(self) -> None:
-        self._process = os.getpid()
         access = (
             client_security_from_properties(self._security, "security", self._env)
             if self._security
@@ -114,18 +110,11 @@ class Kafka:
             access=access,
         )
         self._producer = Producer(self._cluster)
-        self._loop = RealTimeEventLoop()
-        self._thread = threading.Thread(target=self._loop.run_forever, name="blumfeld-testing", daemon=True)
-        self._thread.start()
+        self._thread = ClientThread(self._cluster, self.bootstrap_servers, self._timeout_s)
 
     def close(self) -> None:
         """Close the connections and stop the client's thread."""
-        if self._loop.is_closed() or self._process != os.getpid():
-            return
-        self._run(self._cluster.close())
-        self._loop.call_soon_threadsafe(self._loop.stop)
-        self._thread.join(5.0)
-        self._loop.close()
+        self._thread.close()
 
     def with_timeout(self, *, timeout_s: Seconds) -> Kafka:
         """Create a second client that connects to this client's cluster but has a different timeout.
@@ -877,14 +866,7 @@ class Kafka:
 
     async def _unknown_topic_message(self, topic: str) -> str:
         names = [t.name for t in (await self._cluster.metadata()).topics if t.name is not None and not t.is_internal]
-        close = get_close_matches(topic, names, n=3)
-        if close:
-            return f"no such topic; did you mean {' or '.join(close)}?"
-        return (
-            f"no such topic; existing topics: {', '.join(sorted(names)[:10])}"
-            if names
-            else "no such topic; the cluster has no topics"
-        )
+        return unknown_topic_message(topic, names)
 
     def _similar_groups(self, group: str) -> str:
         """Return the end of a failure message, with suggestions if a group does not exist."""
@@ -892,33 +874,11 @@ class Kafka:
             names = [listed.group_id for listed in self._run(Groups(self._cluster).listed())]
         except (ClientError, TimeoutError):  # the failure itself matters more than the hint
             return ""
-        if group in names:
-            return ""
-        if close := get_close_matches(group, names, n=3):
-            return f"; there is no group {group}: did you mean {' or '.join(close)}?"
-        return f"; existing groups: {', '.join(sorted(names)[:10]) or 'none'}"
+        return unknown_group_hint(group, names)
 
     def _run(self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine on the client's thread and return its result."""
-        if self._process != os.getpid():  # a forked child inherits the object but not its thread
-            coroutine.close()
-            raise RuntimeError(
-                "a Kafka client cannot be used after a fork: create a new Kafka(bootstrap_servers) in this process"
-            )
-        if self._loop.is_closed():
-            coroutine.close()
-            raise RuntimeError("this Kafka client is closed: create a new Kafka(bootstrap_servers)")
-        future = asyncio.run_coroutine_threadsafe(coroutine, self._loop)
-        limit = self._timeout_s * 4
-        try:
-            return future.result(limit)
-        except NodeConnectionError as error:
-            raise NoBroker(str(error)) from error
-        except TimeoutError:
-            if future.done():
-                raise
-            future.cancel()
-            raise TimeoutError(f"{self.bootstrap_servers} did not respond within {limit:g} s") from None
+        return self._thread.run(coroutine)
 
     # Earlier names, kept for compatibility.
     another = with_timeout
