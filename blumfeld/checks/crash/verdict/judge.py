@@ -119,7 +119,7 @@ class _Judge:
 
     def _judge_missing(self, difference: Difference) -> Outcome:
         cell, missing = difference.cell, difference.absent[: difference.shortage]
-        if self._is_superseded(difference) and not self._was_overtaken(cell):
+        if self._is_superseded(difference, difference.absent) and not self._was_overtaken(cell):
             reason = f"updates in {place_name(cell.place)} are missing, but the last value of their key is right"
             return _outcome("unknown", cell, missing, reason)
         if cell.owner is None and difference.unexpected and not has_rows(cell.place):
@@ -127,13 +127,14 @@ class _Judge:
             return _outcome("undecided", cell, missing, reason)
         return _outcome("lost", cell, missing)
 
-    def _is_superseded(self, difference: Difference) -> bool:
-        """Return whether only earlier values of a running total are absent, which a service may merge into one."""
+    def _is_superseded(self, difference: Difference, effects: Sequence[Content]) -> bool:
+        """Return whether effects are only earlier values of a running total. Other batches skip or add such values."""
         cell, last = difference.cell, difference.clean[-1]
-        if has_rows(cell.place) or not cell.is_shared or any(effect is last for effect in difference.absent):
+        ends = [last, *difference.actual[-1:]]
+        if has_rows(cell.place) or not cell.is_shared or any(effect is end for effect in effects for end in ends):
             return False
         fields = self._expectation.fields.get(cell.stream)
-        paths = {path for effect in difference.absent for path in self._expectation.changes(cell, effect, last)}
+        paths = {path for effect in effects for path in self._expectation.changes(cell, effect, last)}
         return bool(fields and any(self._is_running_total(cell, path) for path in paths - fields.copied))
 
     def _is_running_total(self, cell: Cell, path: str) -> bool:
@@ -242,7 +243,8 @@ class _Judge:
             if difference.clean:
                 clean = self._expectation.nearest(cell, content, difference.clean)
                 change = Change(cell, clean, content, frozenset(self._expectation.changes(cell, clean, content)))
-                if change.is_numeric and may_repeat and not self._record.excused:
+                is_interim = self._is_superseded(difference, [content])
+                if change.is_numeric and may_repeat and not self._record.excused and not is_interim:
                     yield self._values.repetition(change)
                     continue
             unknown = _outcome("unknown", cell, [content], f"{name} has effects that no clean run had")

@@ -110,6 +110,7 @@ class Bench:
     """Runs a model as the crash test runs a service. Inputs are given as indexes into `orders`."""
 
     def __init__(self, model, orders=ORDERS, *, batch_size=3, vary=lambda record: record, **options):
+        _ids.seed(0)  # so that no test depends on those before it
         self._vary = vary
         self.model, self.orders, self._batch_size, self.inputs = model, orders, batch_size, []
         for index, order in enumerate(orders):

@@ -482,3 +482,11 @@ def test_each_rule_on_the_internals_page_names_a_function():
     names = re.findall(r"\| `(\w+)` \|$", (root / "docs/internals/crash-test.md").read_text(), re.MULTILINE)
     assert names
     assert [name for name in names if f"def {name}(" not in source] == []
+
+
+@pytest.mark.parametrize(("position", "expected"), [(0, "unknown"), (len(ALL), "duplicated")])
+def test_only_a_further_total_after_the_last_one_is_a_repeat(position, expected):
+    bench = Bench(running_totals, **ONCE)
+    record = bench.run(ALL, again=ALL)
+    record.effects.insert(position, effect("totals", {"balance": 9}, "ana"))
+    assert [outcome.result for outcome in bench.judge(record)] == [expected]
