@@ -192,7 +192,7 @@ def command(
     from blumfeld.checks.crash.check import Check
     from blumfeld.checks.crash.report import Report
     from blumfeld.checks.crash.report_directory import ReportDirectory
-    from blumfeld.cli.common.session import parse_pair
+    from blumfeld.cli.common.option_values import parse_pair
     from blumfeld.cli.kafka_tools.scripts import install_client_tools
     from blumfeld.cli.servers import crash_test_setup as setup
 

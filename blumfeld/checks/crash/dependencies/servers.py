@@ -13,7 +13,7 @@ import time
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from blumfeld.checks.crash import NotChecked
 from blumfeld.checks.crash.dependencies.addresses import Address, parse_address, require_local
@@ -23,8 +23,17 @@ if TYPE_CHECKING:
     from blumfeld.checks.crash.dependencies.http_endpoint import HttpEndpoint
     from blumfeld.checks.crash.dependencies.postgres import Postgres
     from blumfeld.checks.crash.dependencies.traffic import Request
-    from blumfeld.checks.crash.processes import Instance
     from blumfeld.checks.crash.verdict.content import Content
+
+
+class Processes(Protocol):
+    """The processes of one instance of the service."""
+
+    def is_running(self, program: str) -> bool:
+        """Return whether one of the processes has this name."""
+
+    def connections(self) -> dict[object, tuple[str, int]]:
+        """Return the remote IP address and port of each open TCP connection."""
 
 
 class Dependencies:
@@ -122,7 +131,7 @@ class Dependencies:
         """The sockets that keep the originals locked."""
         return [descriptor for database in self._databases.values() for descriptor in database.lock_descriptors]
 
-    def guard_originals(self, instances: Collection[Instance], *, has_handled_input: bool) -> None:
+    def guard_originals(self, instances: Collection[Processes], *, has_handled_input: bool) -> None:
         """Raise `OriginalReached` if the service waits for a locked original. Unlock them after its first input."""
 
         def list_peers() -> dict[object, tuple[str, int]]:
