@@ -12,7 +12,7 @@ from blumfeld.testing import Cluster, ErrorCode, Kafka, Message, NoBroker, Reque
 
 
 def test_produced_text_is_consumed_as_bytes(kafka: Kafka) -> None:
-    topic = kafka.topic(config={"retention.ms": -1, "cleanup.policy": ["compact"], "preallocate": False})
+    topic = kafka.topic(config={"retention.ms": -1, "cleanup.policy": ["delete"], "preallocate": False})
     at = datetime(2020, 1, 1, tzinfo=UTC)
     assert kafka.produce(topic, "Grüße", None, key="k", headers={"a": "b"}, timestamp=at, acks="all") == [
         (0, 0),
