@@ -7,7 +7,7 @@ the client gets a server error and the cause is logged.
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from blumfeld.cluster.controller.error_responses import error_response
 from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
@@ -16,7 +16,7 @@ from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
-    from blumfeld.protocol.schema import Request
+    from blumfeld.protocol.schema import R, Request
 
 _log = logging.getLogger(__name__)
 
@@ -33,7 +33,7 @@ def forward_timeout_ms(broker: Broker, timeout_ms: int | None) -> float:
     return float(min(limit, MAX_FORWARD_TIMEOUT_MS) if timeout_ms is None else max(min(timeout_ms, limit), 1))
 
 
-async def forward(broker: Broker, context: Context, request: Request, timeout_ms: int | None = None) -> Any:
+async def forward(broker: Broker, context: Context, request: Request[R], timeout_ms: int | None = None) -> R:
     """Forward a request and return the controller's response, or an error response if forwarding fails."""
     try:
         return await broker.controller.forward(

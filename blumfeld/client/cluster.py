@@ -11,7 +11,7 @@ import re
 from collections.abc import Awaitable, Callable, Container, Iterable
 from copy import copy
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from blumfeld.client.advertised import AdvertisedClient, ClusterIdentity
 from blumfeld.client.errors import ClientError, NoBroker, NoKafka, OutOfReach, RequestFailed, UnsupportedByPeer, check
@@ -37,7 +37,7 @@ from blumfeld.security.client_security import PLAINTEXT_SECURITY
 
 if TYPE_CHECKING:
     from blumfeld.env.environment import Env
-    from blumfeld.protocol.schema import Request
+    from blumfeld.protocol.schema import R, Request
     from blumfeld.security.client_security import ClientSecurity
 
 T = TypeVar("T")
@@ -197,7 +197,7 @@ class ClusterClient:
 
     patience_s = retry_timeout_s  # Earlier name, kept for compatibility.
 
-    async def any_broker(self, request: Request) -> Any:
+    async def any_broker(self, request: Request[R]) -> R:
         """Send a request to any reachable broker and return the response.
 
         Brokers are tried one at a time, starting with the one that responded most recently. A broker of another cluster
@@ -237,11 +237,11 @@ class ClusterClient:
     async def broker(
         self,
         node_id: int,
-        request: Request,
+        request: Request[R],
         *,
         timeout_ms: float | None = None,
         max_version: int | None = None,
-    ) -> Any:
+    ) -> R:
         """Send a request to the broker with this node ID and return the response.
 
         Raises:
@@ -282,7 +282,7 @@ class ClusterClient:
         """
         request_topics = None if topics is None else [MetadataRequest.Topic(name=name) for name in topics]
         request = MetadataRequest(topics=request_topics, allow_auto_topic_creation=create)
-        response: MetadataResponse = await self.any_broker(request)
+        response = await self.any_broker(request)
         self._identity.cluster_id = response.cluster_id
         for broker in response.brokers:
             self._update_address(broker.node_id, broker.host, broker.port)
@@ -393,6 +393,6 @@ class ClusterClient:
             kind = "transaction" if of_transactions else "group"
             check(coordinator.error_code, f"coordinator of {kind} {name}", coordinator.error_message)
             self._update_address(coordinator.node_id, coordinator.host, coordinator.port)
-            return int(coordinator.node_id)
+            return coordinator.node_id
 
         return await self.retry(attempt)

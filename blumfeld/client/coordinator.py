@@ -6,7 +6,7 @@ respond in order, and a JoinGroup response can take a long time.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from blumfeld.client.errors import NoBroker
 from blumfeld.protocol.errors import ErrorCode
@@ -14,7 +14,7 @@ from blumfeld.rpc.node_client import NodeClient, NodeConnectionError
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
-    from blumfeld.protocol.schema import Request
+    from blumfeld.protocol.schema import R, Request
 
 COORDINATOR_MOVED_ERRORS: Final = frozenset(
     {ErrorCode.NOT_COORDINATOR, ErrorCode.COORDINATOR_NOT_AVAILABLE, ErrorCode.REQUEST_TIMED_OUT}
@@ -30,7 +30,7 @@ class GroupCoordinator:
         self._group_id = group_id
         self._connection: NodeClient | None = None
 
-    async def send(self, request: Request, *, timeout_ms: float | None = None, max_version: int | None = None) -> Any:
+    async def send(self, request: Request[R], *, timeout_ms: float | None = None, max_version: int | None = None) -> R:
         """Send a request without retrying. Raise NoBroker or RequestFailed if the coordinator is unavailable."""
         connection = self._connection
         if connection is None:

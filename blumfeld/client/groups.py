@@ -5,17 +5,20 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from blumfeld.client.admin.share_groups import positions_of
 from blumfeld.client.consumer.consumer import LATEST, Consumer
 from blumfeld.client.errors import check
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
-from blumfeld.protocol.messages.consumer_group_describe import ConsumerGroupDescribeRequest
+from blumfeld.protocol.messages.consumer_group_describe import (
+    ConsumerGroupDescribeRequest,
+    ConsumerGroupDescribeResponse,
+)
 from blumfeld.protocol.messages.describe_groups import DescribeGroupsRequest, DescribeGroupsResponse
 from blumfeld.protocol.messages.list_groups import ListGroupsRequest, ListGroupsResponse
 from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
-from blumfeld.protocol.messages.share_group_describe import ShareGroupDescribeRequest
+from blumfeld.protocol.messages.share_group_describe import ShareGroupDescribeRequest, ShareGroupDescribeResponse
 from blumfeld.protocol.messages.streams_group_describe import StreamsGroupDescribeRequest, StreamsGroupDescribeResponse
 from blumfeld.protocol.offsets import consumer_lag
 from blumfeld.rpc.errors import UnsupportedByPeer
@@ -24,7 +27,12 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from blumfeld.client.cluster import ClusterClient
+    from blumfeld.protocol.schema import Request
 
+ModernDescribeResponse = ConsumerGroupDescribeResponse | ShareGroupDescribeResponse | StreamsGroupDescribeResponse
+ModernGroup = (
+    ConsumerGroupDescribeResponse.Group | ShareGroupDescribeResponse.Group | StreamsGroupDescribeResponse.Group
+)
 
 CLASSIC = "classic"
 """The group type of the classic protocol. Older brokers omit the type from ListGroups responses."""
@@ -82,7 +90,7 @@ class Summary:
     """The committed offsets by (topic, partition). A share group has none."""
 
 
-def _assigned_topics(group: Any) -> frozenset[str]:
+def _assigned_topics(group: DescribeGroupsResponse.Group | ModernGroup) -> frozenset[str]:
     """Return the topics that a group's members read, given its entry in any of the describe responses."""
     if isinstance(group, DescribeGroupsResponse.Group):
         from blumfeld.client.consumer.classic_state import decode_assigned_partitions
@@ -149,17 +157,18 @@ class Groups:
             others = [group_id for group_id, group in descriptions.items() if group is ErrorCode.GROUP_ID_NOT_FOUND]
             if not others:
                 break
+            request: Request[ModernDescribeResponse] = request_class(
+                group_ids=others, include_authorized_operations=False
+            )
             try:
-                response = await self._cluster.broker(
-                    node, request_class(group_ids=others, include_authorized_operations=False)
-                )
+                response = await self._cluster.broker(node, request)
             except UnsupportedByPeer:
                 continue
-            for group in response.groups:
-                assigned = {m.member_id: m.member_epoch == group.assignment_epoch for m in group.members}
-                if group.error_code != ErrorCode.UNSUPPORTED_VERSION:
-                    members = Members(group.group_state, assigned, _assigned_topics(group))
-                    descriptions[group.group_id] = ErrorCode(group.error_code) or members
+            for found in response.groups:
+                assigned = {m.member_id: m.member_epoch == found.assignment_epoch for m in found.members}
+                if found.error_code != ErrorCode.UNSUPPORTED_VERSION:
+                    members = Members(found.group_state, assigned, _assigned_topics(found))
+                    descriptions[found.group_id] = ErrorCode(found.error_code) or members
         return descriptions
 
     async def summaries(self, end: Callable[[str, int], int | None] | None = None) -> list[Summary]:

@@ -6,7 +6,7 @@ requests in flight to a broker that is now fenced or has a new address, so that 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from blumfeld.rpc.connection_pool import ConnectionPool
 from blumfeld.rpc.errors import Unreachable
@@ -15,7 +15,7 @@ from blumfeld.rpc.node_client import NodeClient
 if TYPE_CHECKING:
     from blumfeld.cluster.replica.follower_state import Membership
     from blumfeld.env.environment import Env
-    from blumfeld.protocol.schema import Request
+    from blumfeld.protocol.schema import R, Request
 
 
 class BrokerPool:
@@ -37,7 +37,7 @@ class BrokerPool:
             lambda host, port: NodeClient(env, host, port, client_id=client_id, access=membership.access),
         )
 
-    async def send(self, broker_id: int, request: Request, timeout_ms: float, max_version: int | None = None) -> Any:
+    async def send(self, broker_id: int, request: Request[R], timeout_ms: float, max_version: int | None = None) -> R:
         """Send a request to a broker and return the response.
 
         `max_version` limits the API version. A failed request raises NodeConnectionError or ProtocolError.

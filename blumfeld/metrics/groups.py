@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from blumfeld.broker.api_table import SERVED
 from blumfeld.broker.context import Context
@@ -19,21 +19,23 @@ from blumfeld.concurrency.time_slicing import yield_to_loop
 from blumfeld.coordinator.broker_pool import BrokerPool
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.frame import EncodedResponse
-from blumfeld.protocol.keys import response_class
-from blumfeld.protocol.messages.consumer_group_describe import ConsumerGroupDescribeRequest
-from blumfeld.protocol.messages.describe_groups import DescribeGroupsRequest
+from blumfeld.protocol.messages.consumer_group_describe import (
+    ConsumerGroupDescribeRequest,
+    ConsumerGroupDescribeResponse,
+)
+from blumfeld.protocol.messages.describe_groups import DescribeGroupsRequest, DescribeGroupsResponse
 from blumfeld.protocol.messages.describe_share_group_offsets import DescribeShareGroupOffsetsRequest
 from blumfeld.protocol.messages.header import RequestHeader
 from blumfeld.protocol.messages.list_groups import ListGroupsRequest
 from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
-from blumfeld.protocol.messages.share_group_describe import ShareGroupDescribeRequest
-from blumfeld.protocol.messages.streams_group_describe import StreamsGroupDescribeRequest
+from blumfeld.protocol.messages.share_group_describe import ShareGroupDescribeRequest, ShareGroupDescribeResponse
+from blumfeld.protocol.messages.streams_group_describe import StreamsGroupDescribeRequest, StreamsGroupDescribeResponse
 from blumfeld.rpc.errors import NodeConnectionError
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker
     from blumfeld.broker.dispatch import Handler
-    from blumfeld.protocol.schema import Request
+    from blumfeld.protocol.schema import R, Request
 
 TIMEOUT_S: Final = 2.0
 """How long to wait for a broker before omitting its data. Prometheus' default scrape timeout is 10 seconds."""
@@ -60,7 +62,10 @@ class Group(NamedTuple):
     positions: Sequence[Position]
 
 
-_DESCRIBE: Final[dict[str, tuple[Callable[[list[str]], Request], int]]] = {
+_DescribeResponse = (
+    DescribeGroupsResponse | ConsumerGroupDescribeResponse | ShareGroupDescribeResponse | StreamsGroupDescribeResponse
+)
+_DESCRIBE: Final[dict[str, tuple[Callable[[list[str]], Request[_DescribeResponse]], int]]] = {
     "classic": (lambda ids: DescribeGroupsRequest(groups=ids), 5),
     "consumer": (lambda ids: ConsumerGroupDescribeRequest(group_ids=ids, include_authorized_operations=False), 1),
     SHARE: (lambda ids: ShareGroupDescribeRequest(group_ids=ids, include_authorized_operations=False), 1),
@@ -151,7 +156,7 @@ class GroupCollector:
 
     # --- Sending requests ---
 
-    async def _request(self, broker_id: int, request: Request, version: int) -> Any:
+    async def _request(self, broker_id: int, request: Request[R], version: int) -> R:
         broker = self._broker
         if broker_id != broker.node_id:
             return await self._others.send(broker_id, request, TIMEOUT_S * 1000, version)
@@ -164,8 +169,8 @@ class GroupCollector:
         response = await maybe_await(handler(broker, context, request))
         await yield_to_loop()
         if isinstance(response, EncodedResponse):
-            return response_class(response.KEY).decode(b"".join(response.encode_parts(version)), version)
-        return response
+            return type(request).RESPONSE.decode(b"".join(response.encode_parts(version)), version)
+        return cast("R", response)
 
 
 def _batches(group_ids: list[str]) -> Iterator[list[str]]:

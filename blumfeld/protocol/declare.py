@@ -4,7 +4,7 @@ A declaration is an annotated class whose annotations are strings (`from __futur
 `encoders.py` and `decoders.py` generate the code that serializes it. Only declarations import this module; other code
 uses the classes of the same names in `schema.py`, from which the native messages of a compiled wheel also derive.
 
-    class ProduceRequest(Request, key=ApiKey.PRODUCE, versions="3-13", flexible="9+"):
+    class ProduceRequest(Request["ProduceResponse"], key=ApiKey.PRODUCE, versions="3-13", flexible="9+"):
         transactional_id: String | None = None
         acks: Int16
         topics: Array[Topic]
@@ -83,7 +83,7 @@ class Struct(schema.Struct, metaclass=StructMeta):
             cls.__init__(self, **values)
 
 
-class Request(Struct, schema.Request):
+class Request(Struct, schema.Request[schema.R_co]):
     """The base class for declaring a request. Declare its response in the same module."""
 
 

@@ -235,8 +235,9 @@ class _MessageSource:
         ]
         attributes.append(("unknown_tagged_fields", _TAGS_TYPE, "None"))
         parameters = ", ".join(f"{field}: {annotation} = {default}" for field, annotation, default in attributes)
+        response = f"[{struct.RESPONSE.__name__!r}]" if issubclass(struct, Request) else ""
         source.add("@final")
-        with source.block(f"class {name}(schema.{base.__name__}):"):
+        with source.block(f"class {name}(schema.{base.__name__}{response}):"):
             for inner in self._nested(struct):
                 source.add(f"{inner.__name__}: TypeAlias = {self._name(inner)}")
             with source.block(f"def __init__(self, *, {parameters}) -> None:"):

@@ -11,15 +11,25 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import TYPE_CHECKING, Any, ClassVar, Self
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, Self, TypeVar
 
 from blumfeld.protocol.fields import MISSING, Field, UnsupportedFieldError, VersionRange, parse_versions
 from blumfeld.protocol.primitives import Buffer
 
 if TYPE_CHECKING:
+    import typing_extensions
+
     from blumfeld.protocol.keys import ApiKey
 
-__all__ = ["Field", "Message", "Record", "Request", "Response", "Struct", "UnsupportedFieldError", "VersionRange"]
+    # The default lets a bare `Request` mean any request. Python 3.11's own TypeVar has no defaults.
+    R_co = typing_extensions.TypeVar("R_co", bound="Response", covariant=True, default="Response")
+else:
+    R_co = TypeVar("R_co", covariant=True)
+
+R = TypeVar("R", bound="Response")
+"""The response type in a signature such as `send(request: Request[R]) -> R`."""
+
+__all__ = ["Field", "Message", "R", "Record", "Request", "Response", "Struct", "UnsupportedFieldError", "VersionRange"]
 
 Encoder = Callable[[Any], "list[Buffer]"]
 Decoder = Callable[[Buffer, int], Any]
@@ -181,13 +191,13 @@ class Message(Struct):
         return encoder(self)
 
 
-class Request(Message):
-    """The base class of requests."""
+class Request(Message, Generic[R_co]):
+    """The base class of requests, generic in the class of the response."""
 
     __slots__ = ()
 
     KEY: ClassVar[ApiKey]
-    RESPONSE: ClassVar[type[Response]]
+    RESPONSE: ClassVar[type[R_co]]
     """The matching response class, which is found by name in the same module."""
     MAY_BE_FOLLOWED: ClassVar[bool] = True
     """Whether bytes after the last field are ignored.

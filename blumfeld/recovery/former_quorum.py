@@ -9,7 +9,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from blumfeld.cluster.raft.history import leader_query
-from blumfeld.cluster.raft.rpc import apis
+from blumfeld.cluster.raft.rpc import fetches
 from blumfeld.config.listeners import is_wildcard_address, parse_bootstrap, parse_listeners
 from blumfeld.node.errors import StartError
 from blumfeld.node.inter_broker_security import access_to_controllers
@@ -42,7 +42,7 @@ async def require_quorum_down(nodes: Sequence[StoppedNode]) -> None:
         if await probe(env, host, port, timeout_ms=TIMEOUT_MS) is not None:
             return None
         try:
-            request = apis.write_request(leader_query(), node.cluster_id)
+            request = fetches.write_fetch(leader_query(), node.cluster_id)
             response = await links.send(host, port, request, timeout_ms=TIMEOUT_MS)
         except (NodeConnectionError, ProtocolError) as error:
             return f"{host}:{port} accepts connections and may be a controller of this cluster ({error})"

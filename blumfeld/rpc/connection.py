@@ -19,12 +19,12 @@ from blumfeld import __version__
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.frame import decode_response, encode_request
 from blumfeld.protocol.keys import ApiKey
-from blumfeld.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
+from blumfeld.protocol.messages.api_versions import ApiVersionsRequest
 from blumfeld.rpc.errors import Closed, TimedOut, UnsupportedByPeer
 
 if TYPE_CHECKING:
     from blumfeld.protocol.primitives import Buffer
-    from blumfeld.protocol.schema import Request
+    from blumfeld.protocol.schema import R, Request
     from blumfeld.security.sasl.exchange import ClientLogin
 
 SIZE_BYTES: Final = 4
@@ -63,7 +63,7 @@ class ClientConnection(asyncio.BufferedProtocol):
     async def negotiate(self, timeout_s: float) -> None:
         """Fetch the API versions that the other node supports (KIP-35, KIP-511)."""
         request = ApiVersionsRequest(client_software_name="blumfeld", client_software_version=__version__)
-        response: ApiVersionsResponse = await self.send_request(request, API_VERSIONS_VERSION, timeout_s)
+        response = await self.send_request(request, API_VERSIONS_VERSION, timeout_s)
         if response.error_code == ErrorCode.UNSUPPORTED_VERSION:
             max_version = next((a.max_version for a in response.api_keys if a.api_key == ApiKey.API_VERSIONS), 0)
             response = await self.send_request(request, min(max_version, API_VERSIONS_VERSION - 1), timeout_s)
@@ -93,10 +93,10 @@ class ClientConnection(asyncio.BufferedProtocol):
             )
         return version
 
-    async def send_request(self, request: Request, version: int, timeout_s: float) -> Any:
+    async def send_request(self, request: Request[R], version: int, timeout_s: float) -> R:
         """Send one request and wait for its response."""
         loop = asyncio.get_running_loop()
-        future: asyncio.Future[Any] = loop.create_future()
+        future: asyncio.Future[R] = loop.create_future()
         key = type(request).KEY
         self._waiting[self.write_request(request, version)] = (future, key, version)
         deadline = loop.call_later(timeout_s, self._on_timeout, key, timeout_s)

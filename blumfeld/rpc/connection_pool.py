@@ -7,14 +7,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterator
 from functools import partial
-from typing import TYPE_CHECKING, Any, Generic, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Generic, TypeAlias, TypeVar
 
 from blumfeld.rpc.node_client import NodeClient
 from blumfeld.security.client_security import PLAINTEXT_SECURITY
 
 if TYPE_CHECKING:
     from blumfeld.env.environment import Env
-    from blumfeld.protocol.schema import Request
+    from blumfeld.protocol.schema import R, Request
     from blumfeld.security.client_security import ClientSecurityProvider
 
 Address: TypeAlias = tuple[str, int]
@@ -68,7 +68,7 @@ class AddressPool(ConnectionPool[Address]):
     def __init__(self, env: Env, *, client_id: str = "", access: ClientSecurityProvider = PLAINTEXT_SECURITY) -> None:
         super().__init__(lambda address: address, partial(NodeClient, env, client_id=client_id, access=access))
 
-    async def send(self, host: str, port: int, request: Request, *, timeout_ms: float) -> Any:
+    async def send(self, host: str, port: int, request: Request[R], *, timeout_ms: float) -> R:
         """Send a request to an address and return the response. Raises NodeConnectionError or ProtocolError."""
         connection = self.get((host, port))
         assert connection is not None

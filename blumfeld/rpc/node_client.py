@@ -26,7 +26,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from blumfeld.concurrency.backoff import Backoff
 from blumfeld.protocol.errors import ProtocolError
@@ -45,7 +45,7 @@ from blumfeld.security.client_security import PLAINTEXT_SECURITY
 
 if TYPE_CHECKING:
     from blumfeld.env.environment import Env
-    from blumfeld.protocol.schema import Request
+    from blumfeld.protocol.schema import R, Request
     from blumfeld.security.client_security import ClientSecurityProvider
     from blumfeld.security.sasl.exchange import ClientLogin
 
@@ -135,7 +135,7 @@ class NodeClient:
             return None
         return self._connection
 
-    async def send(self, request: Request, *, timeout_ms: float | None = None, max_version: int | None = None) -> Any:
+    async def send(self, request: Request[R], *, timeout_ms: float | None = None, max_version: int | None = None) -> R:
         """Send `request` and return the decoded response, an instance of `type(request).RESPONSE`.
 
         Connect first if necessary. A failed connection attempt is not retried.

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from blumfeld.concurrency.awaitables import maybe_await
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.protocol.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
+from blumfeld.protocol.messages.sasl_authenticate import SaslAuthenticateRequest
 from blumfeld.protocol.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
 from blumfeld.rpc.errors import LoginFailed
 from blumfeld.security.sasl.exchange import AuthenticationError
@@ -19,9 +19,7 @@ if TYPE_CHECKING:
 async def authenticate(connection: ClientConnection, name: str, login: ClientLogin, timeout_s: float) -> int:
     """Authenticate a connection and return the session lifetime in ms. `name` identifies the node in errors."""
     version = connection.version_of(SaslHandshakeRequest)
-    handshake: SaslHandshakeResponse = await connection.send_request(
-        SaslHandshakeRequest(mechanism=login.mechanism), version, timeout_s
-    )
+    handshake = await connection.send_request(SaslHandshakeRequest(mechanism=login.mechanism), version, timeout_s)
     if handshake.error_code != ErrorCode.NONE:
         raise LoginFailed(f"{name}: {_handshake_failure(handshake, login.mechanism)}")
     version, exchange = connection.version_of(SaslAuthenticateRequest), login.begin()
@@ -29,7 +27,7 @@ async def authenticate(connection: ClientConnection, name: str, login: ClientLog
         token: bytes | None = await maybe_await(exchange.first())
         while token is not None:
             request = SaslAuthenticateRequest(auth_bytes=token)
-            response: SaslAuthenticateResponse = await connection.send_request(request, version, timeout_s)
+            response = await connection.send_request(request, version, timeout_s)
             if response.error_code != ErrorCode.NONE:
                 reason = response.error_message or ErrorCode(response.error_code).text
                 raise LoginFailed(f"{name} rejected authentication with {login.mechanism}: {reason}")

@@ -13,5 +13,4 @@ if TYPE_CHECKING:
 
 async def add_raft_voter(broker: Broker, context: Context, request: AddRaftVoterRequest) -> AddRaftVoterResponse:
     """Forward an AddRaftVoter request to the active controller and return its response."""
-    response: AddRaftVoterResponse = await forward(broker, context, request)
-    return response
+    return await forward(broker, context, request)

@@ -19,7 +19,7 @@ async def alter_client_quotas(
 ) -> AlterClientQuotasResponse:
     """Forward the request to the controller and wait until this broker's metadata has the new quotas."""
     before = broker.image
-    response: AlterClientQuotasResponse = await forward(broker, context, request)
+    response = await forward(broker, context, request)
     accepted = {_entity(entry) for entry in response.entries if not entry.error_code}
     if not request.validate_only and (changed := _changed(before.security.quotas, request, accepted)):
         await wait_for_changes(

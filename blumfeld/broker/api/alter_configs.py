@@ -36,7 +36,7 @@ async def alter_configs(broker: Broker, context: Context, request: AlterConfigsR
     if changes.to_forward:
         inner = AlterConfigsRequest(resources=changes.to_forward, validate_only=request.validate_only)
         before = broker.image
-        response: AlterConfigsResponse = await forward(broker, context, inner)
+        response = await forward(broker, context, inner)
         changes.add_results(response.responses)
         if not request.validate_only:
             await changes.wait_until_applied(broker, before, _changed_names)

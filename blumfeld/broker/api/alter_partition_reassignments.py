@@ -18,5 +18,4 @@ async def alter_partition_reassignments(
     broker: Broker, context: Context, request: AlterPartitionReassignmentsRequest
 ) -> AlterPartitionReassignmentsResponse:
     """Forward an AlterPartitionReassignments request to the active controller and return its response."""
-    response: AlterPartitionReassignmentsResponse = await forward(broker, context, request, request.timeout_ms)
-    return response
+    return await forward(broker, context, request, request.timeout_ms)

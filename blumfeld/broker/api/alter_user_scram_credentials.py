@@ -27,7 +27,7 @@ async def alter_user_scram_credentials(
     broker: Broker, context: Context, request: AlterUserScramCredentialsRequest
 ) -> AlterUserScramCredentialsResponse:
     """Forward the request to the controller and wait until this broker's metadata has the changes."""
-    response: AlterUserScramCredentialsResponse = await forward(broker, context, request)
+    response = await forward(broker, context, request)
     done = {result.user for result in response.results if result.error_code == ErrorCode.NONE}
     deleted = {(d.name, d.mechanism) for d in request.deletions if d.name in done}
     salts = {(u.name, u.mechanism): bytes(u.salt) for u in request.upsertions if u.name in done}

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 async def create_acls(broker: Broker, context: Context, request: CreateAclsRequest) -> CreateAclsResponse:
     """Forward the request to the controller and wait until this broker's metadata has the new ACLs."""
-    response: CreateAclsResponse = await forward(broker, context, request)
+    response = await forward(broker, context, request)
     created = [acl for acl, result in zip(request.creations, response.results, strict=False) if not result.error_code]
     if created:
         await wait_for_acls(broker, lambda acls: not any_missing(acls, created))

@@ -18,5 +18,4 @@ async def create_delegation_token(
     broker: Broker, context: Context, request: CreateDelegationTokenRequest
 ) -> CreateDelegationTokenResponse:
     """Forward a CreateDelegationToken request to the active controller and return its response."""
-    response: CreateDelegationTokenResponse = await forward(broker, context, request)
-    return response
+    return await forward(broker, context, request)

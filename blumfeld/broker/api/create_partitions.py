@@ -25,7 +25,7 @@ async def create_partitions(
     broker: Broker, context: Context, request: CreatePartitionsRequest
 ) -> CreatePartitionsResponse:
     """Forward the request to the controller and wait until this broker's metadata has the new partitions."""
-    response: CreatePartitionsResponse = await forward(broker, context, request, request.timeout_ms)
+    response = await forward(broker, context, request, request.timeout_ms)
     grown = {result.name for result in response.results if result.error_code == ErrorCode.NONE}
     counts = {topic.name: topic.count for topic in request.topics if topic.name in grown}
 

@@ -36,7 +36,7 @@ async def create_topics(
     response = CreateTopicsResponse(topics=[])
     for part in _split_request(request, broker.config.int("num.partitions")):
         left_ms = request.timeout_ms if not response.topics else max(int((deadline - monotonic()) * 1000), 0)
-        part_response: CreateTopicsResponse = await forward(broker, context, part, left_ms)
+        part_response = await forward(broker, context, part, left_ms)
         response.topics += part_response.topics
         response.throttle_time_ms = max(response.throttle_time_ms, part_response.throttle_time_ms)
     created = [topic.name for topic in response.topics if topic.error_code == ErrorCode.NONE]

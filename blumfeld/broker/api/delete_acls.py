@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 async def delete_acls(broker: Broker, context: Context, request: DeleteAclsRequest) -> DeleteAclsResponse:
     """Forward the request to the controller and wait until the ACLs are gone from this broker's metadata."""
-    response: DeleteAclsResponse = await forward(broker, context, request)
+    response = await forward(broker, context, request)
     deleted = [acl for result in response.filter_results for acl in result.matching_acls or ()]
     if deleted:
         await wait_for_acls(broker, lambda acls: all_deleted(acls, deleted))

@@ -21,7 +21,7 @@ MAX_METADATA_WAIT_MS: Final = 5_000
 async def delete_topics(broker: Broker, context: Context, request: DeleteTopicsRequest) -> DeleteTopicsResponse:
     """Forward the request to the controller and wait until the topics are gone from this broker's metadata."""
     present = broker.image.topics.ids
-    response: DeleteTopicsResponse = await forward(broker, context, request, request.timeout_ms)
+    response = await forward(broker, context, request, request.timeout_ms)
     deleted = {
         present[topic.name]
         for topic in response.responses

@@ -13,5 +13,4 @@ if TYPE_CHECKING:
 
 async def describe_quorum(broker: Broker, context: Context, request: DescribeQuorumRequest) -> DescribeQuorumResponse:
     """Forward a DescribeQuorum request to the active controller and return its response."""
-    response: DescribeQuorumResponse = await forward(broker, context, request)
-    return response
+    return await forward(broker, context, request)

@@ -14,6 +14,6 @@ if TYPE_CHECKING:
 
 async def elect_leaders(broker: Broker, context: Context, request: ElectLeadersRequest) -> ElectLeadersResponse:
     """Forward an ElectLeaders request to the active controller and return its response."""
-    response: ElectLeadersResponse = await forward(broker, context, request, request.timeout_ms)
+    response = await forward(broker, context, request, request.timeout_ms)
     adapt_to_version(response, context.api_version)
     return response

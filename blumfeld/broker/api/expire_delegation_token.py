@@ -18,5 +18,4 @@ async def expire_delegation_token(
     broker: Broker, context: Context, request: ExpireDelegationTokenRequest
 ) -> ExpireDelegationTokenResponse:
     """Forward an ExpireDelegationToken request to the active controller and return its response."""
-    response: ExpireDelegationTokenResponse = await forward(broker, context, request)
-    return response
+    return await forward(broker, context, request)

@@ -52,7 +52,7 @@ async def incremental_alter_configs(
     if changes.to_forward:
         inner = IncrementalAlterConfigsRequest(resources=changes.to_forward, validate_only=request.validate_only)
         before = broker.image
-        response: IncrementalAlterConfigsResponse = await forward(broker, context, inner)
+        response = await forward(broker, context, inner)
         changes.add_results(response.responses)
         if not request.validate_only:
             await changes.wait_until_applied(broker, before, _changed_names)

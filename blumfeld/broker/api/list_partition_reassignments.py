@@ -18,5 +18,4 @@ async def list_partition_reassignments(
     broker: Broker, context: Context, request: ListPartitionReassignmentsRequest
 ) -> ListPartitionReassignmentsResponse:
     """Forward a ListPartitionReassignments request to the active controller and return its response."""
-    response: ListPartitionReassignmentsResponse = await forward(broker, context, request, request.timeout_ms)
-    return response
+    return await forward(broker, context, request, request.timeout_ms)

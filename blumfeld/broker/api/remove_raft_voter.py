@@ -15,5 +15,4 @@ async def remove_raft_voter(
     broker: Broker, context: Context, request: RemoveRaftVoterRequest
 ) -> RemoveRaftVoterResponse:
     """Forward a RemoveRaftVoter request to the active controller and return its response."""
-    response: RemoveRaftVoterResponse = await forward(broker, context, request)
-    return response
+    return await forward(broker, context, request)

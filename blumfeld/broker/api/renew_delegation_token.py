@@ -15,5 +15,4 @@ async def renew_delegation_token(
     broker: Broker, context: Context, request: RenewDelegationTokenRequest
 ) -> RenewDelegationTokenResponse:
     """Forward a RenewDelegationToken request to the active controller and return its response."""
-    response: RenewDelegationTokenResponse = await forward(broker, context, request)
-    return response
+    return await forward(broker, context, request)

@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context, Reply
     from blumfeld.coordinator.group.streams.groups import HeartbeatResult
     from blumfeld.coordinator.group.streams.topics import NewTopic
-    from blumfeld.protocol.messages.create_topics import CreateTopicsResponse
     from blumfeld.protocol.messages.streams_group_heartbeat import (
         StreamsGroupHeartbeatRequest,
         StreamsGroupHeartbeatResponse,
@@ -103,7 +102,7 @@ async def _create(broker: Broker, topics: Sequence[NewTopic]) -> list[str]:
     """Create the topics and return an error message for each failure."""
     request = CreateTopicsRequest(topics=list(topics), timeout_ms=CREATION_WAIT_MS)
     try:
-        response: CreateTopicsResponse = await broker.controller.send(request, timeout_ms=CREATION_WAIT_MS)
+        response = await broker.controller.send(request, timeout_ms=CREATION_WAIT_MS)
     except ControllerUnavailable as error:
         return [str(error)]
     return [

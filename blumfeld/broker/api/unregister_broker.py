@@ -15,5 +15,4 @@ async def unregister_broker(
     broker: Broker, context: Context, request: UnregisterBrokerRequest
 ) -> UnregisterBrokerResponse:
     """Forward an UnregisterBroker request to the active controller and return its response."""
-    response: UnregisterBrokerResponse = await forward(broker, context, request)
-    return response
+    return await forward(broker, context, request)

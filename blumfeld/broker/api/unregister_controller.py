@@ -15,5 +15,4 @@ async def unregister_controller(
     broker: Broker, context: Context, request: UnregisterControllerRequest
 ) -> UnregisterControllerResponse:
     """Forward an UnregisterController request to the active controller and return its response."""
-    response: UnregisterControllerResponse = await forward(broker, context, request)
-    return response
+    return await forward(broker, context, request)

@@ -13,5 +13,4 @@ if TYPE_CHECKING:
 
 async def update_features(broker: Broker, context: Context, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse:
     """Forward an UpdateFeatures request to the active controller and return its response."""
-    response: UpdateFeaturesResponse = await forward(broker, context, request, request.timeout_ms)
-    return response
+    return await forward(broker, context, request, request.timeout_ms)

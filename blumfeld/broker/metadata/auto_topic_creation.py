@@ -20,7 +20,6 @@ if TYPE_CHECKING:
 
     from blumfeld.broker.context import Broker, Context
     from blumfeld.cluster.metadata.image import MetadataImage
-    from blumfeld.protocol.messages.create_topics import CreateTopicsResponse
 
 _log = logging.getLogger("blumfeld.broker.auto_creation")
 
@@ -37,7 +36,7 @@ async def create_missing_topics(broker: Broker, context: Context, names: Sequenc
     if not ordinary:
         return
     try:
-        response: CreateTopicsResponse = await broker.controller.send(
+        response = await broker.controller.send(
             CreateTopicsRequest(topics=[_topic(broker, name) for name in ordinary]), timeout_ms=CREATION_WAIT_MS
         )
     except ControllerUnavailable as error:

@@ -15,7 +15,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 from blumfeld.broker.api.produce import ALL_ACKS, TOPIC_ID_VERSION, produce
 from blumfeld.broker.context import Context
@@ -39,6 +39,7 @@ if TYPE_CHECKING:
     from blumfeld.broker.context import Broker
     from blumfeld.broker.share.delivery_state import DeadLetters
     from blumfeld.cluster.replica.partition import Partition
+    from blumfeld.protocol.messages.produce import ProduceResponse
 
 _log = logging.getLogger("blumfeld.broker.dead_letter_queue")
 
@@ -274,7 +275,7 @@ class DeadLetterQueues:
             raise _QueueError(message, is_retriable=error.retriable, is_too_large=error in _TOO_LARGE)
         return causes
 
-    async def _send(self, leader: int, request: ProduceRequest) -> Any:
+    async def _send(self, leader: int, request: ProduceRequest) -> ProduceResponse:
         # ACLs apply only to requests on a connection, and must not depend on which broker leads the queue.
         has_acls = bool(self._broker.config.str("authorizer.class.name"))
         if leader != self._broker.node_id or (has_acls and len(self._broker.replicas.image.cluster.brokers) > 1):
@@ -286,7 +287,7 @@ class DeadLetterQueues:
         reply: Any = produce(self._broker, Context(header, Peer(0, self._listener, "", "", 0)), request)
         while isinstance(reply, Awaitable):
             reply = await reply
-        return reply
+        return cast("ProduceResponse", reply)
 
 
 def _log_loss(source: Source, count: int, first: int, last: int, cause: str) -> None:

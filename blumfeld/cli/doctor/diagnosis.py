@@ -244,7 +244,7 @@ class Diagnosis:
             versions = await link.send(
                 ApiVersionsRequest(client_software_name=CLIENT_ID, client_software_version=__version__)
             )
-            found: MetadataResponse = await link.send(MetadataRequest(topics=[], allow_auto_topic_creation=False))
+            found = await link.send(MetadataRequest(topics=[], allow_auto_topic_creation=False))
         except UnsupportedByPeer:
             cure = (
                 "connect to a broker listener instead of this controller listener; it may be on another port or "
@@ -298,7 +298,7 @@ class Diagnosis:
             return Finding(address, "broker", f"{name} advertises this address, but {resolved}", cure)
         link = self._create_client(broker.host, broker.port, access)
         try:
-            response: MetadataResponse = await link.send(MetadataRequest(topics=[], allow_auto_topic_creation=False))
+            response = await link.send(MetadataRequest(topics=[], allow_auto_topic_creation=False))
         except (NodeConnectionError, ProtocolError) as error:
             if address != bootstrap_address and isinstance(error, Refused | TimedOut):
                 cure = f"start or restart {name} if it has stopped; otherwise {cure}"

@@ -5,14 +5,14 @@ from __future__ import annotations
 import json
 from argparse import Namespace
 from collections.abc import Sequence
-from typing import Any
 
 from blumfeld.cli.commands.quorum import describe_quorum
 from blumfeld.cli.kafka_tools.common import ToolParser, connect, run_with_client, with_hosts
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import RequestFailed, check
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.protocol.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
+from blumfeld.protocol.messages.describe_cluster import DescribeClusterRequest
+from blumfeld.protocol.messages.describe_quorum import DescribeQuorumResponse
 from blumfeld.protocol.primitives import ZERO_UUID, uuid_to_text
 
 _BROKERS, _CONTROLLERS = 1, 2
@@ -45,11 +45,11 @@ def main(arguments: Sequence[str]) -> int:
     return run_with_client(options, work)
 
 
-async def _describe(cluster: ClusterClient, options: Namespace) -> tuple[str, Any]:
+async def _describe(cluster: ClusterClient, options: Namespace) -> tuple[str, DescribeQuorumResponse]:
     """Return the cluster ID and the DescribeQuorum response."""
     endpoint_type = _CONTROLLERS if options.bootstrap_controller else _BROKERS
     request = DescribeClusterRequest(include_cluster_authorized_operations=False, endpoint_type=endpoint_type)
-    nodes: DescribeClusterResponse = await cluster.any_broker(request)
+    nodes = await cluster.any_broker(request)
     check(nodes.error_code, "describing the cluster", nodes.error_message)
     if endpoint_type == _BROKERS:
         return nodes.cluster_id, await describe_quorum(cluster)
@@ -68,7 +68,7 @@ def _address(host: str, port: int) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
-def _leader(quorum: Any) -> Any:
+def _leader(quorum: DescribeQuorumResponse.Topic.Partition) -> DescribeQuorumResponse.Topic.Partition.ReplicaState:
     """Return the leader's replica state from a DescribeQuorum result.
 
     The observers are searched too, because a leader that is being removed from the voters is listed among them.
@@ -78,7 +78,7 @@ def _leader(quorum: Any) -> Any:
     )
 
 
-def _print_status(cluster_id: str, response: Any) -> None:
+def _print_status(cluster_id: str, response: DescribeQuorumResponse) -> None:
     quorum = response.topics[0].partitions[0]
     leader = _leader(quorum)
     slowest = min((leader, *quorum.current_voters), key=lambda voter: voter.log_end_offset)
@@ -88,7 +88,7 @@ def _print_status(cluster_id: str, response: Any) -> None:
         for node in response.nodes
     }
 
-    def describe(replica: Any) -> dict[str, object]:
+    def describe(replica: DescribeQuorumResponse.Topic.Partition.ReplicaState) -> dict[str, object]:
         entry: dict[str, object] = {"id": replica.replica_id}
         if replica.replica_directory_id != ZERO_UUID:
             entry["directoryId"] = uuid_to_text(replica.replica_directory_id)
@@ -110,7 +110,7 @@ def _print_status(cluster_id: str, response: Any) -> None:
         print(f"{name + ':':24}{value}")
 
 
-def _print_replication(response: Any, now_ms: int | None) -> None:
+def _print_replication(response: DescribeQuorumResponse, now_ms: int | None) -> None:
     """Print one row for each voter and observer of the metadata quorum.
 
     If `now_ms` is given, timestamps are printed as ages, such as `20 ms ago`.

@@ -14,10 +14,8 @@ from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlte
 from blumfeld.protocol.messages.list_config_resources import ListConfigResourcesRequest
 
 if TYPE_CHECKING:
-    from typing import Any
-
     from blumfeld.client.cluster import ClusterClient
-    from blumfeld.protocol.schema import Request
+    from blumfeld.protocol.schema import R, Request
 
 
 class ConfigResourceType(IntEnum):
@@ -178,7 +176,7 @@ class Configs:
 
         await self._cluster.retry(attempt)
 
-    async def _send(self, resource_type: ConfigResourceType, name: str, request: Request) -> Any:
+    async def _send(self, resource_type: ConfigResourceType, name: str, request: Request[R]) -> R:
         """Send a config request and return the response.
 
         A request about the configs or loggers of one broker goes to that broker. Other requests go to any broker.

@@ -8,8 +8,8 @@ from typing import NamedTuple
 import blumfeld
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import check
-from blumfeld.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
-from blumfeld.protocol.messages.update_features import UpdateFeaturesRequest, UpdateFeaturesResponse
+from blumfeld.protocol.messages.api_versions import ApiVersionsRequest
+from blumfeld.protocol.messages.update_features import UpdateFeaturesRequest
 
 UPGRADE, SAFE_DOWNGRADE = 1, 2
 
@@ -26,7 +26,7 @@ class Feature(NamedTuple):
 async def describe_features(cluster: ClusterClient) -> list[Feature]:
     """Return all features, sorted by name. Level 0 means that the feature is disabled."""
     request = ApiVersionsRequest(client_software_name="blumfeld", client_software_version=blumfeld.__version__)
-    response: ApiVersionsResponse = await cluster.any_broker(request)
+    response = await cluster.any_broker(request)
     check(response.error_code, "features")
     levels = {feature.name: feature.max_version_level for feature in response.finalized_features}
     return sorted(
@@ -39,7 +39,7 @@ async def update_features(cluster: ClusterClient, levels: Mapping[str, int], *, 
     """Update the given feature levels atomically. Raise RequestFailed if the controller rejects the update."""
     current = {feature.name: feature.level for feature in await describe_features(cluster)}
     update = UpdateFeaturesRequest.FeatureUpdate
-    response: UpdateFeaturesResponse = await cluster.any_broker(
+    response = await cluster.any_broker(
         UpdateFeaturesRequest(
             feature_updates=[
                 update(

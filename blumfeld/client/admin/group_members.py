@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
 from blumfeld.client.consumer.classic_state import decode_assigned_partitions
 from blumfeld.client.errors import RequestFailed, UnsupportedByPeer, check
@@ -16,8 +16,12 @@ from blumfeld.protocol.messages.share_group_describe import ShareGroupDescribeRe
 from blumfeld.protocol.messages.streams_group_describe import StreamsGroupDescribeRequest
 
 if TYPE_CHECKING:
-    from blumfeld.client.cluster import ClusterClient
     from blumfeld.protocol.messages.streams_group_describe import StreamsGroupDescribeResponse
+    from blumfeld.client.cluster import ClusterClient
+    from blumfeld.client.groups import ModernGroup
+    from blumfeld.protocol.messages.consumer_group_describe import ConsumerGroupDescribeResponse
+    from blumfeld.protocol.messages.describe_groups import DescribeGroupsResponse
+    from blumfeld.protocol.messages.share_group_describe import ShareGroupDescribeResponse
 
 CONSUMER: Final = "consumer"
 """Both the group type of KIP-848 groups and the protocol type of classic consumer groups."""
@@ -108,22 +112,25 @@ async def _describe_classic(cluster: ClusterClient, node: int, group_id: str) ->
             return ()
 
     members = tuple(
-        Member(m.member_id, m.group_instance_id, m.client_id, _host(m), decode_assignment(m.member_assignment))
+        Member(
+            m.member_id, m.group_instance_id, m.client_id, _host(m.client_host), decode_assignment(m.member_assignment)
+        )
         for m in description.members
     )
     return Group(group_id, CLASSIC, description.group_state, description.protocol_data, node, members)
 
 
 async def _describe_consumer(cluster: ClusterClient, node: int, group_id: str) -> Group | None:
-    description = await _describe_modern(cluster, node, group_id, ConsumerGroupDescribeRequest)
-    if description is None:
+    request = ConsumerGroupDescribeRequest(group_ids=[group_id], include_authorized_operations=False)
+    description = (await cluster.broker(node, request)).groups[0]
+    if not _is_found(description, group_id):
         return None
     members = tuple(
         Member(
             m.member_id,
             m.instance_id,
             m.client_id,
-            _host(m),
+            _host(m.client_host),
             _assigned_partitions(m.assignment),
             _assigned_partitions(m.assignment) == _assigned_partitions(m.target_assignment),
         )
@@ -133,11 +140,12 @@ async def _describe_consumer(cluster: ClusterClient, node: int, group_id: str) -
 
 
 async def _describe_share(cluster: ClusterClient, node: int, group_id: str) -> Group | None:
-    description = await _describe_modern(cluster, node, group_id, ShareGroupDescribeRequest)
-    if description is None:
+    request = ShareGroupDescribeRequest(group_ids=[group_id], include_authorized_operations=False)
+    description = (await cluster.broker(node, request)).groups[0]
+    if not _is_found(description, group_id):
         return None
     members = tuple(
-        Member(m.member_id, None, m.client_id, _host(m), _assigned_partitions(m.assignment))
+        Member(m.member_id, None, m.client_id, _host(m.client_host), _assigned_partitions(m.assignment))
         for m in description.members
     )
     return Group(group_id, SHARE, description.group_state, description.assignor_name, node, members)
@@ -145,9 +153,9 @@ async def _describe_share(cluster: ClusterClient, node: int, group_id: str) -> G
 
 async def _describe_streams(cluster: ClusterClient, node: int, group_id: str) -> Group | None:
     """Describe a streams group. A member's partitions are the source partitions of its active tasks."""
-    description: StreamsGroupDescribeResponse.Group | None
-    description = await _describe_modern(cluster, node, group_id, StreamsGroupDescribeRequest)
-    if description is None:
+    request = StreamsGroupDescribeRequest(group_ids=[group_id], include_authorized_operations=False)
+    description = (await cluster.broker(node, request)).groups[0]
+    if not _is_found(description, group_id):
         return None
     source_topics = {
         subtopology.subtopology_id: [
@@ -157,7 +165,9 @@ async def _describe_streams(cluster: ClusterClient, node: int, group_id: str) ->
         for subtopology in ((description.topology and description.topology.subtopologies) or ())
     }
 
-    def partitions(tasks: Iterable[Any]) -> tuple[Partition, ...]:
+    def partitions(
+        tasks: Iterable[StreamsGroupDescribeResponse.Group.Member.Assignment.TaskIds],
+    ) -> tuple[Partition, ...]:
         return tuple(
             sorted(
                 (topic, p)
@@ -172,7 +182,7 @@ async def _describe_streams(cluster: ClusterClient, node: int, group_id: str) ->
             m.member_id,
             m.instance_id,
             m.client_id,
-            _host(m),
+            _host(m.client_host),
             partitions(m.assignment.active_tasks),
             partitions(m.assignment.active_tasks) == partitions(m.target_assignment.active_tasks),
         )
@@ -184,23 +194,20 @@ async def _describe_streams(cluster: ClusterClient, node: int, group_id: str) ->
 _DESCRIBERS: Final[tuple[_Describe, ...]] = (_describe_classic, _describe_consumer, _describe_share, _describe_streams)
 
 
-async def _describe_modern(cluster: ClusterClient, node: int, group_id: str, request_class: Any) -> Any:
-    request = request_class(group_ids=[group_id], include_authorized_operations=False)
-    description = (await cluster.broker(node, request)).groups[0]
-    return description if _is_found(description, group_id) else None
-
-
-def _is_found(description: Any, group_id: str) -> bool:
+def _is_found(description: DescribeGroupsResponse.Group | ModernGroup, group_id: str) -> bool:
     if description.error_code in _NOT_FOUND_ERRORS:
         return False
     check(description.error_code, f"group {group_id}", description.error_message)
     return True
 
 
-def _host(member: Any) -> str:
-    """Return the member's host without the leading slash that Java adds to addresses."""
-    return str(member.client_host).removeprefix("/")
+def _host(client_host: str) -> str:
+    """Return a member's host without the leading slash that Java adds to addresses."""
+    return client_host.removeprefix("/")
 
 
-def _assigned_partitions(assignment: Any) -> tuple[Partition, ...]:
+def _assigned_partitions(
+    assignment: ConsumerGroupDescribeResponse.Group.Member.Assignment
+    | ShareGroupDescribeResponse.Group.Member.Assignment,
+) -> tuple[Partition, ...]:
     return tuple(sorted((entry.topic_name, p) for entry in assignment.topic_partitions for p in entry.partitions))

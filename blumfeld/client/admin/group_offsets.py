@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
 
 from blumfeld.client.admin.share_groups import positions
 from blumfeld.client.admin.streams_groups import topics_of
@@ -26,7 +26,7 @@ from blumfeld.protocol.offsets import consumer_lag
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
-    from blumfeld.protocol.schema import Request
+    from blumfeld.protocol.schema import R, Request
 
 T = TypeVar("T")
 
@@ -242,9 +242,9 @@ class GroupOffsets:
         ]
         request = OffsetCommitRequest(group_id=self._group_id, member_id="", topics=topics)
         response = await self._send_to_coordinator(request, max_version=9)
-        for topic in response.topics:
-            for partition in topic.partitions:
-                check(partition.error_code, f"offset of {topic.name}-{partition.partition_index}")
+        for result in response.topics:
+            for partition in result.partitions:
+                check(partition.error_code, f"offset of {result.name}-{partition.partition_index}")
 
     async def _alter_share_offsets(self, resets: Mapping[str, list[OffsetReset]]) -> None:
         topic_type = AlterShareGroupOffsetsRequest.Topic
@@ -291,9 +291,9 @@ class GroupOffsets:
             topics.append(topic_type(name=topic, partitions=indexes))
         response = await self._send_to_coordinator(OffsetDeleteRequest(group_id=self._group_id, topics=topics))
         check(response.error_code, f"group {self._group_id}")
-        for topic in response.topics:
-            for partition in topic.partitions:
-                check(partition.error_code, f"offset of {topic.name}-{partition.partition_index}")
+        for result in response.topics:
+            for partition in result.partitions:
+                check(partition.error_code, f"offset of {result.name}-{partition.partition_index}")
 
     async def _delete_share_offsets(self, selection: PartitionSelection) -> None:
         if parts := [topic for topic, partitions in selection.items() if partitions is not None]:
@@ -317,7 +317,7 @@ class GroupOffsets:
         result = (await self._send_to_coordinator(DeleteGroupsRequest(groups_names=[self._group_id]))).results[0]
         check(result.error_code, f"group {self._group_id}", result.error_message)
 
-    async def _send_to_coordinator(self, request: Request, max_version: int | None = None) -> Any:
+    async def _send_to_coordinator(self, request: Request[R], max_version: int | None = None) -> R:
         node = await self._cluster.coordinator(self._group_id)
         return await self._cluster.broker(node, request, max_version=max_version)
 

@@ -22,7 +22,6 @@ from blumfeld.protocol.offsets import consumer_lag
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
-    from blumfeld.protocol.messages.fetch import FetchResponse
 
 MAX_TIMESTAMP_LOOKUPS: Final = 100
 """The maximum number of partitions in which the timestamp of the group's next record is looked up."""
@@ -181,7 +180,7 @@ async def _record_timestamps(
             0,
         )
         while missing and size < MAX_FETCH_BYTES:
-            response: FetchResponse = await cluster.broker(node, _request(leader.ids, missing))
+            response = await cluster.broker(node, _request(leader.ids, missing))
             count = len(missing)
             for topic in response.responses:
                 for partition_data in topic.partitions:

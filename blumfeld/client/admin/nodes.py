@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from blumfeld.client.errors import check
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_log_dirs import DescribeLogDirsRequest, DescribeLogDirsResponse
-from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
+from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
@@ -48,7 +48,7 @@ async def quorum(cluster: ClusterClient) -> Quorum:
     )
 
     async def attempt() -> Quorum:
-        response: DescribeQuorumResponse = await cluster.any_broker(request)
+        response = await cluster.any_broker(request)
         check(response.error_code, "describing the metadata quorum", response.error_message)
         partition = response.topics[0].partitions[0]
         check(partition.error_code, "describing the metadata quorum", partition.error_message)

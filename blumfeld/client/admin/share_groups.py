@@ -9,7 +9,6 @@ from blumfeld.client.errors import check
 from blumfeld.protocol.messages.describe_share_group_offsets import (
     IN_DELIVERY_TAG,
     DescribeShareGroupOffsetsRequest,
-    DescribeShareGroupOffsetsResponse,
 )
 
 if TYPE_CHECKING:
@@ -38,9 +37,7 @@ async def positions_of(cluster: ClusterClient, node: int, group_ids: list[str]) 
     The number of acquired records is not queried, so `delivering` is -1 in each result.
     """
     groups = [DescribeShareGroupOffsetsRequest.Group(group_id=group_id, topics=None) for group_id in group_ids]
-    response: DescribeShareGroupOffsetsResponse = await cluster.broker(
-        node, DescribeShareGroupOffsetsRequest(groups=groups)
-    )
+    response = await cluster.broker(node, DescribeShareGroupOffsetsRequest(groups=groups))
     by_group = {}
     for group in response.groups:
         check(group.error_code, f"offsets of group {group.group_id}")
@@ -77,7 +74,7 @@ async def _acquired_counts(
     group_type = DescribeShareGroupOffsetsRequest.Group
     request_topics = [group_type.Topic(topic_name=name, partitions=indexes) for name, indexes in topics.items()]
     request = DescribeShareGroupOffsetsRequest(groups=[group_type(group_id=group_id, topics=request_topics)])
-    response: DescribeShareGroupOffsetsResponse = await cluster.broker(node, request)
+    response = await cluster.broker(node, request)
     parts = ((topic.topic_name, partition) for topic in response.groups[0].topics for partition in topic.partitions)
     tagged_counts = {
         (name, partition.partition_index): (partition.unknown_tagged_fields or {}).get(IN_DELIVERY_TAG)

@@ -52,7 +52,7 @@ async def topics_of(cluster: ClusterClient, group_id: str) -> Topics:
 async def _describe(cluster: ClusterClient, group_id: str) -> StreamsGroupDescribeResponse.Group:
     async def attempt() -> StreamsGroupDescribeResponse.Group:
         request = StreamsGroupDescribeRequest(group_ids=[group_id], include_authorized_operations=False)
-        response: StreamsGroupDescribeResponse = await cluster.broker(await cluster.coordinator(group_id), request)
+        response = await cluster.broker(await cluster.coordinator(group_id), request)
         check(response.groups[0].error_code, f"group {group_id}")
         return response.groups[0]
 

@@ -3,17 +3,34 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
 from blumfeld.client.errors import check
-from blumfeld.protocol.messages.create_delegation_token import CreateDelegationTokenRequest
-from blumfeld.protocol.messages.describe_delegation_token import DescribeDelegationTokenRequest
-from blumfeld.protocol.messages.expire_delegation_token import ExpireDelegationTokenRequest
-from blumfeld.protocol.messages.renew_delegation_token import RenewDelegationTokenRequest
+from blumfeld.protocol.messages.create_delegation_token import (
+    CreateDelegationTokenRequest,
+    CreateDelegationTokenResponse,
+)
+from blumfeld.protocol.messages.describe_delegation_token import (
+    DescribeDelegationTokenRequest,
+    DescribeDelegationTokenResponse,
+)
+from blumfeld.protocol.messages.expire_delegation_token import (
+    ExpireDelegationTokenRequest,
+    ExpireDelegationTokenResponse,
+)
+from blumfeld.protocol.messages.renew_delegation_token import RenewDelegationTokenRequest, RenewDelegationTokenResponse
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
     from blumfeld.protocol.schema import Request
+
+R = TypeVar(
+    "R",
+    bound=CreateDelegationTokenResponse
+    | DescribeDelegationTokenResponse
+    | ExpireDelegationTokenResponse
+    | RenewDelegationTokenResponse,
+)
 
 BROKER_MAXIMUM: Final = -1
 """The special value of a token's lifetime or renewal period that means "use the broker's configured maximum"."""
@@ -88,8 +105,8 @@ async def expire_token(cluster: ClusterClient, token: Token) -> None:
     await _send(cluster, ExpireDelegationTokenRequest(hmac=token.hmac, expiry_time_period_ms=-1))
 
 
-async def _send(cluster: ClusterClient, request: Request) -> Any:
-    async def attempt() -> Any:
+async def _send(cluster: ClusterClient, request: Request[R]) -> R:
+    async def attempt() -> R:
         response = await cluster.any_broker(request)
         check(response.error_code, "delegation tokens")
         return response

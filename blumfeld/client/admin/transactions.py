@@ -16,7 +16,7 @@ from blumfeld.client.consumer.consumer import LATEST, Consumer
 from blumfeld.client.errors import check
 from blumfeld.client.groups import Groups
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.protocol.messages.describe_producers import DescribeProducersRequest, DescribeProducersResponse
+from blumfeld.protocol.messages.describe_producers import DescribeProducersRequest
 from blumfeld.protocol.messages.describe_transactions import DescribeTransactionsRequest, DescribeTransactionsResponse
 from blumfeld.protocol.messages.init_producer_id import InitProducerIdRequest
 from blumfeld.protocol.messages.list_transactions import ListTransactionsRequest
@@ -269,9 +269,7 @@ class Transactions:
         producers = []
         for batch in split_requests([*topics.items()]):
             request_topics = [topic_type(name=name, partition_indexes=list(partitions)) for name, partitions in batch]
-            response: DescribeProducersResponse = await self._cluster.broker(
-                leader, DescribeProducersRequest(topics=request_topics)
-            )
+            response = await self._cluster.broker(leader, DescribeProducersRequest(topics=request_topics))
             for topic in response.topics:
                 for partition in topic.partitions:
                     check(partition.error_code, f"producers of {topic.name}-{partition.partition_index}")

@@ -161,9 +161,7 @@ class ClassicMembership:
             protocol_type=PROTOCOL_TYPE,
             protocols=[JoinGroupRequest.Protocol(name=name, metadata=subscription) for name in self._assignors],
         )
-        joined: JoinGroupResponse = await self._coordinator.send(
-            request, timeout_ms=self._rebalance_timeout_ms + GRACE_MS
-        )
+        joined = await self._coordinator.send(request, timeout_ms=self._rebalance_timeout_ms + GRACE_MS)
         if joined.error_code == ErrorCode.MEMBER_ID_REQUIRED:
             self._joining = self._joining._replace(member_id=joined.member_id)
         check(joined.error_code, f"joining group {self._group_id}")

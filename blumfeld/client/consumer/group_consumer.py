@@ -301,8 +301,8 @@ class GroupConsumer:
 
     async def _committed(self, topic_partitions: Collection[Partition]) -> dict[Partition, int]:
         indexes_by_topic: dict[str, list[int]] = {}
-        for topic, partition in topic_partitions:
-            indexes_by_topic.setdefault(topic, []).append(partition)
+        for topic, index in topic_partitions:
+            indexes_by_topic.setdefault(topic, []).append(index)
         member = self.member
         topic_type = OffsetFetchRequest.Group.Topic
         group = OffsetFetchRequest.Group(
@@ -317,9 +317,9 @@ class GroupConsumer:
         response = (await self._coordinator.send(request, max_version=LAST_VERSION_WITH_TOPIC_NAMES)).groups[0]
         self._check(response.error_code, f"offsets of group {self._group_id}")
         positions = {}
-        for topic in response.topics:
-            for partition in topic.partitions:
-                topic_partition = topic.name, partition.partition_index
+        for result in response.topics:
+            for partition in result.partitions:
+                topic_partition = result.name, partition.partition_index
                 self._check(
                     partition.error_code,
                     f"offset of group {self._group_id} in {topic_partition[0]}-{topic_partition[1]}",

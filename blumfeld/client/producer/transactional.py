@@ -94,7 +94,7 @@ class TransactionalProducer:
         request = InitProducerIdRequest(transactional_id=self.transactional_id, transaction_timeout_ms=self._timeout_ms)
 
         async def attempt() -> InitProducerIdResponse:
-            response: InitProducerIdResponse = await self._cluster.broker(await self._coordinator(), request)
+            response = await self._cluster.broker(await self._coordinator(), request)
             check(response.error_code, self._name)
             return response
 
@@ -190,9 +190,7 @@ class TransactionalProducer:
         max_version = self._max_versions.end_txn
 
         async def attempt() -> EndTxnResponse:
-            response: EndTxnResponse = await self._cluster.broker(
-                await self._coordinator(), request, max_version=max_version
-            )
+            response = await self._cluster.broker(await self._coordinator(), request, max_version=max_version)
             check(response.error_code, f"{'committing' if committed else 'aborting'} {self._name}")
             return response
 

@@ -11,15 +11,15 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey, response_class
 
 if TYPE_CHECKING:
-    from blumfeld.protocol.schema import Request, Response
+    from blumfeld.protocol.schema import R, Request, Response
 
 
-def error_response(request: Request, code: ErrorCode, message: str | None = None) -> Response:
+def error_response(request: Request[R], code: ErrorCode, message: str | None = None) -> R:
     """Return a response that rejects the whole request with the given error."""
     key = type(request).KEY
     build = _BUILDERS.get(key)
     response_type: Any = response_class(key)
-    response: Response = build(response_type, request, code, message) if build else response_type(error_code=code)
+    response: R = build(response_type, request, code, message) if build else response_type(error_code=code)
     if build is None and hasattr(response, "error_message"):
         response.error_message = message
     return response

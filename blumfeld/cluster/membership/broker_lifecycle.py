@@ -42,7 +42,7 @@ from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
 from blumfeld.concurrency.backoff import Backoff
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.broker_heartbeat import BrokerHeartbeatRequest, BrokerHeartbeatResponse
-from blumfeld.protocol.messages.broker_registration import BrokerRegistrationRequest, BrokerRegistrationResponse
+from blumfeld.protocol.messages.broker_registration import BrokerRegistrationRequest
 
 if TYPE_CHECKING:
     from blumfeld.cluster.membership.controller_channel import ControllerChannel
@@ -352,7 +352,7 @@ class BrokerLifecycle:
         backoff = Backoff(INITIAL_BACKOFF_S, MAX_BACKOFF_S)
         while not self._is_superseded:
             remaining_ms = (deadline - self._clock.monotonic()) * 1000
-            response: BrokerRegistrationResponse = await self._channel.send(request, timeout_ms=max(remaining_ms, 1.0))
+            response = await self._channel.send(request, timeout_ms=max(remaining_ms, 1.0))
             error = ErrorCode(response.error_code)
             if error is ErrorCode.NONE:
                 self.broker_epoch = self._last_epoch = response.broker_epoch
@@ -416,9 +416,7 @@ class BrokerLifecycle:
             request.unknown_tagged_fields = {LOG_ENDS_TAG: self._log_ends() if self._ready else b""}
         sent_at = self._clock.monotonic()
         try:
-            response: BrokerHeartbeatResponse = await self._channel.send(
-                request, timeout_ms=self._interval_s * 1000, fail_fast=shutting_down
-            )
+            response = await self._channel.send(request, timeout_ms=self._interval_s * 1000, fail_fast=shutting_down)
         except NoController:
             await self._shut_down()
             return 0.0
@@ -471,9 +469,7 @@ class BrokerLifecycle:
         """
         listeners = self._listeners
         try:
-            response: BrokerRegistrationResponse = await self._channel.send(
-                self._registration_request(), timeout_ms=self._interval_s * 1000
-            )
+            response = await self._channel.send(self._registration_request(), timeout_ms=self._interval_s * 1000)
         except ControllerUnavailable as error:
             _log.info("Could not register this broker's new listeners with the controller; retrying: %s", error)
             return False

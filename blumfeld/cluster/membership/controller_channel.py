@@ -21,7 +21,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
 from blumfeld.cluster.controller.context import ControllerContext
 from blumfeld.cluster.membership.producer_id_manager import ProducerIdManager
@@ -34,8 +34,9 @@ from blumfeld.security.principal import ANONYMOUS, Principal
 
 if TYPE_CHECKING:
     from blumfeld.env.environment import Env
+    from blumfeld.protocol.messages.allocate_producer_ids import AllocateProducerIdsResponse
     from blumfeld.protocol.messages.header import RequestHeader
-    from blumfeld.protocol.schema import Request
+    from blumfeld.protocol.schema import R, Request
     from blumfeld.security.client_security import ClientSecurityProvider
 
 INITIAL_BACKOFF_S: Final = 0.02
@@ -139,7 +140,7 @@ class ControllerChannel:
         """The kraft.version feature level of the metadata quorum."""
         return self._quorum.kraft_version
 
-    async def send(self, request: Request, *, timeout_ms: float, fail_fast: bool = False) -> Any:
+    async def send(self, request: Request[R], *, timeout_ms: float, fail_fast: bool = False) -> R:
         """Send one of the broker's own requests, such as a heartbeat or AlterPartition, and return the response.
 
         With `fail_fast`, the request fails before its timeout if a majority of the controllers is down.
@@ -153,13 +154,13 @@ class ControllerChannel:
 
     async def forward(
         self,
-        request: Request,
+        request: Request[R],
         header: RequestHeader,
         *,
         client_host: str,
         timeout_ms: float,
         principal: Principal = ANONYMOUS,
-    ) -> Any:
+    ) -> R:
         """Forward a client's admin request to the controller in the client's API version, and return the response.
 
         Raises:
@@ -195,7 +196,7 @@ class ControllerChannel:
         if self._client is not None:
             self._client.close()
 
-    async def _allocate_producer_ids(self) -> Any:
+    async def _allocate_producer_ids(self) -> AllocateProducerIdsResponse:
         from blumfeld.protocol.messages.allocate_producer_ids import AllocateProducerIdsRequest
 
         request = AllocateProducerIdsRequest(broker_id=self._node_id, broker_epoch=self.broker_epoch)
@@ -203,13 +204,13 @@ class ControllerChannel:
 
     async def _send_with_retries(
         self,
-        request: Request,
+        request: Request[R],
         wire_request: Request,
         context: ControllerContext,
         timeout_ms: float,
         *,
         fail_fast: bool = False,
-    ) -> Any:
+    ) -> R:
         clock = self._env.clock
         deadline = clock.monotonic() + timeout_ms / 1000
         backoff = Backoff(INITIAL_BACKOFF_S, MAX_BACKOFF_S)
@@ -222,7 +223,7 @@ class ControllerChannel:
                     response = unwrap(response, type(request).KEY, context.api_version)
                 if not is_not_controller_error(response):
                     self.last_error = None
-                    return response
+                    return cast("R", response)
                 reason = "the contacted node is not the active controller"
             except UnsupportedByPeer as error:
                 raise ControllerUnavailable(str(error)) from error
@@ -238,7 +239,7 @@ class ControllerChannel:
     async def _send_once(
         self, request: Request, wire_request: Request, context: ControllerContext, timeout_ms: float
     ) -> Any:
-        """Send a request to the active controller once, without retrying."""
+        """Send a request to the active controller once, and return its response, which may be in an Envelope."""
         if self._local is not None and self._local.is_active:
             return await self._local.handle(request, context)
         leader = self._quorum.leader_id

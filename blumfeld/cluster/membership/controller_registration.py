@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from blumfeld.cluster.metadata.cluster import Endpoint, VersionRange
     from blumfeld.cluster.metadata.delta import MetadataDelta
     from blumfeld.cluster.metadata.image import MetadataImage
+    from blumfeld.protocol.schema import R, Request
 
 _log = logging.getLogger("blumfeld.cluster.controller.registration")
 
@@ -31,7 +32,7 @@ TIMEOUT_MS: Final = 30_000
 class Channel(Protocol):
     """The channel to the active controller; implemented by `ControllerChannel`."""
 
-    async def send(self, request: Any, *, timeout_ms: float) -> Any: ...
+    async def send(self, request: Request[R], *, timeout_ms: float) -> R: ...
 
 
 def controller_registration(

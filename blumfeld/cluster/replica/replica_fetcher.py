@@ -22,7 +22,7 @@ from blumfeld.cluster.replica.follower_fetch_state import FollowerFetchState
 from blumfeld.concurrency.backoff import Backoff
 from blumfeld.concurrency.time_slicing import TimeSlicer
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
-from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
+from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest
 from blumfeld.rpc.node_client import NodeClient, NodeConnectionError
 
 if TYPE_CHECKING:
@@ -349,9 +349,7 @@ class ReplicaFetcher:
             replica_id=self._membership.node_id,
             topics=[ListOffsetsRequest.Topic(name=n, partitions=p) for n, p in topics.items()],
         )
-        response: ListOffsetsResponse = await client.send(
-            request, timeout_ms=self._timeout_ms, max_version=LIST_OFFSETS_VERSION
-        )
+        response = await client.send(request, timeout_ms=self._timeout_ms, max_version=LIST_OFFSETS_VERSION)
         return {
             (topic.name, result.partition_index): result.offset
             for topic in response.topics

@@ -190,7 +190,7 @@ class InternalTopic:
             ],
         )
         request = CreateTopicsRequest(topics=[topic], timeout_ms=CREATE_TIMEOUT_MS)
-        response: CreateTopicsResponse = await self._controller.send(request, timeout_ms=CREATE_TIMEOUT_MS)
+        response = await self._controller.send(request, timeout_ms=CREATE_TIMEOUT_MS)
         return response.topics[0]
 
     def _failed(self, error: str) -> bool:

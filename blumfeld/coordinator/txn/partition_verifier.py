@@ -22,7 +22,6 @@ from blumfeld.coordinator.runtime.lazy_response import LazyResponse
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.add_partitions_to_txn import (
     AddPartitionsToTxnRequest,
-    AddPartitionsToTxnResponse,
     AddPartitionsToTxnTopic,
 )
 from blumfeld.rpc.errors import NodeConnectionError
@@ -208,9 +207,7 @@ class TransactionVerifier:
 
     async def _send_batch(self, broker_id: int, batch: Mapping[str, _Verification]) -> None:
         try:
-            response: AddPartitionsToTxnResponse = await self._brokers.send(
-                broker_id, _request(batch), self._timeout_ms
-            )
+            response = await self._brokers.send(broker_id, _request(batch), self._timeout_ms)
             error = ErrorCode(response.error_code)
         except (NodeConnectionError, ProtocolError) as failure:
             _log.debug(

@@ -12,7 +12,9 @@ class AddPartitionsToTxnTopic(Struct):
     partitions: Array[Int32]
 
 
-class AddPartitionsToTxnRequest(Request, key=ApiKey.ADD_PARTITIONS_TO_TXN, versions="0-5", flexible="3+"):
+class AddPartitionsToTxnRequest(
+    Request["AddPartitionsToTxnResponse"], key=ApiKey.ADD_PARTITIONS_TO_TXN, versions="0-5", flexible="3+"
+):
     """A request to add partitions to transactions.
 
     Up to version 3, the request comes from a client and covers one transaction. From version 4, it comes from a broker

@@ -7,7 +7,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int16, Int32, String, UInt16, Uuid
 
 
-class AddRaftVoterRequest(Request, key=ApiKey.ADD_RAFT_VOTER, versions="0-1", flexible="0+"):
+class AddRaftVoterRequest(Request["AddRaftVoterResponse"], key=ApiKey.ADD_RAFT_VOTER, versions="0-1", flexible="0+"):
     """A request with the new voter's node id, directory id and listeners.
 
     Version 1 adds `ack_when_committed` (KIP-1186).

@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Int16, Int32, Int64
 
 
-class AllocateProducerIdsRequest(Request, key=ApiKey.ALLOCATE_PRODUCER_IDS, versions="0", flexible="0+"):
+class AllocateProducerIdsRequest(
+    Request["AllocateProducerIdsResponse"], key=ApiKey.ALLOCATE_PRODUCER_IDS, versions="0", flexible="0+"
+):
     broker_id: Int32
     broker_epoch: Int64 = -1
 

@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Float64, Int16, Int32, String
 
 
-class AlterClientQuotasRequest(Request, key=ApiKey.ALTER_CLIENT_QUOTAS, versions="0-1", flexible="1+"):
+class AlterClientQuotasRequest(
+    Request["AlterClientQuotasResponse"], key=ApiKey.ALTER_CLIENT_QUOTAS, versions="0-1", flexible="1+"
+):
     """The quota changes for each entity. A null entity name means the default entity of its type."""
 
     entries: Array[Entry]

@@ -7,7 +7,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int8, Int16, Int32, String
 
 
-class AlterConfigsRequest(Request, key=ApiKey.ALTER_CONFIGS, versions="0-2", flexible="2+"):
+class AlterConfigsRequest(Request["AlterConfigsResponse"], key=ApiKey.ALTER_CONFIGS, versions="0-2", flexible="2+"):
     """The complete dynamic configuration of each resource.
 
     Properties that are omitted are reset to their defaults, so IncrementalAlterConfigs is usually preferable.

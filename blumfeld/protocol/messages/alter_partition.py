@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int8, Int16, Int32, Int64, Uuid
 
 
-class AlterPartitionRequest(Request, key=ApiKey.ALTER_PARTITION, versions="2-3", flexible="0+"):
+class AlterPartitionRequest(
+    Request["AlterPartitionResponse"], key=ApiKey.ALTER_PARTITION, versions="2-3", flexible="0+"
+):
     """A leader's proposed ISR changes, with the leader and partition epochs that they are based on.
 
     Version 2 adds topic ids (KIP-841). Version 3 adds the broker epoch of each ISR member (KIP-903).

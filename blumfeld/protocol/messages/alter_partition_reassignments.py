@@ -8,7 +8,10 @@ from blumfeld.protocol.primitives import Array, Bool, Int16, Int32, String
 
 
 class AlterPartitionReassignmentsRequest(
-    Request, key=ApiKey.ALTER_PARTITION_REASSIGNMENTS, versions="0-1", flexible="0+"
+    Request["AlterPartitionReassignmentsResponse"],
+    key=ApiKey.ALTER_PARTITION_REASSIGNMENTS,
+    versions="0-1",
+    flexible="0+",
 ):
     """The target replicas of each partition. Null cancels a reassignment in progress.
 

@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, String
 
 
-class AlterReplicaLogDirsRequest(Request, key=ApiKey.ALTER_REPLICA_LOG_DIRS, versions="1-2", flexible="2+"):
+class AlterReplicaLogDirsRequest(
+    Request["AlterReplicaLogDirsResponse"], key=ApiKey.ALTER_REPLICA_LOG_DIRS, versions="1-2", flexible="2+"
+):
     """The replicas to move to each log directory."""
 
     dirs: Array[Dir]

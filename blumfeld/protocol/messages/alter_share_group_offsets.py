@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, Int64, String, Uuid
 
 
-class AlterShareGroupOffsetsRequest(Request, key=ApiKey.ALTER_SHARE_GROUP_OFFSETS, versions="0", flexible="0+"):
+class AlterShareGroupOffsetsRequest(
+    Request["AlterShareGroupOffsetsResponse"], key=ApiKey.ALTER_SHARE_GROUP_OFFSETS, versions="0", flexible="0+"
+):
     """The share group's new start offset for each partition."""
 
     group_id: String

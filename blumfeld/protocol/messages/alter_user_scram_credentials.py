@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bytes, Int8, Int16, Int32, String
 
 
-class AlterUserScramCredentialsRequest(Request, key=ApiKey.ALTER_USER_SCRAM_CREDENTIALS, versions="0", flexible="0+"):
+class AlterUserScramCredentialsRequest(
+    Request["AlterUserScramCredentialsResponse"], key=ApiKey.ALTER_USER_SCRAM_CREDENTIALS, versions="0", flexible="0+"
+):
     """The SCRAM credentials to delete, and those to create or replace."""
 
     deletions: Array[Deletion]

@@ -7,7 +7,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int16, Int32, Int64, String
 
 
-class ApiVersionsRequest(Request, key=ApiKey.API_VERSIONS, versions="0-5", flexible="3+"):
+class ApiVersionsRequest(Request["ApiVersionsResponse"], key=ApiKey.API_VERSIONS, versions="0-5", flexible="3+"):
     """The first request on a connection. A request with an unsupported version receives a version 0 response.
 
     Version 3 adds the client software name and version (KIP-511). Version 4 supports features whose minimum level is 0

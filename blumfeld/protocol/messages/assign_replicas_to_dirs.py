@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, Int64, Uuid
 
 
-class AssignReplicasToDirsRequest(Request, key=ApiKey.ASSIGN_REPLICAS_TO_DIRS, versions="0", flexible="0+"):
+class AssignReplicasToDirsRequest(
+    Request["AssignReplicasToDirsResponse"], key=ApiKey.ASSIGN_REPLICAS_TO_DIRS, versions="0", flexible="0+"
+):
     """The partitions that are stored in each of a broker's log directories."""
 
     broker_id: Int32

@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Int16, Int32, String, UInt16, Uuid
 
 
-class BeginQuorumEpochRequest(Request, key=ApiKey.BEGIN_QUORUM_EPOCH, versions="0-1", flexible="1+"):
+class BeginQuorumEpochRequest(
+    Request["BeginQuorumEpochResponse"], key=ApiKey.BEGIN_QUORUM_EPOCH, versions="0-1", flexible="1+"
+):
     """A leader's announcement of its epoch, which is resent until the voter acknowledges it.
 
     Version 1 adds the voter key and the leader's endpoints (KIP-853).

@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int16, Int32, Int64, Uuid
 
 
-class BrokerHeartbeatRequest(Request, key=ApiKey.BROKER_HEARTBEAT, versions="0-2", flexible="0+"):
+class BrokerHeartbeatRequest(
+    Request["BrokerHeartbeatResponse"], key=ApiKey.BROKER_HEARTBEAT, versions="0-2", flexible="0+"
+):
     """A broker's heartbeat, with which it also asks to be unfenced or to shut down.
 
     Version 1 adds offline log directories (KIP-858). Version 2 adds cordoned log directories (KIP-1066).

@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int16, Int32, Int64, String, UInt16, Uuid
 
 
-class BrokerRegistrationRequest(Request, key=ApiKey.BROKER_REGISTRATION, versions="0-4", flexible="0+"):
+class BrokerRegistrationRequest(
+    Request["BrokerRegistrationResponse"], key=ApiKey.BROKER_REGISTRATION, versions="0-4", flexible="0+"
+):
     """A broker's incarnation id, listeners, supported features and log directories.
 
     Version 1 adds the ZooKeeper migration flag (KIP-866). Version 2 adds directory ids (KIP-858). Version 3 adds the

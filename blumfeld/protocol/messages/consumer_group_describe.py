@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int8, Int16, Int32, String, Uuid
 
 
-class ConsumerGroupDescribeRequest(Request, key=ApiKey.CONSUMER_GROUP_DESCRIBE, versions="0-1", flexible="0+"):
+class ConsumerGroupDescribeRequest(
+    Request["ConsumerGroupDescribeResponse"], key=ApiKey.CONSUMER_GROUP_DESCRIBE, versions="0-1", flexible="0+"
+):
     group_ids: Array[String]
     include_authorized_operations: Bool
 

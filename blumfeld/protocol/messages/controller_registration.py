@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int16, Int32, String, UInt16, Uuid
 
 
-class ControllerRegistrationRequest(Request, key=ApiKey.CONTROLLER_REGISTRATION, versions="0", flexible="0+"):
+class ControllerRegistrationRequest(
+    Request["ControllerRegistrationResponse"], key=ApiKey.CONTROLLER_REGISTRATION, versions="0", flexible="0+"
+):
     """A controller's incarnation id, listeners and supported features."""
 
     controller_id: Int32

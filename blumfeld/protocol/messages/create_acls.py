@@ -7,7 +7,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int8, Int16, Int32, String
 
 
-class CreateAclsRequest(Request, key=ApiKey.CREATE_ACLS, versions="1-3", flexible="2+"):
+class CreateAclsRequest(Request["CreateAclsResponse"], key=ApiKey.CREATE_ACLS, versions="1-3", flexible="2+"):
     """The ACLs to create.
 
     Version 1 adds pattern types (KIP-290). Version 3 adds user resources (KIP-373).

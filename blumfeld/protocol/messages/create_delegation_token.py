@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bytes, Int16, Int32, Int64, String
 
 
-class CreateDelegationTokenRequest(Request, key=ApiKey.CREATE_DELEGATION_TOKEN, versions="1-3", flexible="2+"):
+class CreateDelegationTokenRequest(
+    Request["CreateDelegationTokenResponse"], key=ApiKey.CREATE_DELEGATION_TOKEN, versions="1-3", flexible="2+"
+):
     """The renewers and the maximum lifetime of the new delegation token.
 
     Version 3 adds an owner other than the requester (KIP-373).

@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int16, Int32, String
 
 
-class CreatePartitionsRequest(Request, key=ApiKey.CREATE_PARTITIONS, versions="0-3", flexible="2+"):
+class CreatePartitionsRequest(
+    Request["CreatePartitionsResponse"], key=ApiKey.CREATE_PARTITIONS, versions="0-3", flexible="2+"
+):
     """The new partition count of each topic, optionally with replica assignments for the new partitions.
 
     Version 3 can return THROTTLING_QUOTA_EXCEEDED (KIP-599).

@@ -7,7 +7,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Bool, Int8, Int16, Int32, String, Uuid
 
 
-class CreateTopicsRequest(Request, key=ApiKey.CREATE_TOPICS, versions="2-7", flexible="5+"):
+class CreateTopicsRequest(Request["CreateTopicsResponse"], key=ApiKey.CREATE_TOPICS, versions="2-7", flexible="5+"):
     """The topics to create, each with a partition count and replication factor or with a replica assignment.
 
     If a topic has a replica assignment, its partition count and replication factor must be -1. Otherwise, in version 4

@@ -7,7 +7,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, String
 
 
-class DeleteGroupsRequest(Request, key=ApiKey.DELETE_GROUPS, versions="0-3", flexible="2+"):
+class DeleteGroupsRequest(Request["DeleteGroupsResponse"], key=ApiKey.DELETE_GROUPS, versions="0-3", flexible="2+"):
     groups_names: Array[String]
 
 

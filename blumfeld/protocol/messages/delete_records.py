@@ -7,7 +7,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, Int64, String
 
 
-class DeleteRecordsRequest(Request, key=ApiKey.DELETE_RECORDS, versions="0-2", flexible="2+"):
+class DeleteRecordsRequest(Request["DeleteRecordsResponse"], key=ApiKey.DELETE_RECORDS, versions="0-2", flexible="2+"):
     """The new log start offset of each partition; -1 means the high watermark."""
 
     topics: Array[Topic]

@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, String, Uuid
 
 
-class DeleteShareGroupOffsetsRequest(Request, key=ApiKey.DELETE_SHARE_GROUP_OFFSETS, versions="0", flexible="0+"):
+class DeleteShareGroupOffsetsRequest(
+    Request["DeleteShareGroupOffsetsResponse"], key=ApiKey.DELETE_SHARE_GROUP_OFFSETS, versions="0", flexible="0+"
+):
     group_id: String
     topics: Array[Topic]
 

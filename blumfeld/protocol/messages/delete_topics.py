@@ -7,7 +7,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Int16, Int32, String, Uuid
 
 
-class DeleteTopicsRequest(Request, key=ApiKey.DELETE_TOPICS, versions="1-6", flexible="4+"):
+class DeleteTopicsRequest(Request["DeleteTopicsResponse"], key=ApiKey.DELETE_TOPICS, versions="1-6", flexible="4+"):
     """The topics to delete, by name or, from version 6, by id.
 
     Version 5 can return THROTTLING_QUOTA_EXCEEDED (KIP-599). Version 6 adds topic ids (KIP-516).

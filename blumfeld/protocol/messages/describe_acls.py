@@ -7,7 +7,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int8, Int16, Int32, String
 
 
-class DescribeAclsRequest(Request, key=ApiKey.DESCRIBE_ACLS, versions="1-3", flexible="2+"):
+class DescribeAclsRequest(Request["DescribeAclsResponse"], key=ApiKey.DESCRIBE_ACLS, versions="1-3", flexible="2+"):
     """A filter on the resource pattern and the access control entry of ACLs.
 
     Version 1 adds pattern types (KIP-290). Version 3 adds user resources (KIP-373).

@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Float64, Int8, Int16, Int32, String
 
 
-class DescribeClientQuotasRequest(Request, key=ApiKey.DESCRIBE_CLIENT_QUOTAS, versions="0-1", flexible="1+"):
+class DescribeClientQuotasRequest(
+    Request["DescribeClientQuotasResponse"], key=ApiKey.DESCRIBE_CLIENT_QUOTAS, versions="0-1", flexible="1+"
+):
     """A request for the client quotas that match all components of a filter.
 
     A component's match type is 0 for an exact name, 1 for the default entity and 2 for any name.

@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int8, Int16, Int32, String
 
 
-class DescribeClusterRequest(Request, key=ApiKey.DESCRIBE_CLUSTER, versions="0-2", flexible="0+"):
+class DescribeClusterRequest(
+    Request["DescribeClusterResponse"], key=ApiKey.DESCRIBE_CLUSTER, versions="0-2", flexible="0+"
+):
     """A request for the cluster's brokers or controllers.
 
     Version 1 adds the endpoint type, 1 for brokers or 2 for controllers (KIP-919). Version 2 can include fenced brokers

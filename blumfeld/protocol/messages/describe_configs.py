@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int8, Int16, Int32, String
 
 
-class DescribeConfigsRequest(Request, key=ApiKey.DESCRIBE_CONFIGS, versions="1-4", flexible="4+"):
+class DescribeConfigsRequest(
+    Request["DescribeConfigsResponse"], key=ApiKey.DESCRIBE_CONFIGS, versions="1-4", flexible="4+"
+):
     """The resources and config keys to describe. A null key list selects all configs of the resource.
 
     Version 1 adds synonyms (KIP-226). Version 3 adds documentation (KIP-569).

@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bytes, Int16, Int32, Int64, String
 
 
-class DescribeDelegationTokenRequest(Request, key=ApiKey.DESCRIBE_DELEGATION_TOKEN, versions="1-3", flexible="2+"):
+class DescribeDelegationTokenRequest(
+    Request["DescribeDelegationTokenResponse"], key=ApiKey.DESCRIBE_DELEGATION_TOKEN, versions="1-3", flexible="2+"
+):
     """A request for the delegation tokens of the given owners.
 
     If `owners` is null, all tokens that the requester may see are returned.

@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Bytes, Int16, Int32, String
 
 
-class DescribeGroupsRequest(Request, key=ApiKey.DESCRIBE_GROUPS, versions="0-6", flexible="5+"):
+class DescribeGroupsRequest(
+    Request["DescribeGroupsResponse"], key=ApiKey.DESCRIBE_GROUPS, versions="0-6", flexible="5+"
+):
     """The ids of the groups to describe.
 
     Version 3 adds authorized operations (KIP-430).

@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int16, Int32, Int64, String
 
 
-class DescribeLogDirsRequest(Request, key=ApiKey.DESCRIBE_LOG_DIRS, versions="1-5", flexible="2+"):
+class DescribeLogDirsRequest(
+    Request["DescribeLogDirsResponse"], key=ApiKey.DESCRIBE_LOG_DIRS, versions="1-5", flexible="2+"
+):
     """A request to describe a broker's log directories and the given partitions in them.
 
     If `topics` is null, all partitions are described.

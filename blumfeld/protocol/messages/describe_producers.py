@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, Int64, String
 
 
-class DescribeProducersRequest(Request, key=ApiKey.DESCRIBE_PRODUCERS, versions="0", flexible="0+"):
+class DescribeProducersRequest(
+    Request["DescribeProducersResponse"], key=ApiKey.DESCRIBE_PRODUCERS, versions="0", flexible="0+"
+):
     """The partitions to describe, which the receiving broker must lead."""
 
     topics: Array[Topic]

@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Int16, Int32, Int64, String, UInt16, Uuid
 
 
-class DescribeQuorumRequest(Request, key=ApiKey.DESCRIBE_QUORUM, versions="0-2", flexible="0+"):
+class DescribeQuorumRequest(
+    Request["DescribeQuorumResponse"], key=ApiKey.DESCRIBE_QUORUM, versions="0-2", flexible="0+"
+):
     """The Raft partitions to describe. The only one is partition 0 of `__cluster_metadata`."""
 
     topics: Array[Topic]

@@ -13,7 +13,9 @@ The field holds the number of records that members have currently acquired, for 
 """
 
 
-class DescribeShareGroupOffsetsRequest(Request, key=ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, versions="0-1", flexible="0+"):
+class DescribeShareGroupOffsetsRequest(
+    Request["DescribeShareGroupOffsetsResponse"], key=ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, versions="0-1", flexible="0+"
+):
     """A request for the start offsets of share groups in the given partitions.
 
     If a group's `topics` is null, all of its partitions are described.

@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int16, Int32, String, Uuid
 
 
-class DescribeTopicPartitionsRequest(Request, key=ApiKey.DESCRIBE_TOPIC_PARTITIONS, versions="0", flexible="0+"):
+class DescribeTopicPartitionsRequest(
+    Request["DescribeTopicPartitionsResponse"], key=ApiKey.DESCRIBE_TOPIC_PARTITIONS, versions="0", flexible="0+"
+):
     """The topics to describe, starting at an optional cursor."""
 
     topics: Array[Topic]

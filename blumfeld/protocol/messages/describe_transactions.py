@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, Int64, String
 
 
-class DescribeTransactionsRequest(Request, key=ApiKey.DESCRIBE_TRANSACTIONS, versions="0", flexible="0+"):
+class DescribeTransactionsRequest(
+    Request["DescribeTransactionsResponse"], key=ApiKey.DESCRIBE_TRANSACTIONS, versions="0", flexible="0+"
+):
     """The transactional ids to describe, which the receiving broker must coordinate."""
 
     transactional_ids: Array[String]

@@ -8,7 +8,10 @@ from blumfeld.protocol.primitives import Array, Int8, Int16, Int32, String
 
 
 class DescribeUserScramCredentialsRequest(
-    Request, key=ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS, versions="0", flexible="0+"
+    Request["DescribeUserScramCredentialsResponse"],
+    key=ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS,
+    versions="0",
+    flexible="0+",
 ):
     """The users to describe. A null or empty list requests all users."""
 

@@ -7,7 +7,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int8, Int16, Int32, String
 
 
-class ElectLeadersRequest(Request, key=ApiKey.ELECT_LEADERS, versions="0-2", flexible="2+"):
+class ElectLeadersRequest(Request["ElectLeadersResponse"], key=ApiKey.ELECT_LEADERS, versions="0-2", flexible="2+"):
     """The partitions for which to elect leaders. A null list selects all partitions.
 
     Version 1 adds unclean elections (KIP-460).

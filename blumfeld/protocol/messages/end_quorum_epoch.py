@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, String, UInt16, Uuid
 
 
-class EndQuorumEpochRequest(Request, key=ApiKey.END_QUORUM_EPOCH, versions="0-1", flexible="1+"):
+class EndQuorumEpochRequest(
+    Request["EndQuorumEpochResponse"], key=ApiKey.END_QUORUM_EPOCH, versions="0-1", flexible="1+"
+):
     """A leader's resignation with its preferred successors, the most caught-up first.
 
     Version 1 adds candidates with directory ids, and the leader's endpoints (KIP-853).

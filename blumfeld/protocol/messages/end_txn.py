@@ -7,7 +7,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Bool, Int16, Int32, Int64, String
 
 
-class EndTxnRequest(Request, key=ApiKey.END_TXN, versions="0-5", flexible="3+"):
+class EndTxnRequest(Request["EndTxnResponse"], key=ApiKey.END_TXN, versions="0-5", flexible="3+"):
     """A producer's request to commit or abort its transaction.
 
     Version 2 can return PRODUCER_FENCED (KIP-588). Version 4 can return TRANSACTION_ABORTABLE (KIP-890). Version 5

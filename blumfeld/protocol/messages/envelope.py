@@ -7,7 +7,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Bytes, Int16
 
 
-class EnvelopeRequest(Request, key=ApiKey.ENVELOPE, versions="0", flexible="0+"):
+class EnvelopeRequest(Request["EnvelopeResponse"], key=ApiKey.ENVELOPE, versions="0", flexible="0+"):
     """A forwarded request with its header, and the client's principal and address."""
 
     request_data: Bytes

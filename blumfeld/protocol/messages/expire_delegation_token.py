@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Bytes, Int16, Int32, Int64
 
 
-class ExpireDelegationTokenRequest(Request, key=ApiKey.EXPIRE_DELEGATION_TOKEN, versions="1-2", flexible="2+"):
+class ExpireDelegationTokenRequest(
+    Request["ExpireDelegationTokenResponse"], key=ApiKey.EXPIRE_DELEGATION_TOKEN, versions="1-2", flexible="2+"
+):
     """The HMAC of a delegation token, and the period after which the token expires.
 
     A negative period expires the token immediately.

@@ -8,7 +8,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Int8, Int16, Int32, Int64, Records, String, Uuid
 
 
-class FetchRequest(Request, key=ApiKey.FETCH, versions="4-18", flexible="12+"):
+class FetchRequest(Request["FetchResponse"], key=ApiKey.FETCH, versions="4-18", flexible="12+"):
     """A request for each partition's record batches, from a given offset. Partitions are served in request order.
 
     Version 4 adds the isolation level (KIP-98). Version 5 adds the follower's log start offset (KIP-107). Version 7

@@ -7,7 +7,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Int16, Int32, Int64, Records, String, UInt16, Uuid
 
 
-class FetchSnapshotRequest(Request, key=ApiKey.FETCH_SNAPSHOT, versions="0-1", flexible="0+"):
+class FetchSnapshotRequest(Request["FetchSnapshotResponse"], key=ApiKey.FETCH_SNAPSHOT, versions="0-1", flexible="0+"):
     """A request for the bytes of a snapshot, starting at a given position.
 
     The snapshot is identified by its end offset and epoch.

@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int8, Int16, Int32, String
 
 
-class FindCoordinatorRequest(Request, key=ApiKey.FIND_COORDINATOR, versions="0-6", flexible="3+"):
+class FindCoordinatorRequest(
+    Request["FindCoordinatorResponse"], key=ApiKey.FIND_COORDINATOR, versions="0-6", flexible="3+"
+):
     """A request for the coordinator of one key (up to version 3) or of several keys (from version 4).
 
     The key type is 0 for a group, 1 for a transactional id and 2 for a share partition ("group:topicId:partition").

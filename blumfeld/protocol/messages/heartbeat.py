@@ -7,7 +7,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Int16, Int32, String
 
 
-class HeartbeatRequest(Request, key=ApiKey.HEARTBEAT, versions="0-4", flexible="4+"):
+class HeartbeatRequest(Request["HeartbeatResponse"], key=ApiKey.HEARTBEAT, versions="0-4", flexible="4+"):
     """A heartbeat from a member of a classic group.
 
     Version 3 adds static membership (KIP-345).

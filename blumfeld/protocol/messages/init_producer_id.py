@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Bool, Int16, Int32, Int64, String
 
 
-class InitProducerIdRequest(Request, key=ApiKey.INIT_PRODUCER_ID, versions="0-6", flexible="2+"):
+class InitProducerIdRequest(
+    Request["InitProducerIdResponse"], key=ApiKey.INIT_PRODUCER_ID, versions="0-6", flexible="2+"
+):
     """A request for the producer id of an idempotent or transactional producer.
 
     Earlier producers with the same transactional id are fenced.

@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, Int64, String, Uuid
 
 
-class InitializeShareGroupStateRequest(Request, key=ApiKey.INITIALIZE_SHARE_GROUP_STATE, versions="0", flexible="0+"):
+class InitializeShareGroupStateRequest(
+    Request["InitializeShareGroupStateResponse"], key=ApiKey.INITIALIZE_SHARE_GROUP_STATE, versions="0", flexible="0+"
+):
     """The share partitions to initialize, each with its start offset."""
 
     group_id: String

@@ -7,7 +7,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Bytes, Int16, Int32, String
 
 
-class JoinGroupRequest(Request, key=ApiKey.JOIN_GROUP, versions="0-9", flexible="6+"):
+class JoinGroupRequest(Request["JoinGroupResponse"], key=ApiKey.JOIN_GROUP, versions="0-9", flexible="6+"):
     """A member's request to join a group, with its metadata for each supported protocol in order of preference.
 
     Version 1 adds the rebalance timeout (KIP-62). Version 4 requires a new member to rejoin with an assigned member id

@@ -7,7 +7,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, String
 
 
-class LeaveGroupRequest(Request, key=ApiKey.LEAVE_GROUP, versions="0-5", flexible="4+"):
+class LeaveGroupRequest(Request["LeaveGroupResponse"], key=ApiKey.LEAVE_GROUP, versions="0-5", flexible="4+"):
     """A request to remove one member (up to version 2) or several members (from version 3) from a group.
 
     Version 3 allows several members, including static members (KIP-345). Version 5 adds a reason (KIP-800).

@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int8, Int16, Int32, String
 
 
-class ListConfigResourcesRequest(Request, key=ApiKey.LIST_CONFIG_RESOURCES, versions="0-1", flexible="0+"):
+class ListConfigResourcesRequest(
+    Request["ListConfigResourcesResponse"], key=ApiKey.LIST_CONFIG_RESOURCES, versions="0-1", flexible="0+"
+):
     """A request to list config resources. Version 0 lists only client metrics resources.
 
     Version 1 adds a filter by resource type, where an empty list means all types (KIP-1142).

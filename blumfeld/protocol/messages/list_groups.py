@@ -7,7 +7,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, String
 
 
-class ListGroupsRequest(Request, key=ApiKey.LIST_GROUPS, versions="0-5", flexible="3+"):
+class ListGroupsRequest(Request["ListGroupsResponse"], key=ApiKey.LIST_GROUPS, versions="0-5", flexible="3+"):
     """The filters for the groups to list. An empty filter matches all groups.
 
     Version 4 adds a filter by state (KIP-518). Version 5 adds a filter by type (KIP-848).

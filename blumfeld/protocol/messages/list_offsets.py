@@ -7,7 +7,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int8, Int16, Int32, Int64, String
 
 
-class ListOffsetsRequest(Request, key=ApiKey.LIST_OFFSETS, versions="1-11", flexible="6+"):
+class ListOffsetsRequest(Request["ListOffsetsResponse"], key=ApiKey.LIST_OFFSETS, versions="1-11", flexible="6+"):
     """The timestamp to look up in each partition.
 
     Negative timestamps select special offsets:

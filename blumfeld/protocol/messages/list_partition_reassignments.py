@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, String
 
 
-class ListPartitionReassignmentsRequest(Request, key=ApiKey.LIST_PARTITION_REASSIGNMENTS, versions="0", flexible="0+"):
+class ListPartitionReassignmentsRequest(
+    Request["ListPartitionReassignmentsResponse"], key=ApiKey.LIST_PARTITION_REASSIGNMENTS, versions="0", flexible="0+"
+):
     """A request to list the ongoing reassignments of the given partitions.
 
     If `topics` is null, the reassignments of all partitions are listed.

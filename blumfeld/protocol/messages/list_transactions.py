@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, Int64, String
 
 
-class ListTransactionsRequest(Request, key=ApiKey.LIST_TRANSACTIONS, versions="0-2", flexible="0+"):
+class ListTransactionsRequest(
+    Request["ListTransactionsResponse"], key=ApiKey.LIST_TRANSACTIONS, versions="0-2", flexible="0+"
+):
     """The filters for the transactions to list. An empty filter matches all transactions.
 
     Version 1 adds a filter by duration (KIP-994). Version 2 adds a filter by transactional id pattern (KIP-1152).

@@ -7,7 +7,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Bool, Int16, Int32, String, Uuid
 
 
-class MetadataRequest(Request, key=ApiKey.METADATA, versions="0-13", flexible="9+"):
+class MetadataRequest(Request["MetadataResponse"], key=ApiKey.METADATA, versions="0-13", flexible="9+"):
     """The topics to describe. A null list selects all topics, as does an empty list in version 0.
 
     Version 4 makes automatic topic creation optional. Version 8 adds authorized operations (KIP-430). Version 10 adds

@@ -8,7 +8,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Int16, Int32, Int64, String, Uuid
 
 
-class OffsetCommitRequest(Request, key=ApiKey.OFFSET_COMMIT, versions="2-10", flexible="8+"):
+class OffsetCommitRequest(Request["OffsetCommitResponse"], key=ApiKey.OFFSET_COMMIT, versions="2-10", flexible="8+"):
     """The offsets to commit for one group.
 
     A client that is not a member of the group commits with a negative generation and an empty member id.

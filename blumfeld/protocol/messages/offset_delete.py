@@ -7,7 +7,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, String
 
 
-class OffsetDeleteRequest(Request, key=ApiKey.OFFSET_DELETE, versions="0"):
+class OffsetDeleteRequest(Request["OffsetDeleteResponse"], key=ApiKey.OFFSET_DELETE, versions="0"):
     group_id: String
     topics: Array[Topic]
 

@@ -7,7 +7,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Bool, Int16, Int32, Int64, String, Uuid
 
 
-class OffsetFetchRequest(Request, key=ApiKey.OFFSET_FETCH, versions="1-10", flexible="6+"):
+class OffsetFetchRequest(Request["OffsetFetchResponse"], key=ApiKey.OFFSET_FETCH, versions="1-10", flexible="6+"):
     """A request for a group's committed offsets in the given partitions.
 
     If `topics` is null, all of the group's committed offsets are returned.

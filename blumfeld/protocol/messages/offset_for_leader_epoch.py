@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, Int64, String
 
 
-class OffsetForLeaderEpochRequest(Request, key=ApiKey.OFFSET_FOR_LEADER_EPOCH, versions="2-4", flexible="4+"):
+class OffsetForLeaderEpochRequest(
+    Request["OffsetForLeaderEpochResponse"], key=ApiKey.OFFSET_FOR_LEADER_EPOCH, versions="2-4", flexible="4+"
+):
     """The leader epochs to look up, in order to find where two logs diverge (KIP-101, KIP-320).
 
     Version 2 adds fencing by the current leader epoch (KIP-320). Version 3 adds the replica id. The replica id -2

@@ -8,7 +8,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Int16, Int32, Int64, Records, String, Uuid
 
 
-class ProduceRequest(Request, key=ApiKey.PRODUCE, versions="3-13", flexible="9+"):
+class ProduceRequest(Request["ProduceResponse"], key=ApiKey.PRODUCE, versions="3-13", flexible="9+"):
     """The record batches to append to partitions that the broker leads. With acks=0, no response is sent.
 
     Version 3 adds transactions and message format v2 (KIP-98). Version 7 allows zstd compression (KIP-110). Version 8

@@ -7,7 +7,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Bool, Bytes, Int8, Int16, Int32, Uuid
 
 
-class PushTelemetryRequest(Request, key=ApiKey.PUSH_TELEMETRY, versions="0", flexible="0+"):
+class PushTelemetryRequest(Request["PushTelemetryResponse"], key=ApiKey.PUSH_TELEMETRY, versions="0", flexible="0+"):
     """A client's metrics in OTLP format, optionally compressed."""
 
     client_instance_id: Uuid

@@ -10,7 +10,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int8, Int16, Int32, Int64, String, Uuid
 
 
-class ReadShareGroupStateRequest(Request, key=ApiKey.READ_SHARE_GROUP_STATE, versions="0", flexible="0+"):
+class ReadShareGroupStateRequest(
+    Request["ReadShareGroupStateResponse"], key=ApiKey.READ_SHARE_GROUP_STATE, versions="0", flexible="0+"
+):
     """The share partitions to read, each with the requesting leader's epoch."""
 
     group_id: String

@@ -8,7 +8,10 @@ from blumfeld.protocol.primitives import Array, Int16, Int32, Int64, String, Uui
 
 
 class ReadShareGroupStateSummaryRequest(
-    Request, key=ApiKey.READ_SHARE_GROUP_STATE_SUMMARY, versions="0-1", flexible="0+"
+    Request["ReadShareGroupStateSummaryResponse"],
+    key=ApiKey.READ_SHARE_GROUP_STATE_SUMMARY,
+    versions="0-1",
+    flexible="0+",
 ):
     """The share partitions to summarize, each with its leader epoch, or -1 if that is unknown."""
 

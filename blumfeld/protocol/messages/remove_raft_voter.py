@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Int16, Int32, String, Uuid
 
 
-class RemoveRaftVoterRequest(Request, key=ApiKey.REMOVE_RAFT_VOTER, versions="0", flexible="0+"):
+class RemoveRaftVoterRequest(
+    Request["RemoveRaftVoterResponse"], key=ApiKey.REMOVE_RAFT_VOTER, versions="0", flexible="0+"
+):
     """The node id and directory id of the voter to remove."""
 
     cluster_id: String | None

@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Bytes, Int16, Int32, Int64
 
 
-class RenewDelegationTokenRequest(Request, key=ApiKey.RENEW_DELEGATION_TOKEN, versions="1-2", flexible="2+"):
+class RenewDelegationTokenRequest(
+    Request["RenewDelegationTokenResponse"], key=ApiKey.RENEW_DELEGATION_TOKEN, versions="1-2", flexible="2+"
+):
     """The HMAC of the token to renew, and the renewal period."""
 
     hmac: Bytes

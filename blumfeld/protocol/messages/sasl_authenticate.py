@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Bytes, Int16, Int64, String
 
 
-class SaslAuthenticateRequest(Request, key=ApiKey.SASL_AUTHENTICATE, versions="0-2", flexible="2+"):
+class SaslAuthenticateRequest(
+    Request["SaslAuthenticateResponse"], key=ApiKey.SASL_AUTHENTICATE, versions="0-2", flexible="2+"
+):
     """The client's bytes for one step of the SASL exchange."""
 
     auth_bytes: Bytes

@@ -12,7 +12,7 @@ PROBE_MECHANISM: Final = "WHICH-ONES"
 """A nonexistent mechanism that `blumfeld doctor` requests, because the error response lists the enabled mechanisms."""
 
 
-class SaslHandshakeRequest(Request, key=ApiKey.SASL_HANDSHAKE, versions="0-1"):
+class SaslHandshakeRequest(Request["SaslHandshakeResponse"], key=ApiKey.SASL_HANDSHAKE, versions="0-1"):
     """The SASL mechanism that the client wants to use.
 
     Version 1 wraps the SASL tokens in SaslAuthenticate requests (KIP-152).

@@ -8,7 +8,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int8, Int16, Int32, Int64, String, Uuid
 
 
-class ShareAcknowledgeRequest(Request, key=ApiKey.SHARE_ACKNOWLEDGE, versions="1-2", flexible="0+"):
+class ShareAcknowledgeRequest(
+    Request["ShareAcknowledgeResponse"], key=ApiKey.SHARE_ACKNOWLEDGE, versions="1-2", flexible="0+"
+):
     """A request to acknowledge records without fetching more.
 
     Version 2 adds lock renewal (KIP-1222).

@@ -8,7 +8,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int8, Int16, Int32, Int64, Records, String, Uuid
 
 
-class ShareFetchRequest(Request, key=ApiKey.SHARE_FETCH, versions="1-2", flexible="0+"):
+class ShareFetchRequest(Request["ShareFetchResponse"], key=ApiKey.SHARE_FETCH, versions="1-2", flexible="0+"):
     """A request to acquire records and to acknowledge previously acquired ones.
 
     Session epoch 0 opens a share session, and -1 closes it.

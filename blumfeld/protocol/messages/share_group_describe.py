@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int16, Int32, String, Uuid
 
 
-class ShareGroupDescribeRequest(Request, key=ApiKey.SHARE_GROUP_DESCRIBE, versions="1", flexible="0+"):
+class ShareGroupDescribeRequest(
+    Request["ShareGroupDescribeResponse"], key=ApiKey.SHARE_GROUP_DESCRIBE, versions="1", flexible="0+"
+):
     group_ids: Array[String]
     include_authorized_operations: Bool
 

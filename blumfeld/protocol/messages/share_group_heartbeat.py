@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, String, Uuid
 
 
-class ShareGroupHeartbeatRequest(Request, key=ApiKey.SHARE_GROUP_HEARTBEAT, versions="1", flexible="0+"):
+class ShareGroupHeartbeatRequest(
+    Request["ShareGroupHeartbeatResponse"], key=ApiKey.SHARE_GROUP_HEARTBEAT, versions="1", flexible="0+"
+):
     """A heartbeat from a share group member. Null fields are unchanged since the last heartbeat.
 
     Member epoch 0 joins the group, and -1 leaves it.

@@ -15,7 +15,9 @@ class KeyValue(Struct):
     value: String
 
 
-class StreamsGroupDescribeRequest(Request, key=ApiKey.STREAMS_GROUP_DESCRIBE, versions="0-1", flexible="0+"):
+class StreamsGroupDescribeRequest(
+    Request["StreamsGroupDescribeResponse"], key=ApiKey.STREAMS_GROUP_DESCRIBE, versions="0-1", flexible="0+"
+):
     group_ids: Array[String]
     include_authorized_operations: Bool
     include_topology_description: Bool = field(versions="1+", default=False)

@@ -28,7 +28,9 @@ class KeyValue(Struct):
     value: String
 
 
-class StreamsGroupHeartbeatRequest(Request, key=ApiKey.STREAMS_GROUP_HEARTBEAT, versions="0-1", flexible="0+"):
+class StreamsGroupHeartbeatRequest(
+    Request["StreamsGroupHeartbeatResponse"], key=ApiKey.STREAMS_GROUP_HEARTBEAT, versions="0-1", flexible="0+"
+):
     """A heartbeat from a streams group member. Null fields are unchanged since the last heartbeat.
 
     Member epoch 0 joins the group, -1 leaves it, and -2 leaves it temporarily as a static member. A joining member

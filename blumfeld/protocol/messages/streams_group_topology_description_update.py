@@ -34,7 +34,10 @@ class TopologyDescription(Struct):
 
 
 class StreamsGroupTopologyDescriptionUpdateRequest(
-    Request, key=ApiKey.STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE, versions="0", flexible="0+"
+    Request["StreamsGroupTopologyDescriptionUpdateResponse"],
+    key=ApiKey.STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE,
+    versions="0",
+    flexible="0+",
 ):
     group_id: String
     member_id: String

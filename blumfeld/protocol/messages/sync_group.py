@@ -7,7 +7,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bytes, Int16, Int32, String
 
 
-class SyncGroupRequest(Request, key=ApiKey.SYNC_GROUP, versions="0-5", flexible="4+"):
+class SyncGroupRequest(Request["SyncGroupResponse"], key=ApiKey.SYNC_GROUP, versions="0-5", flexible="4+"):
     """A member's request for its assignment. Only the group leader includes the assignments of all members.
 
     Version 3 adds static membership (KIP-345). Version 5 adds the protocol type and name for validation (KIP-559).

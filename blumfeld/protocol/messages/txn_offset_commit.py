@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Int16, Int32, Int64, String, Uuid
 
 
-class TxnOffsetCommitRequest(Request, key=ApiKey.TXN_OFFSET_COMMIT, versions="0-6", flexible="3+"):
+class TxnOffsetCommitRequest(
+    Request["TxnOffsetCommitResponse"], key=ApiKey.TXN_OFFSET_COMMIT, versions="0-6", flexible="3+"
+):
     """The offsets to commit, which become visible when the transaction commits.
 
     Version 2 adds leader epochs (KIP-320). Version 3 adds the member id and generation, so that the group can fence

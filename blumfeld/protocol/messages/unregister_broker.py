@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Int16, Int32, String
 
 
-class UnregisterBrokerRequest(Request, key=ApiKey.UNREGISTER_BROKER, versions="0", flexible="0+"):
+class UnregisterBrokerRequest(
+    Request["UnregisterBrokerResponse"], key=ApiKey.UNREGISTER_BROKER, versions="0", flexible="0+"
+):
     broker_id: Int32
 
 

@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Int16, Int32, String
 
 
-class UnregisterControllerRequest(Request, key=ApiKey.UNREGISTER_CONTROLLER, versions="0", flexible="0+"):
+class UnregisterControllerRequest(
+    Request["UnregisterControllerResponse"], key=ApiKey.UNREGISTER_CONTROLLER, versions="0", flexible="0+"
+):
     controller_id: Int32
 
 

@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int8, Int16, Int32, String
 
 
-class UpdateFeaturesRequest(Request, key=ApiKey.UPDATE_FEATURES, versions="0-2", flexible="0+"):
+class UpdateFeaturesRequest(
+    Request["UpdateFeaturesResponse"], key=ApiKey.UPDATE_FEATURES, versions="0-2", flexible="0+"
+):
     """The new level of each feature. Level 0 removes a feature.
 
     Version 1 adds upgrade types and `validate_only` (KIP-778).

@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, String, UInt16, Uuid
 
 
-class UpdateRaftVoterRequest(Request, key=ApiKey.UPDATE_RAFT_VOTER, versions="0", flexible="0+"):
+class UpdateRaftVoterRequest(
+    Request["UpdateRaftVoterResponse"], key=ApiKey.UPDATE_RAFT_VOTER, versions="0", flexible="0+"
+):
     """A voter's current listeners and supported kraft.version range."""
 
     cluster_id: String | None

@@ -7,7 +7,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Bool, Int16, Int32, Int64, String, UInt16, Uuid
 
 
-class VoteRequest(Request, key=ApiKey.VOTE, versions="0-2", flexible="0+"):
+class VoteRequest(Request["VoteResponse"], key=ApiKey.VOTE, versions="0-2", flexible="0+"):
     """A candidate's request for a vote, with its epoch and the end of its log.
 
     Version 1 adds the directory ids of the candidate and the voter (KIP-853). Version 2 adds pre-votes, which are not

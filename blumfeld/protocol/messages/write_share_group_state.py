@@ -10,7 +10,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int8, Int16, Int32, Int64, String, Uuid
 
 
-class WriteShareGroupStateRequest(Request, key=ApiKey.WRITE_SHARE_GROUP_STATE, versions="0-1", flexible="0+"):
+class WriteShareGroupStateRequest(
+    Request["WriteShareGroupStateResponse"], key=ApiKey.WRITE_SHARE_GROUP_STATE, versions="0-1", flexible="0+"
+):
     """The state changes of each share partition.
 
     Version 1 adds the number of records that lie after the start offset and have completed delivery (KIP-1226).

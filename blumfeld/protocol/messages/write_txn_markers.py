@@ -7,7 +7,9 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int8, Int16, Int32, Int64, String
 
 
-class WriteTxnMarkersRequest(Request, key=ApiKey.WRITE_TXN_MARKERS, versions="1-2", flexible="1+"):
+class WriteTxnMarkersRequest(
+    Request["WriteTxnMarkersResponse"], key=ApiKey.WRITE_TXN_MARKERS, versions="1-2", flexible="1+"
+):
     """The transactions to complete, each with its result and the partitions that need a marker.
 
     Version 2 adds the transaction version, which determines how epochs are validated (KIP-1228).

@@ -50,7 +50,7 @@ Lower values, such as UNKNOWN and ANY, are not valid in an ACL.
 def create_acls(state: ControllerState, request: CreateAclsRequest) -> Decision[CreateAclsResponse]:
     """Create every valid ACL in the request. Creating an ACL that already exists is not an error."""
     if not state.settings.has_authorizer:
-        return Decision([], error_response(request, ErrorCode.SECURITY_DISABLED, NO_AUTHORIZER_MESSAGE))  # type: ignore[arg-type]
+        return Decision([], error_response(request, ErrorCode.SECURITY_DISABLED, NO_AUTHORIZER_MESSAGE))
     results, requested = [], dict[_Rule, CreateAclsRequest.Creation]()
     for creation in request.creations:
         error = _validate(creation, has_cidr_acls=state.image.features.has_cidr_acls)
@@ -61,7 +61,7 @@ def create_acls(state: ControllerState, request: CreateAclsRequest) -> Decision[
         requested.pop(rule, None)
     if len(requested) > MAX_RECORDS_PER_OPERATION:
         message = f"Cannot create more than {MAX_RECORDS_PER_OPERATION} ACLs in one request. Split the request."
-        return Decision([], error_response(request, ErrorCode.INVALID_REQUEST, message))  # type: ignore[arg-type]
+        return Decision([], error_response(request, ErrorCode.INVALID_REQUEST, message))
     records: list[Record] = [
         AccessControlEntryRecord(
             id=state.entropy.uuid(),
@@ -150,7 +150,7 @@ def _existing(acls: Mapping[bytes, AccessControlEntryRecord], principals: set[st
 def delete_acls(state: ControllerState, request: DeleteAclsRequest) -> Decision[DeleteAclsResponse]:
     """Delete every ACL that matches a filter. Several filters may match the same ACL."""
     if not state.settings.has_authorizer:
-        return Decision([], error_response(request, ErrorCode.SECURITY_DISABLED, NO_AUTHORIZER_MESSAGE))  # type: ignore[arg-type]
+        return Decision([], error_response(request, ErrorCode.SECURITY_DISABLED, NO_AUTHORIZER_MESSAGE))
     acls = state.image.security.acls
     by_name: dict[str, list[AccessControlEntryRecord]] = {}
     for acl in acls.values():
@@ -172,7 +172,7 @@ def delete_acls(state: ControllerState, request: DeleteAclsRequest) -> Decision[
         )
     if len(deleted_ids) > MAX_RECORDS_PER_OPERATION:
         message = f"Cannot delete more than {MAX_RECORDS_PER_OPERATION} ACLs in one request. Use narrower filters."
-        return Decision([], error_response(request, ErrorCode.INVALID_REQUEST, message))  # type: ignore[arg-type]
+        return Decision([], error_response(request, ErrorCode.INVALID_REQUEST, message))
     return Decision(
         [RemoveAccessControlEntryRecord(id=i) for i in deleted_ids], DeleteAclsResponse(filter_results=results)
     )

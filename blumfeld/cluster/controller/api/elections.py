@@ -302,7 +302,7 @@ def elect_leaders(state: ControllerState, request: ElectLeadersRequest) -> Decis
 
     if request.election_type not in {PREFERRED, UNCLEAN}:
         message = f"Unknown election type {request.election_type}"
-        return Decision([], cast("ElectLeadersResponse", error_response(request, ErrorCode.INVALID_REQUEST, message)))
+        return Decision([], error_response(request, ErrorCode.INVALID_REQUEST, message))
     records: list[Record] = []
     results = []
     all_partitions = request.topic_partitions is None

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from blumfeld.cluster.raft.core.events import Event, Failure, PeerUnreachable, RequestFailed, ResponseReceived, Send
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
@@ -18,7 +18,7 @@ from blumfeld.rpc.node_client import NodeConnectionError, Refused, UnsupportedBy
 if TYPE_CHECKING:
     from blumfeld.cluster.raft.core import messages
     from blumfeld.cluster.raft.core.voters import Endpoint
-    from blumfeld.protocol.schema import Request
+    from blumfeld.protocol.schema import R, Request
 
 _log = logging.getLogger("blumfeld.cluster.raft.calls")
 
@@ -28,7 +28,7 @@ _FETCH_TIMEOUT_MS = 2_000
 class PeerLinks(Protocol):
     """A pool of connections to the controller listeners of other nodes, keyed by address."""
 
-    async def send(self, host: str, port: int, request: Request, *, timeout_ms: float) -> Any:
+    async def send(self, host: str, port: int, request: Request[R], *, timeout_ms: float) -> R:
         """Send `request` and return the decoded response.
 
         Raises ProtocolError or `NodeConnectionError`. Two subclasses of `NodeConnectionError` give the cause: `Refused`
@@ -80,9 +80,9 @@ class NetworkChannel:
 
         Raises NodeConnectionError or ProtocolError.
         """
-        from blumfeld.cluster.raft.rpc import apis, fetches
+        from blumfeld.cluster.raft.rpc import fetches
 
-        wire_request = apis.write_request(request, self._cluster_id)
+        wire_request = fetches.write_fetch(request, self._cluster_id)
         wire_response = await self._links.send(endpoint.host, endpoint.port, wire_request, timeout_ms=_FETCH_TIMEOUT_MS)
         return fetches.read_fetch_response(wire_response, self._listener)
 
