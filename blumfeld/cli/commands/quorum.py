@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
@@ -12,10 +12,12 @@ from blumfeld.cli.common.session import client_command
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import check
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
+from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
 from blumfeld.protocol.primitives import uuid_to_text
 
 if TYPE_CHECKING:
+    from blumfeld.protocol.messages.add_raft_voter import AddRaftVoterResponse
+    from blumfeld.protocol.messages.remove_raft_voter import RemoveRaftVoterResponse
     from blumfeld.protocol.schema import Request
 
 TOPIC = "__cluster_metadata"
@@ -90,7 +92,7 @@ async def command(cluster: ClusterClient, add: tuple[int, str, int] | None, remo
     show(rows, ("node", "role", "lag", "address", "directory"), as_json=as_json, headings={"directory": "directory ID"})
 
 
-async def describe_quorum(cluster: ClusterClient) -> Any:
+async def describe_quorum(cluster: ClusterClient) -> DescribeQuorumResponse:
     """Return the DescribeQuorum response, retrying while the quorum has no leader."""
     topic = DescribeQuorumRequest.Topic
     request_topic = topic(topic_name=TOPIC, partitions=[topic.Partition(partition_index=0)])
@@ -106,7 +108,10 @@ async def describe_quorum(cluster: ClusterClient) -> Any:
 
 
 async def _change_voters(
-    cluster: ClusterClient, request: Request, operation: str, already_applied_code: ErrorCode
+    cluster: ClusterClient,
+    request: Request[AddRaftVoterResponse | RemoveRaftVoterResponse],
+    operation: str,
+    already_applied_code: ErrorCode,
 ) -> None:
     """Send a request that adds or removes a voter, and retry it after retriable errors.
 
@@ -122,11 +127,11 @@ async def _change_voters(
     await cluster.retry(attempt)
 
 
-def _voters(description: Any) -> dict[int, Any]:
+def _voters(description: DescribeQuorumResponse) -> dict[int, DescribeQuorumResponse.Topic.Partition.ReplicaState]:
     return {voter.replica_id: voter for voter in description.topics[0].partitions[0].current_voters}
 
 
-async def _add(cluster: ClusterClient, description: Any, node_id: int, host: str, port: int) -> None:
+async def _add(cluster: ClusterClient, description: DescribeQuorumResponse, node_id: int, host: str, port: int) -> None:
     from blumfeld.protocol.messages.add_raft_voter import AddRaftVoterRequest
 
     observers = [o for o in description.topics[0].partitions[0].observers if o.replica_id == node_id]
@@ -152,7 +157,7 @@ async def _add(cluster: ClusterClient, description: Any, node_id: int, host: str
     await _change_voters(cluster, request, f"adding controller {node_id}", already_applied_code)
 
 
-async def _remove(cluster: ClusterClient, description: Any, node_id: int) -> None:
+async def _remove(cluster: ClusterClient, description: DescribeQuorumResponse, node_id: int) -> None:
     from blumfeld.protocol.messages.remove_raft_voter import RemoveRaftVoterRequest
 
     voters = _voters(description)

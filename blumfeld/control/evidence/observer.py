@@ -22,7 +22,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Se
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import count, islice
-from typing import TYPE_CHECKING, Any, Final, TypedDict, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypedDict, TypeVar, cast
 from zlib import crc32
 
 from blumfeld.broker.context import OrderedResponse
@@ -57,6 +57,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.frame import EncodedResponse
 from blumfeld.protocol.keys import ApiKey, response_class
 from blumfeld.protocol.records import read_records
+from blumfeld.protocol.schema import R
 from blumfeld.storage.errors import SliceLost
 from blumfeld.storage.segment.file_slice import FileSlice
 
@@ -64,8 +65,27 @@ if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
     from blumfeld.broker.dispatch import Handler
     from blumfeld.control.node import Node
+    from blumfeld.protocol.messages.add_offsets_to_txn import AddOffsetsToTxnRequest
+    from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest, AlterConfigsResponse
+    from blumfeld.protocol.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
+    from blumfeld.protocol.messages.end_txn import EndTxnRequest
+    from blumfeld.protocol.messages.fetch import FetchRequest, FetchResponse
+    from blumfeld.protocol.messages.heartbeat import HeartbeatRequest
+    from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
+    from blumfeld.protocol.messages.init_producer_id import InitProducerIdRequest
+    from blumfeld.protocol.messages.join_group import JoinGroupRequest
+    from blumfeld.protocol.messages.leave_group import LeaveGroupRequest
+    from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
+    from blumfeld.protocol.messages.metadata import MetadataRequest
+    from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
+    from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
+    from blumfeld.protocol.messages.produce import ProduceRequest, ProduceResponse
+    from blumfeld.protocol.messages.txn_offset_commit import TxnOffsetCommitRequest
+    from blumfeld.protocol.primitives import Buffer
 
 T = TypeVar("T")
+P = TypeVar("P")
+_Seen: TypeAlias = R | EncodedResponse | None
 OnResponse = Callable[[Any], None]
 """A function that receives a request's response, or None if the client got no response."""
 
@@ -281,33 +301,34 @@ class Observer(Middleware):
         self._skipped += len(found) > MAX_ITEMS
         return found[:MAX_ITEMS]
 
-    def _partitions(self, topics: Iterable[Any] | None, attribute: str = "partitions") -> list[tuple[str, Any]]:
+    def _partitions(self, topics: Iterable[T], partitions_of: Callable[[T], Iterable[P]]) -> list[tuple[str, P]]:
         """Return the topic name and the struct of each partition in a message."""
 
-        def entries() -> Iterator[tuple[str, Any]]:
-            for topic in self._limited(topics or ()):
+        def entries() -> Iterator[tuple[str, P]]:
+            for topic in self._limited(topics):
                 name = getattr(topic, "name", None) or getattr(topic, "topic", None)
                 name = (name or name_of(self._broker, getattr(topic, "topic_id", b"")) or "")[:MAX_NAME_LENGTH]
-                yield from ((name, partition) for partition in getattr(topic, attribute))
+                yield from ((name, partition) for partition in partitions_of(topic))
 
         return self._limited(entries())
 
-    def _fields(self, response: Any, name: str) -> Any:
+    def _array(self, response: _Seen[R], array_of: Callable[[R], Sequence[T]]) -> Sequence[T]:
         """Return an array of a response. It is empty if there is no response, or if a large one is already encoded."""
         self._skipped += isinstance(response, EncodedResponse)
-        return getattr(response, name, ())
+        return () if response is None or isinstance(response, EncodedResponse) else array_of(response)
 
     # --- Producers ---
 
-    def _produce(self, exchange: _Exchange, request: Any) -> OnResponse:
-        sent = self._partitions(request.topic_data, "partition_data")
+    def _produce(self, exchange: _Exchange, request: ProduceRequest) -> OnResponse:
+        sent = self._partitions(request.topic_data, lambda t: t.partition_data)
         offsets: dict[tuple[str, int], int] = {}
 
-        def results(response: Any) -> dict[tuple[str, int], Any]:
-            found = self._partitions(self._fields(response, "responses"), "partition_responses")
+        def results(response: _Seen[ProduceResponse]) -> dict[tuple[str, int], ProduceResponse.Topic.Partition]:
+            topics = self._array(response, lambda r: r.responses)
+            found = self._partitions(topics, lambda t: t.partition_responses)
             return {(topic, result.index): result for topic, result in found}
 
-        def on_response(response: Any) -> None:
+        def on_response(response: _Seen[ProduceResponse]) -> None:
             del self._written.listeners[id(exchange.context)]
             answered = results(response)
             for topic, data in sent:
@@ -351,14 +372,16 @@ class Observer(Middleware):
         self._sampling_bytes += size
         self._thread.do(_sample, event, batch).add_done_callback(finish)
 
-    def _transaction(self, exchange: _Exchange, request: Any) -> OnResponse | None:
+    def _transaction(
+        self, exchange: _Exchange, request: InitProducerIdRequest | AddOffsetsToTxnRequest | EndTxnRequest
+    ) -> OnResponse | None:
         """Observe a request that extends or ends a transaction. InitProducerId aborts the previous transaction."""
         name = request.transactional_id
         if not name:
             return None
         name, api = name[:MAX_NAME_LENGTH], request.KEY.name
 
-        def on_response(response: Any) -> None:
+        def on_response(response: object) -> None:
             if request.KEY is ApiKey.ADD_OFFSETS_TO_TXN:
                 self._add(Begin(**exchange.common, error=_error(response), transactional_id=name, api=api))
             else:
@@ -371,11 +394,11 @@ class Observer(Middleware):
 
     # --- Consumers ---
 
-    def _fetch(self, exchange: _Exchange, request: Any) -> OnResponse | None:
+    def _fetch(self, exchange: _Exchange, request: FetchRequest) -> OnResponse | None:
         if max(request.replica_id, request.replica_state.replica_id) >= 0:
             return None
         positions = exchange.connection.positions
-        for topic, wanted in self._partitions(request.topics):
+        for topic, wanted in self._partitions(request.topics, lambda t: t.partitions):
             if (topic, wanted.partition) not in positions:
                 if len(positions) >= MAX_ITEMS:
                     del positions[next(iter(positions))]
@@ -385,9 +408,10 @@ class Observer(Middleware):
                 )
             positions[topic, wanted.partition] = wanted.fetch_offset
 
-        def on_response(response: Any) -> None:
+        def on_response(response: _Seen[FetchResponse]) -> None:
             common = self._common(exchange.connection)  # a fetch may have waited for the records that it returns
-            for topic, result in self._partitions(self._fields(response, "responses")):
+            topics = self._array(response, lambda r: r.responses)
+            for topic, result in self._partitions(topics, lambda t: t.partitions):
                 key = topic, result.partition_index
                 if key in positions and (result.error_code or len(result.records or b"")):
                     found = self._broker.image.topics.get(topic)
@@ -408,12 +432,13 @@ class Observer(Middleware):
 
         return on_response
 
-    def _list_offsets(self, exchange: _Exchange, request: Any) -> OnResponse:
-        asked = self._partitions(request.topics)
+    def _list_offsets(self, exchange: _Exchange, request: ListOffsetsRequest) -> OnResponse:
+        asked = self._partitions(request.topics, lambda t: t.partitions)
         latest = {(topic, item.partition_index) for topic, item in asked if item.timestamp == _LATEST_TIMESTAMP}
 
-        def on_response(response: Any) -> None:
-            for topic, result in self._partitions(self._fields(response, "topics")):
+        def on_response(response: _Seen[ListOffsetsResponse]) -> None:
+            topics = self._array(response, lambda r: r.topics)
+            for topic, result in self._partitions(topics, lambda t: t.partitions):
                 if (topic, result.partition_index) in latest and not result.error_code:
                     found = self._broker.replicas.partitions_of(topic).get(result.partition_index)
                     event = Latest(
@@ -424,11 +449,13 @@ class Observer(Middleware):
 
         return on_response
 
-    def _commit(self, exchange: _Exchange, request: Any) -> OnResponse:
-        sent = self._partitions(request.topics)
+    def _commit(self, exchange: _Exchange, request: OffsetCommitRequest | TxnOffsetCommitRequest) -> OnResponse:
+        topics: Sequence[OffsetCommitRequest.Topic | TxnOffsetCommitRequest.Topic] = request.topics
+        sent: Sequence[tuple[str, OffsetCommitRequest.Topic.Partition | TxnOffsetCommitRequest.Topic.Partition]]
+        sent = self._partitions(topics, lambda t: t.partitions)
 
-        def on_response(response: Any) -> None:
-            answered = self._partitions(self._fields(response, "topics"))
+        def on_response(response: _Seen[OffsetCommitResponse]) -> None:
+            answered = self._partitions(self._array(response, lambda r: r.topics), lambda t: t.partitions)
             results = {(topic, result.partition_index): result for topic, result in answered}
             for topic, item in sent:
                 self._add(
@@ -446,12 +473,15 @@ class Observer(Middleware):
 
         return on_response
 
-    def _offset_fetch(self, exchange: _Exchange, request: Any) -> OnResponse:
-        def on_response(response: Any) -> None:
+    def _offset_fetch(self, exchange: _Exchange, request: OffsetFetchRequest) -> OnResponse:
+        def on_response(response: _Seen[OffsetFetchResponse]) -> None:
             # Consumers ask for one group. Only admin clients ask for several.
-            groups = self._fields(response, "groups")
+            groups = self._array(response, lambda r: r.groups)
             group = groups[0].group_id if groups else request.group_id
-            for topic, result in self._partitions(groups[0].topics if groups else getattr(response, "topics", ())):
+            topics: Sequence[OffsetFetchResponse.Group.Topic] = (
+                groups[0].topics if groups else getattr(response, "topics", ())
+            )
+            for topic, result in self._partitions(topics, lambda t: t.partitions):
                 self._add(
                     Committed(
                         **exchange.common,
@@ -465,7 +495,11 @@ class Observer(Middleware):
 
         return on_response
 
-    def _membership(self, exchange: _Exchange, request: Any) -> OnResponse | None:
+    def _membership(
+        self,
+        exchange: _Exchange,
+        request: JoinGroupRequest | HeartbeatRequest | LeaveGroupRequest | ConsumerGroupHeartbeatRequest,
+    ) -> OnResponse | None:
         """Observe a join, a heartbeat or a leave of either group protocol."""
         group, connection = request.group_id[:MAX_NAME_LENGTH], exchange.connection
         if request.KEY is ApiKey.LEAVE_GROUP or getattr(request, "member_epoch", 0) < 0:
@@ -474,15 +508,14 @@ class Observer(Middleware):
                 self._add(Leave(**exchange.common, group=group, member=member, reason=reason[:MAX_NAME_LENGTH]))
             return None
 
-        def on_response(response: Any) -> None:
+        def on_response(response: object) -> None:
             if isinstance(response, EncodedResponse):  # a cached Heartbeat response of a few bytes
                 version = exchange.context.api_version
                 response = response_class(response.KEY).decode(b"".join(response.encode_parts(version)), version)
             error = _error(response)
             if request.KEY is ApiKey.JOIN_GROUP and error in ("", "MEMBER_ID_REQUIRED", NO_RESPONSE):
-                self._add(
-                    Setting(**exchange.common, group=group, name="session.timeout.ms", value=request.session_timeout_ms)
-                )
+                timeout_ms = cast("JoinGroupRequest", request).session_timeout_ms
+                self._add(Setting(**exchange.common, group=group, name="session.timeout.ms", value=timeout_ms))
             member = (getattr(response, "member_id", None) or request.member_id)[:MAX_NAME_LENGTH]
             is_join = request.KEY is ApiKey.JOIN_GROUP or getattr(request, "member_epoch", None) == 0
             if error or is_join or connection.member != (group, member):
@@ -499,26 +532,31 @@ class Observer(Middleware):
 
     # --- Topics and settings ---
 
-    def _metadata(self, exchange: _Exchange, request: Any) -> OnResponse | None:
+    def _metadata(self, exchange: _Exchange, request: MetadataRequest) -> OnResponse | None:
         if not request.allow_auto_topic_creation or not request.topics:
             return None
         names = (topic.name for topic in self._limited(request.topics))
         missing = [name for name in names if name and self._broker.image.topics.get(name) is None]
 
-        def on_response(response: Any) -> None:
+        def on_response(response: object) -> None:
             for name in missing:
                 if self._broker.image.topics.get(name) is not None:
                     self._add(Created(**exchange.common, topic=name))
 
         return on_response if missing else None
 
-    def _alter_configs(self, exchange: _Exchange, request: Any) -> OnResponse:
-        def on_response(response: Any) -> None:
-            results = self._limited(self._fields(response, "responses"))
+    def _alter_configs(
+        self, exchange: _Exchange, request: AlterConfigsRequest | IncrementalAlterConfigsRequest
+    ) -> OnResponse:
+        def on_response(response: _Seen[AlterConfigsResponse]) -> None:
+            results = self._limited(self._array(response, lambda r: r.responses))
             accepted = {result.resource_name for result in results if not result.error_code}
-            groups = (item for item in self._limited(request.resources) if item.resource_type == _GROUP_RESOURCE)
+            resources: Sequence[AlterConfigsRequest.Resource | IncrementalAlterConfigsRequest.Resource] = (
+                request.resources
+            )
+            groups = (item for item in self._limited(resources) if item.resource_type == _GROUP_RESOURCE)
             for group, config in self._limited((item.resource_name, c) for item in groups for c in item.configs):
-                if group in accepted and re.fullmatch(r"[0-9]{1,10}", config.value or ""):
+                if group in accepted and config.value and re.fullmatch(r"[0-9]{1,10}", config.value):
                     name, value = config.name[:MAX_NAME_LENGTH], int(config.value)
                     self._add(Setting(**exchange.common, group=group[:MAX_NAME_LENGTH], name=name, value=value))
 
@@ -547,9 +585,10 @@ def _error(result: Any) -> str:
     return ErrorCode(result.error_code).name if getattr(result, "error_code", 0) else ""
 
 
-def _end_offsets(result: Any, offset: int) -> tuple[int, int]:
+def _end_offsets(result: FetchResponse.Topic.Partition, offset: int) -> tuple[int, int]:
     """Return the lowest and the highest possible end offset of a partition's fetch result that starts at `offset`."""
-    records, at, size = result.records or b"", 0, _BATCH_HEADER.size
+    records = cast("Buffer | FileSlice", result.records or b"")
+    at, size = 0, _BATCH_HEADER.size
     with suppress(SliceLost, OSError):
         for _ in range(MAX_SCANNED_BATCHES):
             if at + size > len(records):

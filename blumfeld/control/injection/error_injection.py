@@ -136,7 +136,7 @@ def errors_in(struct: Struct) -> Iterable[ErrorCode]:
 # --- Responses to read-only requests ---
 
 
-async def _edit_response(fault: Fault, authorized: AuthorizedRequest) -> AnyResponse | None:
+async def _edit_response(fault: Fault, authorized: AuthorizedRequest[Any]) -> AnyResponse | None:
     broker, request, code = authorized.broker, authorized.request, fault.error
     session_id = 0
     failed_partitions: dict[tuple[str, bytes], set[int]] = {}
@@ -226,7 +226,7 @@ class _DenyAll:
 _DENY_ALL: Any = _DenyAll()
 
 
-class _DeniedRequest(AuthorizedRequest):
+class _DeniedRequest(AuthorizedRequest[Any]):
     """A request context in which every authorization check fails, including checks on topics that do not exist."""
 
     __slots__ = ()

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from blumfeld.broker.dispatch import Handler
     from blumfeld.security.authorizer import Authorizer
 
-Guard: TypeAlias = Callable[[AuthorizedRequest], Any]
+Guard: TypeAlias = Callable[[AuthorizedRequest[Any]], Any]
 
 PRE_AUTHENTICATION_APIS = frozenset({ApiKey.API_VERSIONS, ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE})
 

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from itertools import islice
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 
 from blumfeld.broker.context import OrderedResponse
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.frame import EncodedResponse
 from blumfeld.protocol.keys import ApiKey, response_class
-from blumfeld.protocol.schema import Response
+from blumfeld.protocol.schema import R, Request, Response, Struct
 from blumfeld.security.acls import CLUSTER_NAME, Operation, ResourceType
 
 if TYPE_CHECKING:
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
 P = TypeVar("P")
 A = TypeVar("A")
+Q_co = TypeVar("Q_co", bound=Request, covariant=True)
 
 _FIRST_VERSION_WITH_TOPIC_IDS: Mapping[int, int] = {
     ApiKey.PRODUCE: 13,
@@ -32,13 +33,13 @@ _FIRST_VERSION_WITH_TOPIC_IDS: Mapping[int, int] = {
 """In earlier versions, an empty topic name is authorized like any other name."""
 
 
-class AuthorizedRequest:
+class AuthorizedRequest(Generic[Q_co]):
     """A request whose ACLs are being checked, together with the client's permissions and the handler."""
 
     __slots__ = ("access", "broker", "context", "handler", "request")
 
     def __init__(
-        self, access: Permissions, broker: Any, context: Any, request: Any, handler: Callable[..., Any]
+        self, access: Permissions, broker: Any, context: Any, request: Q_co, handler: Callable[..., Any]
     ) -> None:
         self.access = access
         self.broker = broker
@@ -68,13 +69,13 @@ class AuthorizedRequest:
         """Return whether the client may describe a topic, without logging a denial."""
         return self.access.rules.allows(Operation.DESCRIBE, ResourceType.TOPIC, name)
 
-    def topic_name(self, topic: Any) -> str | None:
+    def topic_name(self, name: str | None, topic_id: bytes) -> str | None:
         """Return the name of a topic that is given by name or ID, or None if the ID is unknown."""
-        if topic.name:
-            return str(topic.name)
+        if name:
+            return name
         if self.context.api_version < _FIRST_VERSION_WITH_TOPIC_IDS.get(type(self.request).KEY, 0):
             return ""
-        found = self.broker.image.topics.get_by_id(topic.topic_id)
+        found = self.broker.image.topics.get_by_id(topic_id)
         return None if found is None else str(found.name)
 
     # Calling the handler.
@@ -85,14 +86,15 @@ class AuthorizedRequest:
 
     def deny(self, error: ErrorCode, **fields: Any) -> Any:
         """Return a response with a top-level error and the given fields."""
-        return type(self.request).RESPONSE(error_code=error, **fields)
+        response_type: Any = type(self.request).RESPONSE
+        return response_type(error_code=error, **fields)
 
     def handle_authorized_parts(
-        self,
-        request_field: str,
-        response_field: str,
-        may: Callable[[Any], bool],
-        deny: Callable[[Any], Any],
+        self: AuthorizedRequest[Request[R]],
+        parts: Sequence[P],
+        results_of: Callable[[R], Sequence[A]],
+        may: Callable[[P], bool],
+        deny: Callable[[P], A],
         *,
         always_handle: bool = False,
     ) -> Any:
@@ -101,33 +103,33 @@ class AuthorizedRequest:
         A response with a top-level error is returned unchanged.
 
         Args:
-            request_field: The name of the request field that lists the parts.
-            response_field: The name of the response field that lists their results.
+            parts: The value of the request field that lists the parts.
+            results_of: A function that returns the value of the response field that lists their results.
             always_handle: Call the handler even if no part is authorized, because the handler may return a top-level
                 error.
         """
-        request = self.request
-        allowed, denied = split_authorized(getattr(request, request_field), may, deny)
+        allowed, denied = split_authorized(parts, may, deny)
         if not denied:
             return self.handle()
-        if not allowed and not always_handle:
-            return type(request).RESPONSE(**{response_field: list(denied.values())})
-        setattr(request, request_field, allowed)
 
-        def merge(response: Any) -> Any:
+        def merge(response: R) -> R:
             if not getattr(response, "error_code", ErrorCode.NONE):
-                setattr(response, response_field, merge_in_order(getattr(response, response_field), denied))
+                results = results_of(response)
+                _replace_array(response, results, merge_in_order(results, denied))
             return response
 
+        if not allowed and not always_handle:
+            return merge(type(self.request).RESPONSE())
+        _replace_array(self.request, parts, allowed)
         return self.map_response(self.handle(), merge)
 
-    def map_response(self, reply: Any, transform: Callable[[Any], Any]) -> Any:
+    def map_response(self: AuthorizedRequest[Request[R]], reply: Any, transform: Callable[[R], R]) -> Any:
         """Apply `transform` to a handler's response, immediately or when it completes.
 
         `transform` may run in a worker thread, on a private copy of the response.
         """
         if isinstance(reply, Response):
-            return transform(reply)
+            return transform(cast("R", reply))
         if reply is None:
             return None
         later = self._map_async(reply, transform)
@@ -141,6 +143,11 @@ class AuthorizedRequest:
                 lambda: EncodedResponse(transform(_decode(response, version)), version)
             )
         return None if response is None else transform(response)
+
+
+def _replace_array(message: Struct, old: Sequence[A], new: list[A]) -> None:
+    """Assign `new` to the field that holds `old`. `old` is left unchanged, because other messages may share it."""
+    setattr(message, next(field.name for field in type(message).fields if getattr(message, field.name) is old), new)
 
 
 def _decode(response: EncodedResponse, version: int) -> Response:

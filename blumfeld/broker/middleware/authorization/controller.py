@@ -12,9 +12,9 @@ CLUSTER_ACTION.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Mapping
 from copy import copy
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from blumfeld.broker.middleware.authorization import PRE_AUTHENTICATION_APIS, Guard, load_guard, with_guard
 from blumfeld.broker.middleware.authorization.authorized_request import (
@@ -22,7 +22,7 @@ from blumfeld.broker.middleware.authorization.authorized_request import (
     merge_in_order,
     split_authorized,
 )
-from blumfeld.broker.middleware.authorization.cluster import authorize_config_resources
+from blumfeld.broker.middleware.authorization.cluster import authorize_config_changes
 from blumfeld.broker.middleware.chain import Middleware
 from blumfeld.cluster.controller.api_table import CONTROLLER_APIS, HandlerKind
 from blumfeld.cluster.controller.error_responses import error_response
@@ -42,6 +42,13 @@ if TYPE_CHECKING:
     from blumfeld.broker.dispatch import Handler
     from blumfeld.cluster.controller.context import ControllerContext
     from blumfeld.cluster.controller.quorum_controller import QuorumController
+    from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest
+    from blumfeld.protocol.messages.create_delegation_token import CreateDelegationTokenRequest
+    from blumfeld.protocol.messages.create_partitions import CreatePartitionsRequest
+    from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
+    from blumfeld.protocol.messages.delete_topics import DeleteTopicsRequest
+    from blumfeld.protocol.messages.fetch import FetchRequest
+    from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
     from blumfeld.protocol.schema import Request
     from blumfeld.security.authorizer import Authorizer
 
@@ -136,11 +143,11 @@ def _cluster_denial(request: Request, version: int) -> Any:
     if type(request).KEY is ApiKey.FETCH and version < _FIRST_FETCH_WITHOUT_PARTITION_ERRORS:
         from blumfeld.broker.middleware.authorization.records import denied_fetch_topics
 
-        response.responses = denied_fetch_topics(request, _CLUSTER_DENIED)
+        response.responses = denied_fetch_topics(cast("FetchRequest", request), _CLUSTER_DENIED)
     return response
 
 
-def _create_topics(call: AuthorizedRequest) -> Any:
+def _create_topics(call: AuthorizedRequest[CreateTopicsRequest]) -> Any:
     """Authorize a CreateTopics request, which requires CREATE on the cluster or on each topic.
 
     The response includes a topic's configs only if the client has DESCRIBE_CONFIGS on it.
@@ -149,11 +156,11 @@ def _create_topics(call: AuthorizedRequest) -> Any:
     may_all = rules.allows(Operation.CREATE, ResourceType.CLUSTER, CLUSTER_NAME)
     counts = Counter(topic.name for topic in call.request.topics)
 
-    def is_allowed(topic: Any) -> bool:
+    def is_allowed(topic: CreateTopicsRequest.Topic) -> bool:
         is_invalid = counts[topic.name] > 1 or topic.name == CLUSTER_METADATA_TOPIC  # the controller rejects these
         return may_all or is_invalid or call.may_on_topic(Operation.CREATE, topic.name)
 
-    def hide_configs(response: Any) -> Any:
+    def hide_configs(response: CreateTopicsResponse) -> CreateTopicsResponse:
         for topic in response.topics:
             show_configs = topic.error_code or rules.allows(Operation.DESCRIBE_CONFIGS, ResourceType.TOPIC, topic.name)
             if not show_configs:
@@ -163,8 +170,8 @@ def _create_topics(call: AuthorizedRequest) -> Any:
         return response
 
     reply = call.handle_authorized_parts(
-        "topics",
-        "topics",
+        call.request.topics,
+        lambda response: response.topics,
         is_allowed,
         lambda topic: CreateTopicsResponse.Topic(
             name=topic.name, error_code=_TOPIC_DENIED, error_message="Authorization failed."
@@ -173,7 +180,7 @@ def _create_topics(call: AuthorizedRequest) -> Any:
     return call.map_response(reply, hide_configs)
 
 
-def _delete_topics(call: AuthorizedRequest) -> Any:
+def _delete_topics(call: AuthorizedRequest[DeleteTopicsRequest]) -> Any:
     """Authorize a DeleteTopics request, which requires DELETE on each topic.
 
     Deleting a topic by name also requires DESCRIBE on it, because the response shows whether the topic exists.
@@ -185,18 +192,18 @@ def _delete_topics(call: AuthorizedRequest) -> Any:
         may_delete = topics.get(name) is None or call.may_on_topic(Operation.DELETE, name)
         return may_delete and call.may_on_topic(Operation.DESCRIBE, name)
 
-    def is_allowed(topic: Any) -> bool:
+    def is_allowed(topic: DeleteTopicsRequest.Topic) -> bool:
         if topic.name:
             return is_name_allowed(topic.name)
-        return call.may_on_topic(Operation.DELETE, call.topic_name(topic))
+        return call.may_on_topic(Operation.DELETE, call.topic_name(topic.name, topic.topic_id))
 
     def deny(name: str | None, topic_id: bytes = ZERO_UUID) -> DeleteTopicsResponse.Topic:
         return DeleteTopicsResponse.Topic(
             name=name, topic_id=topic_id, error_code=_TOPIC_DENIED, error_message=_TOPIC_DENIED.text
         )
 
-    def deny_topic(topic: Any) -> DeleteTopicsResponse.Topic:
-        name = call.topic_name(topic)
+    def deny_topic(topic: DeleteTopicsRequest.Topic) -> DeleteTopicsResponse.Topic:
+        name = call.topic_name(topic.name, topic.topic_id)
         return deny(name if topic.name or (name and call.is_topic_visible(name)) else None, topic.topic_id)
 
     request.topic_names, by_name = split_authorized(request.topic_names, is_name_allowed, deny)
@@ -205,24 +212,24 @@ def _delete_topics(call: AuthorizedRequest) -> Any:
     if not request.topic_names and not request.topics:
         return DeleteTopicsResponse(responses=list(denied.values()))
 
-    def merge(response: Any) -> Any:
+    def merge(response: DeleteTopicsResponse) -> DeleteTopicsResponse:
         response.responses = merge_in_order(response.responses, denied)
         return response
 
     return call.map_response(call.handle(), merge)
 
 
-def _create_partitions(call: AuthorizedRequest) -> Any:
+def _create_partitions(call: AuthorizedRequest[CreatePartitionsRequest]) -> Any:
     """Authorize a CreatePartitions request, which requires ALTER on each topic."""
     return call.handle_authorized_parts(
-        "topics",
-        "results",
+        call.request.topics,
+        lambda response: response.results,
         lambda topic: call.may_on_topic(Operation.ALTER, topic.name),
         lambda topic: CreatePartitionsResponse.Result(name=topic.name, error_code=_TOPIC_DENIED, error_message=None),
     )
 
 
-def _alter_configs(call: AuthorizedRequest) -> Any:
+def _alter_configs(call: AuthorizedRequest[AlterConfigsRequest | IncrementalAlterConfigsRequest]) -> Any:
     """Authorize a config change.
 
     A topic or group config requires ALTER_CONFIGS on that topic or group. Other configs require ALTER_CONFIGS on the
@@ -233,11 +240,10 @@ def _alter_configs(call: AuthorizedRequest) -> Any:
         is_logger = resource_type == ConfigResourceType.BROKER_LOGGER
         return Operation.CLUSTER_ACTION if is_logger else Operation.ALTER_CONFIGS
 
-    result_type: Any = type(call.request).RESPONSE
-    return authorize_config_resources(call, "responses", result_type.Resource, operation_on)
+    return authorize_config_changes(call, operation_on)
 
 
-def _create_delegation_token(call: AuthorizedRequest) -> Any:
+def _create_delegation_token(call: AuthorizedRequest[CreateDelegationTokenRequest]) -> Any:
     """Authorize a CreateDelegationToken request.
 
     Requesting a token for another user requires CREATE_TOKENS on that user. Anonymous clients and clients that
@@ -292,7 +298,7 @@ def local_api_guard(key: ApiKey) -> Guard:
     )
 
 
-_GUARDS: Final[Mapping[ApiKey, Callable[[AuthorizedRequest], Any]]] = {
+_GUARDS: Final[Mapping[ApiKey, Guard]] = {
     ApiKey.CREATE_TOPICS: _create_topics,
     ApiKey.DELETE_TOPICS: _delete_topics,
     ApiKey.CREATE_PARTITIONS: _create_partitions,

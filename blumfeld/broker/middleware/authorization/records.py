@@ -20,17 +20,22 @@ from blumfeld.security.acls import CLUSTER_NAME, Operation, ResourceType
 
 if TYPE_CHECKING:
     from blumfeld.broker.middleware.authorization.authorized_request import AuthorizedRequest
+    from blumfeld.protocol.messages.delete_records import DeleteRecordsRequest
+    from blumfeld.protocol.messages.describe_producers import DescribeProducersRequest
+    from blumfeld.protocol.messages.fetch import FetchRequest
+    from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest
+    from blumfeld.protocol.messages.offset_for_leader_epoch import OffsetForLeaderEpochRequest
     from blumfeld.protocol.messages.produce import ProduceRequest
 
 _DENIED = ErrorCode.TOPIC_AUTHORIZATION_FAILED
 
 
-def produce(call: AuthorizedRequest) -> Any:
+def produce(call: AuthorizedRequest[ProduceRequest]) -> Any:
     """Authorize a Produce request, which requires WRITE on each topic.
 
     If any batch is transactional, it also requires WRITE on the transactional ID.
     """
-    request: ProduceRequest = call.request
+    request = call.request
     transactional_id, error = request.transactional_id, _DENIED
     if (
         transactional_id is not None
@@ -40,7 +45,9 @@ def produce(call: AuthorizedRequest) -> Any:
         error = ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED
     allowed, denied = split_authorized(
         request.topic_data,
-        lambda topic: error is _DENIED and call.may_on_topic(Operation.WRITE, call.topic_name(topic)),
+        lambda topic: (
+            error is _DENIED and call.may_on_topic(Operation.WRITE, call.topic_name(topic.name, topic.topic_id))
+        ),
         lambda topic: _produce_error(topic, error),
     )
     if not denied:
@@ -94,7 +101,7 @@ def _produce_error(topic: ProduceRequest.Topic, error: ErrorCode) -> ProduceResp
     )
 
 
-def fetch(call: AuthorizedRequest) -> Any:
+def fetch(call: AuthorizedRequest[FetchRequest]) -> Any:
     """Authorize a Fetch request, which requires CLUSTER_ACTION if it comes from a follower.
 
     For consumers, the handler checks READ on each topic, because a fetch session can contain topics that the request
@@ -110,7 +117,7 @@ def fetch(call: AuthorizedRequest) -> Any:
     return FetchResponse(responses=denied_fetch_topics(request, _DENIED))
 
 
-def denied_fetch_topics(request: Any, error: ErrorCode) -> list[FetchResponse.Topic]:
+def denied_fetch_topics(request: FetchRequest, error: ErrorCode) -> list[FetchResponse.Topic]:
     """Return Fetch results that have an error for every requested partition."""
     return [
         FetchResponse.Topic(
@@ -129,12 +136,12 @@ def denied_fetch_partition(index: int, error: ErrorCode = _DENIED) -> FetchRespo
     )
 
 
-def list_offsets(call: AuthorizedRequest) -> Any:
+def list_offsets(call: AuthorizedRequest[ListOffsetsRequest]) -> Any:
     """Authorize a ListOffsets request, which requires DESCRIBE on each topic."""
     result_type = ListOffsetsResponse.Topic
     return call.handle_authorized_parts(
-        "topics",
-        "topics",
+        call.request.topics,
+        lambda response: response.topics,
         lambda topic: call.may_on_topic(Operation.DESCRIBE, topic.name),
         lambda topic: result_type(
             name=topic.name,
@@ -145,7 +152,7 @@ def list_offsets(call: AuthorizedRequest) -> Any:
     )
 
 
-def offset_for_leader_epoch(call: AuthorizedRequest) -> Any:
+def offset_for_leader_epoch(call: AuthorizedRequest[OffsetForLeaderEpochRequest]) -> Any:
     """Authorize an OffsetForLeaderEpoch request.
 
     It requires either CLUSTER_ACTION, which followers have, or DESCRIBE on each topic.
@@ -154,8 +161,8 @@ def offset_for_leader_epoch(call: AuthorizedRequest) -> Any:
         return call.handle()
     result_type = OffsetForLeaderEpochResponse.Topic
     return call.handle_authorized_parts(
-        "topics",
-        "topics",
+        call.request.topics,
+        lambda response: response.topics,
         lambda topic: call.may_on_topic(Operation.DESCRIBE, topic.topic),
         lambda topic: result_type(
             topic=topic.topic,
@@ -164,12 +171,12 @@ def offset_for_leader_epoch(call: AuthorizedRequest) -> Any:
     )
 
 
-def delete_records(call: AuthorizedRequest) -> Any:
+def delete_records(call: AuthorizedRequest[DeleteRecordsRequest]) -> Any:
     """Authorize a DeleteRecords request, which requires DELETE on each topic."""
     result_type = DeleteRecordsResponse.Topic
     return call.handle_authorized_parts(
-        "topics",
-        "topics",
+        call.request.topics,
+        lambda response: response.topics,
         lambda topic: call.may_on_topic(Operation.DELETE, topic.name),
         lambda topic: result_type(
             name=topic.name,
@@ -181,15 +188,15 @@ def delete_records(call: AuthorizedRequest) -> Any:
     )
 
 
-def describe_producers(call: AuthorizedRequest) -> Any:
+def describe_producers(call: AuthorizedRequest[DescribeProducersRequest]) -> Any:
     """Authorize a DescribeProducers request, which requires READ on each topic.
 
     Invalid topic names are passed unchecked to the handler, which rejects them.
     """
     result_type = DescribeProducersResponse.Topic
     return call.handle_authorized_parts(
-        "topics",
-        "topics",
+        call.request.topics,
+        lambda response: response.topics,
         lambda topic: invalid_topic_name(topic.name) is not None or call.may_on_topic(Operation.READ, topic.name),
         lambda topic: result_type(
             name=topic.name,

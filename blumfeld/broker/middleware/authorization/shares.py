@@ -9,9 +9,24 @@ from blumfeld.security.acls import Operation, ResourceType
 
 if TYPE_CHECKING:
     from blumfeld.broker.middleware.authorization.authorized_request import AuthorizedRequest
+    from blumfeld.protocol.messages.delete_share_group_state import DeleteShareGroupStateRequest
+    from blumfeld.protocol.messages.initialize_share_group_state import InitializeShareGroupStateRequest
+    from blumfeld.protocol.messages.read_share_group_state import ReadShareGroupStateRequest
+    from blumfeld.protocol.messages.read_share_group_state_summary import ReadShareGroupStateSummaryRequest
+    from blumfeld.protocol.messages.share_acknowledge import ShareAcknowledgeRequest
+    from blumfeld.protocol.messages.share_fetch import ShareFetchRequest
+    from blumfeld.protocol.messages.write_share_group_state import WriteShareGroupStateRequest
+
+    _StateRequest = (
+        InitializeShareGroupStateRequest
+        | ReadShareGroupStateRequest
+        | WriteShareGroupStateRequest
+        | DeleteShareGroupStateRequest
+        | ReadShareGroupStateSummaryRequest
+    )
 
 
-def _as_member(call: AuthorizedRequest) -> Any:
+def _as_member(call: AuthorizedRequest[ShareFetchRequest | ShareAcknowledgeRequest]) -> Any:
     """Authorize a ShareFetch or ShareAcknowledge request, which requires READ on the group.
 
     The handler checks READ on each topic in the share session.
@@ -25,7 +40,7 @@ def _as_member(call: AuthorizedRequest) -> Any:
 share_fetch = share_acknowledge = _as_member
 
 
-def _as_broker(call: AuthorizedRequest) -> Any:
+def _as_broker(call: AuthorizedRequest[_StateRequest]) -> Any:
     """Authorize a share group state request, which requires CLUSTER_ACTION on the cluster."""
     if call.may_on_cluster(Operation.CLUSTER_ACTION):
         return call.handle()

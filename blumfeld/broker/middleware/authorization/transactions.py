@@ -14,13 +14,23 @@ from blumfeld.security.acls import CLUSTER_NAME, Operation, ResourceType
 
 if TYPE_CHECKING:
     from blumfeld.broker.middleware.authorization.authorized_request import AuthorizedRequest
+    from blumfeld.protocol.messages.add_offsets_to_txn import AddOffsetsToTxnRequest
+    from blumfeld.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest
+    from blumfeld.protocol.messages.describe_transactions import (
+        DescribeTransactionsRequest,
+        DescribeTransactionsResponse,
+    )
+    from blumfeld.protocol.messages.end_txn import EndTxnRequest
+    from blumfeld.protocol.messages.init_producer_id import InitProducerIdRequest
+    from blumfeld.protocol.messages.list_transactions import ListTransactionsRequest, ListTransactionsResponse
+    from blumfeld.protocol.messages.write_txn_markers import WriteTxnMarkersRequest
 
 _TRANSACTION = ResourceType.TRANSACTIONAL_ID
 _DENIED = ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED
 _CLUSTER_DENIED = ErrorCode.CLUSTER_AUTHORIZATION_FAILED
 
 
-def init_producer_id(call: AuthorizedRequest) -> Any:
+def init_producer_id(call: AuthorizedRequest[InitProducerIdRequest]) -> Any:
     """Authorize an InitProducerId request.
 
     A transactional producer needs WRITE on its transactional ID. Any other producer needs either IDEMPOTENT_WRITE on
@@ -36,7 +46,7 @@ def init_producer_id(call: AuthorizedRequest) -> Any:
     return call.deny(error, producer_epoch=-1) if error else call.handle()
 
 
-def add_partitions_to_txn(call: AuthorizedRequest) -> Any:
+def add_partitions_to_txn(call: AuthorizedRequest[AddPartitionsToTxnRequest]) -> Any:
     """Authorize an AddPartitionsToTxn request.
 
     Clients need WRITE on the transactional ID and on every topic. The versions that only brokers send require
@@ -69,7 +79,7 @@ def add_partitions_to_txn(call: AuthorizedRequest) -> Any:
     return _not_added(call, errors)
 
 
-def _not_added(call: AuthorizedRequest, errors: dict[tuple[str, int], ErrorCode]) -> Any:
+def _not_added(call: AuthorizedRequest[AddPartitionsToTxnRequest], errors: dict[tuple[str, int], ErrorCode]) -> Any:
     result_type = AddPartitionsToTxnTopicResult
     results: dict[str, AddPartitionsToTxnTopicResult] = {}
     for (topic, index), error in errors.items():
@@ -78,7 +88,7 @@ def _not_added(call: AuthorizedRequest, errors: dict[tuple[str, int], ErrorCode]
     return type(call.request).RESPONSE(results_by_topic_v3_and_below=list(results.values()))
 
 
-def add_offsets_to_txn(call: AuthorizedRequest) -> Any:
+def add_offsets_to_txn(call: AuthorizedRequest[AddOffsetsToTxnRequest]) -> Any:
     """Authorize an AddOffsetsToTxn request: it needs WRITE on the transactional ID and READ on the group."""
     request = call.request
     if not call.may(Operation.WRITE, _TRANSACTION, request.transactional_id):
@@ -88,14 +98,14 @@ def add_offsets_to_txn(call: AuthorizedRequest) -> Any:
     return call.handle()
 
 
-def end_txn(call: AuthorizedRequest) -> Any:
+def end_txn(call: AuthorizedRequest[EndTxnRequest]) -> Any:
     """Authorize an EndTxn request, which requires WRITE on the transactional ID."""
     if call.may(Operation.WRITE, _TRANSACTION, call.request.transactional_id):
         return call.handle()
     return call.deny(_DENIED)
 
 
-def write_txn_markers(call: AuthorizedRequest) -> Any:
+def write_txn_markers(call: AuthorizedRequest[WriteTxnMarkersRequest]) -> Any:
     """Authorize a WriteTxnMarkers request, which requires CLUSTER_ACTION or ALTER on the cluster."""
     if call.access.rules.allows(Operation.ALTER, ResourceType.CLUSTER, CLUSTER_NAME):
         return call.handle()
@@ -122,31 +132,31 @@ def write_txn_markers(call: AuthorizedRequest) -> Any:
     )
 
 
-def describe_transactions(call: AuthorizedRequest) -> Any:
+def describe_transactions(call: AuthorizedRequest[DescribeTransactionsRequest]) -> Any:
     """Authorize a DescribeTransactions request, which requires DESCRIBE on each transactional ID.
 
     Topics that the client may not describe are omitted from the response.
     """
 
-    def filter_visible(response: Any) -> Any:
+    def filter_visible(response: DescribeTransactionsResponse) -> DescribeTransactionsResponse:
         for state in response.transaction_states:
             state.topics = [topic for topic in state.topics if call.is_topic_visible(topic.topic)]
         return response
 
     reply = call.handle_authorized_parts(
-        "transactional_ids",
-        "transaction_states",
+        call.request.transactional_ids,
+        lambda response: response.transaction_states,
         lambda transactional_id: call.may(Operation.DESCRIBE, _TRANSACTION, transactional_id),
         lambda transactional_id: describe_error(transactional_id, _DENIED),
     )
     return call.map_response(reply, filter_visible)
 
 
-def list_transactions(call: AuthorizedRequest) -> Any:
+def list_transactions(call: AuthorizedRequest[ListTransactionsRequest]) -> Any:
     """List only the transactional IDs that the client may describe."""
     rules = call.access.rules
 
-    def filter_visible(response: Any) -> Any:
+    def filter_visible(response: ListTransactionsResponse) -> ListTransactionsResponse:
         response.transaction_states = [
             state
             for state in response.transaction_states
