@@ -20,7 +20,6 @@ from blumfeld.cli.common.client_config import (
     is_generated,
     read_client_config,
 )
-from blumfeld.cli.common.option_values import parse_pair as parse_pair
 from blumfeld.cli.common.output import warn
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError, NoBroker, NoKafka, OutOfReach, RequestFailed
