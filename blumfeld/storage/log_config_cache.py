@@ -10,19 +10,13 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from blumfeld.config.topics import topic_config
-from blumfeld.storage.log.log_config import LogConfig
+from blumfeld.storage.log.log_config import BROKER_PROPERTIES, DECOMPRESSION_LIMIT, LogConfig
 
 if TYPE_CHECKING:
     from blumfeld.config.kafka_config import Config
 
 MAX_CACHED_CONFIGS = 256
 """The maximum number of cached log configurations."""
-DECOMPRESSION_LIMIT = "blumfeld.max.decompressed.bytes"
-BROKER_WIDE = (
-    "producer.id.expiration.ms",
-    "blumfeld.validate.records",
-    "transaction.partition.verification.enable",
-)
 
 
 class LogConfigCache:
@@ -47,9 +41,9 @@ class LogConfigCache:
             if len(self._cache) >= MAX_CACHED_CONFIGS:
                 self._cache.clear()
             config = self._config
-            values = {**topic_config(config, overrides), **{name: config[name] for name in BROKER_WIDE}}
-            if config.is_given(DECOMPRESSION_LIMIT):
-                values[DECOMPRESSION_LIMIT] = config[DECOMPRESSION_LIMIT]
+            values = {**topic_config(config, overrides), **{name: config[name] for name in BROKER_PROPERTIES.values()}}
+            if not config.is_given(DECOMPRESSION_LIMIT):
+                values[DECOMPRESSION_LIMIT] = None
             found = LogConfig.from_topic(values)
             before = self._before.get(key, found)
             found = self._cache[key] = before if before == found else found

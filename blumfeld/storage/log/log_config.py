@@ -1,7 +1,7 @@
 """Defines the parsed configuration of one log. Its values are plain attributes, so hot paths can read them quickly.
 
-The fields are named after Kafka's topic configs, with `_` instead of `.`. A `LogConfig` is immutable: a config change
-replaces it through `Log.update_config`.
+The fields are named after Kafka's topic configs, with `_` instead of `.`, except for those in `BROKER_PROPERTIES`. A
+`LogConfig` is immutable: a config change replaces it through `Log.update_config`.
 """
 # mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
@@ -101,20 +101,24 @@ class LogConfig:
 
     @classmethod
     def from_topic(cls, values: Mapping[str, Any]) -> LogConfig:
-        """Build a log config from parsed values keyed by topic config name, ignoring unrelated names."""
+        """Build a log config from parsed values keyed by property name. None selects the field's default.
+
+        Raises KeyError if a field matches no property.
+        """
         given: dict[str, Any] = {}
         for name in _NAMES:
-            option = _OPTIONS.get(name, name.replace("_", "."))
-            if option in values and values[option] is not None:
-                value = values[option]
-                given[name] = tuple(value) if name == "cleanup_policy" else value
+            value = values[BROKER_PROPERTIES.get(name, name.replace("_", "."))]
+            if value is not None:
+                given[name] = tuple(value) if isinstance(value, list) else value
         return cls(**given)
 
 
 _NAMES: Final = tuple(field.name for field in fields(LogConfig))
-_OPTIONS: dict[str, str] = {
-    "compression_gzip_level": "compression.gzip.level",
-    "max_decompressed_bytes": "blumfeld.max.decompressed.bytes",
+DECOMPRESSION_LIMIT: Final = "blumfeld.max.decompressed.bytes"
+BROKER_PROPERTIES: Final = {
+    "max_decompressed_bytes": DECOMPRESSION_LIMIT,
+    "producer_id_expiration_ms": "producer.id.expiration.ms",
     "validate_records": "blumfeld.validate.records",
     "verify_transactions": "transaction.partition.verification.enable",
 }
+"""The fields that a topic cannot override, each with the broker property that supplies it."""
