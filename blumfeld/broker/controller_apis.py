@@ -19,6 +19,7 @@ from blumfeld.cluster.controller.context import ControllerContext
 from blumfeld.cluster.controller.error_responses import adapt_to_version
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
+from blumfeld.protocol.versions import SERVED_VERSIONS
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Context, NodeContext
@@ -54,7 +55,7 @@ def controller_table(authorizer: Authorizer | None = None) -> Mapping[int, Api]:
     `authorizer` is used only to check the ACLs of requests that change log levels.
     """
     return {
-        int(row.key): Api(row.key, row.first_version, row.last_version, partial(_load, row, authorizer))
+        int(row.key): Api(row.key, *SERVED_VERSIONS[row.key], partial(_load, row, authorizer))
         for row in CONTROLLER_APIS.values()
     }
 

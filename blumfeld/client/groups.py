@@ -21,6 +21,7 @@ from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
 from blumfeld.protocol.messages.share_group_describe import ShareGroupDescribeRequest, ShareGroupDescribeResponse
 from blumfeld.protocol.messages.streams_group_describe import StreamsGroupDescribeRequest, StreamsGroupDescribeResponse
 from blumfeld.protocol.offsets import consumer_lag
+from blumfeld.protocol.versions import OFFSET_FETCH_TOPIC_ID_VERSION
 from blumfeld.rpc.errors import UnsupportedByPeer
 
 if TYPE_CHECKING:
@@ -34,6 +35,7 @@ ModernGroup = (
     ConsumerGroupDescribeResponse.Group | ShareGroupDescribeResponse.Group | StreamsGroupDescribeResponse.Group
 )
 
+_LAST_VERSION_WITH_TOPIC_NAMES: Final = OFFSET_FETCH_TOPIC_ID_VERSION - 1
 CLASSIC = "classic"
 """The group type of the classic protocol. Older brokers omit the type from ListGroups responses."""
 SHARE = "share"
@@ -237,8 +239,9 @@ class Groups:
     async def _committed(self, node: int, group_ids: list[str]) -> dict[str, dict[tuple[str, int], int]]:
         """Return the committed offsets of groups that one broker coordinates."""
         groups = [OffsetFetchRequest.Group(group_id=group_id, topics=None) for group_id in group_ids]
-        # Version 10 identifies topics by ID, so use version 9 to get their names.
-        response = await self._cluster.broker(node, OffsetFetchRequest(groups=groups), max_version=9)
+        response = await self._cluster.broker(
+            node, OffsetFetchRequest(groups=groups), max_version=_LAST_VERSION_WITH_TOPIC_NAMES
+        )
         for group in response.groups:
             check(group.error_code, f"offsets of group {group.group_id}")
         return {
@@ -261,7 +264,9 @@ class Groups:
         request = OffsetFetchRequest(groups=[group], require_stable=True)
 
         async def attempt() -> bool:
-            response = await self._cluster.broker(await self._cluster.coordinator(group_id), request, max_version=9)
+            response = await self._cluster.broker(
+                await self._cluster.coordinator(group_id), request, max_version=_LAST_VERSION_WITH_TOPIC_NAMES
+            )
             found = response.groups[0]
             if found.error_code == ErrorCode.GROUP_ID_NOT_FOUND:
                 return False

@@ -5,17 +5,16 @@ Unknown record types, such as those written by a newer broker, are shown as raw 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
 from blumfeld.console.contents import DecodeResult, to_json_value
 from blumfeld.protocol.errors import ProtocolError
+from blumfeld.protocol.internal_topics import INTERNAL_TOPICS, OFFSETS_TOPIC, TRANSACTIONS_TOPIC
 from blumfeld.protocol.primitives import uuid_to_text
 from blumfeld.protocol.schema import Struct
 
 if TYPE_CHECKING:
     from blumfeld.protocol.messages.coordinator_log import RecordTypes
-
-INTERNAL_TOPICS: Final = ("__consumer_offsets", "__transaction_state", "__share_group_state")
 
 
 def decode_internal(topic: str, key: bytes | None, value: bytes | None) -> tuple[DecodeResult, DecodeResult] | None:
@@ -36,9 +35,9 @@ def decode_internal(topic: str, key: bytes | None, value: bytes | None) -> tuple
 
 
 def _types(topic: str) -> RecordTypes:
-    if topic == "__consumer_offsets":
+    if topic == OFFSETS_TOPIC:
         from blumfeld.protocol.messages.offsets_log import RECORD_TYPES
-    elif topic == "__transaction_state":
+    elif topic == TRANSACTIONS_TOPIC:
         from blumfeld.protocol.messages.transactions_log import RECORD_TYPES
     else:
         from blumfeld.protocol.messages.share_state_log import RECORD_TYPES

@@ -26,10 +26,11 @@ from blumfeld.console import texts
 from blumfeld.console.contents import VIEWS, DecodeResult, RenderedContent, render_content, to_json_text, to_searchable
 from blumfeld.console.field_columns import cells, parse_columns
 from blumfeld.console.forms import plain_number
-from blumfeld.console.internal_records import INTERNAL_TOPICS, decode_internal
+from blumfeld.console.internal_records import decode_internal
 from blumfeld.console.templating import url
 from blumfeld.env.clock import SystemClock
 from blumfeld.protocol.dead_letters import Origin
+from blumfeld.protocol.internal_topics import INTERNAL_TOPICS
 from blumfeld.schemas.wire_format import read_frame
 
 if TYPE_CHECKING:

@@ -35,6 +35,7 @@ from blumfeld.coordinator.group.group_coordinator import GroupCoordinator
 from blumfeld.node.advertised_addresses import check_broker_reachable, with_advertised_host
 from blumfeld.node.broker_listeners import BrokerListeners
 from blumfeld.node.listener_setup import add_request_metrics, listen
+from blumfeld.protocol.internal_topics import TRANSACTIONS_TOPIC
 from blumfeld.security.client_security import PLAINTEXT_SECURITY
 
 if TYPE_CHECKING:
@@ -48,7 +49,6 @@ if TYPE_CHECKING:
     from blumfeld.security.client_security import ClientSecurityProvider
     from blumfeld.storage.log_manager import LogManager
 
-TRANSACTIONS_TOPIC = "__transaction_state"
 LOADED_POLL_S = 0.002
 SHUTDOWN_POLL_S = 0.05
 CONTROLLED_SHUTDOWN_S = 5.0

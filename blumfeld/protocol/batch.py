@@ -57,6 +57,7 @@ ATTRIBUTES_AT: Final = 21
 CODEC_AT: Final = 22  # the low byte of the attributes
 LAST_OFFSET_DELTA_AT: Final = 23
 MAX_TIMESTAMP_AT: Final = 35
+PRODUCER_ID_AT: Final = 43
 
 CODEC_MASK: Final = 0x07
 APPEND_TIME_FLAG: Final = 0x08

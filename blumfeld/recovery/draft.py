@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from blumfeld.cluster.metadata.configs import ConfigResource, ConfigsImage
 from blumfeld.cluster.metadata.directories import UNASSIGNED_DIRECTORY
 from blumfeld.cluster.metadata.topics import NO_LEADER, PartitionRegistration, TopicImage, TopicsImage
+from blumfeld.protocol.internal_topics import OFFSETS_TOPIC, SHARES_TOPIC, TRANSACTIONS_TOPIC
 from blumfeld.recovery import partition_logs
 from blumfeld.registry import SCHEMAS_TOPIC
 
@@ -20,12 +21,12 @@ if TYPE_CHECKING:
 
 _RETENTION_CONFIGS = ("retention.ms", "retention.bytes")
 INTERNAL_TOPICS = {
-    "__consumer_offsets": "offsets.topic.num.partitions",
-    "__transaction_state": "transaction.state.log.num.partitions",
-    "__share_group_state": "share.coordinator.state.topic.num.partitions",
+    OFFSETS_TOPIC: "offsets.topic.num.partitions",
+    TRANSACTIONS_TOPIC: "transaction.state.log.num.partitions",
+    SHARES_TOPIC: "share.coordinator.state.topic.num.partitions",
 }
 """The property that sets each internal topic's partition count."""
-_COMPACTED = ("__consumer_offsets", "__transaction_state", SCHEMAS_TOPIC)
+_COMPACTED = (OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SCHEMAS_TOPIC)
 
 
 class Move(NamedTuple):

@@ -15,6 +15,7 @@ from blumfeld.env.disk import RealDisk
 from blumfeld.protocol.batch import HEADER_SIZE, MAGIC, PREFIX_SIZE, CorruptBatch, RecordBatch
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.errors import ProtocolError
+from blumfeld.protocol.internal_topics import METADATA_TOPIC, OFFSETS_TOPIC, TRANSACTIONS_TOPIC
 from blumfeld.protocol.primitives import uuid_to_text
 from blumfeld.protocol.records import ControlType, Record, control_type_of, read_records
 from blumfeld.storage import formats
@@ -39,7 +40,6 @@ _CHECKPOINTS = {
     checkpoint.CLEANER_OFFSETS,
 }
 _QUORUM_STATE = "quorum-state"
-_METADATA, _OFFSETS, _TRANSACTIONS = "__cluster_metadata", "__consumer_offsets", "__transaction_state"
 
 
 _SMALL_FILES = {
@@ -244,9 +244,9 @@ def _record(record: Record, batch: RecordBatch, topic: str) -> Item:
     try:
         if batch.is_control:
             item["means"] = _describe_control_record(record)
-        elif topic == _METADATA:
+        elif topic == METADATA_TOPIC:
             item["value"], item["means"] = _describe_metadata_record(record)
-        elif topic in (_OFFSETS, _TRANSACTIONS):
+        elif topic in (OFFSETS_TOPIC, TRANSACTIONS_TOPIC):
             item["means"] = _describe_coordinator_record(record, topic)
     except ProtocolError as error:
         item["means"] = f"cannot be decoded: {error}"
@@ -308,7 +308,7 @@ def _redact_secrets(record: Any) -> bool:
 
 
 def _describe_coordinator_record(record: Record, topic: str) -> str:
-    if topic == _OFFSETS:
+    if topic == OFFSETS_TOPIC:
         from blumfeld.protocol.messages.offsets_log import RECORD_TYPES
     else:
         from blumfeld.protocol.messages.transactions_log import RECORD_TYPES

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.cluster.raft.io.files import segment_files
 from blumfeld.protocol.batch import BASE_OFFSET, LAST_OFFSET_DELTA, LEADER_EPOCH, LEADER_EPOCH_AT
+from blumfeld.protocol.internal_topics import METADATA_TOPIC
 from blumfeld.storage.causes import StrayCause
 from blumfeld.storage.directories import checkpoint, strays
-from blumfeld.storage.directories.log_loader import METADATA_TOPIC
 from blumfeld.storage.log import leader_epoch_cache
 from blumfeld.storage.log.unified_log import FUTURE, parse_name
 from blumfeld.storage.segment.scan import BadBatch, scan, scan_checked

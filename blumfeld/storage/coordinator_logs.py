@@ -13,11 +13,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from blumfeld.protocol.internal_topics import SHARES_TOPIC
+
 if TYPE_CHECKING:
     from blumfeld.storage.log.unified_log import Log
 
-SHARES_TOPIC: Final = "__share_group_state"
-COORDINATOR_TOPICS: Final = frozenset({"__consumer_offsets", "__transaction_state", SHARES_TOPIC})
 MIN_HISTORY_BYTES: Final = 1 << 20
 """The amount of history that a coordinator's log may always keep, however small its live state is."""
 

@@ -17,18 +17,14 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from blumfeld.env.threads import RealThreads
+from blumfeld.protocol.internal_topics import METADATA_TOPIC
 from blumfeld.protocol.primitives import uuid_to_text
 from blumfeld.storage.causes import DeletionCause, StrayCause
 from blumfeld.storage.directories import checkpoint
 from blumfeld.storage.directories.checkpoint import TopicPartition
 from blumfeld.storage.directories.damaged_logs import DamagedLogs
 from blumfeld.storage.directories.log_directory import full_disk_advice
-from blumfeld.storage.directories.log_loader import (
-    METADATA_TOPIC,
-    deleted_name,
-    load_directory,
-    mark_missing_logs,
-)
+from blumfeld.storage.directories.log_loader import deleted_name, load_directory, mark_missing_logs
 from blumfeld.storage.directories.managed_log_directory import ManagedLogDirectory
 from blumfeld.storage.directories.memory_bound import MemoryBound
 from blumfeld.storage.directories.placement import Placement

@@ -13,8 +13,9 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
 from blumfeld.concurrency import budgets
+from blumfeld.protocol.internal_topics import INTERNAL_TOPICS
 from blumfeld.storage.cleaner.log_cleaner import LogCleaner
-from blumfeld.storage.coordinator_logs import COORDINATOR_TOPICS, should_roll
+from blumfeld.storage.coordinator_logs import should_roll
 from blumfeld.storage.directories import checkpoint
 from blumfeld.storage.directories.checkpoint import TopicPartition
 from blumfeld.storage.log import extent, retention, segment_check
@@ -213,7 +214,7 @@ class Maintenance:
     # The logs of coordinators
     def _coordinator_logs(self) -> list[Log]:
         manager = self._manager
-        return [log for log in manager.logs() if log.topic in COORDINATOR_TOPICS and not manager.is_unconfigured(log)]
+        return [log for log in manager.logs() if log.topic in INTERNAL_TOPICS and not manager.is_unconfigured(log)]
 
     def _shorten_coordinator_logs(self, now_ms: int) -> None:
         """Roll the coordinators' logs early, and start deleting or compacting their older segments."""
@@ -246,7 +247,7 @@ class Maintenance:
         These logs are compacted often, so a replica that is away for longer than delete.retention.ms would miss
         tombstones and markers. As a coordinator, it would restore deleted offsets or never end a transaction.
         """
-        return log.topic not in COORDINATOR_TOPICS or self.replicas is None or self.replicas.has_full_isr(log)
+        return log.topic not in INTERNAL_TOPICS or self.replicas is None or self.replicas.has_full_isr(log)
 
     # Compaction
     def _cleanable(self, logs: Iterator[Log]) -> Iterator[Log]:
@@ -260,7 +261,7 @@ class Maintenance:
         if not cleaner.needs_poll(now_ms):
             return
         # The logs of coordinators would always be the dirtiest. They are started separately, so that others get a turn.
-        logs = self._cleanable(log for log in self._configured_logs() if log.topic not in COORDINATOR_TOPICS)
+        logs = self._cleanable(log for log in self._configured_logs() if log.topic not in INTERNAL_TOPICS)
         cleaner.poll(logs, now_ms, self._step_done if self.wake is not None else None)
         if cleaner.changed:
             cleaner.changed = False

@@ -18,10 +18,11 @@ from blumfeld.broker.dispatch import Peer
 from blumfeld.cluster.metadata.delta import MetadataDelta
 from blumfeld.cluster.metadata.image import MetadataImage
 from blumfeld.config.kafka_config import Config, Layer
-from blumfeld.coordinator.group.group_coordinator import OFFSETS_TOPIC, GroupCoordinator
+from blumfeld.coordinator.group.group_coordinator import GroupCoordinator
 from blumfeld.coordinator.txn.transaction_coordinator import TransactionCoordinator
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.frame import EncodedResponse
+from blumfeld.protocol.internal_topics import OFFSETS_TOPIC
 from blumfeld.protocol.keys import ApiKey, response_class
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from blumfeld.protocol.messages.header import RequestHeader

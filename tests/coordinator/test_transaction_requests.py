@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from blumfeld.coordinator.txn.transaction_coordinator import TRANSACTIONS_TOPIC
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.internal_topics import TRANSACTIONS_TOPIC
 from blumfeld.protocol.messages.add_offsets_to_txn import AddOffsetsToTxnRequest
 from blumfeld.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest, AddPartitionsToTxnTopic
 from blumfeld.protocol.messages.describe_transactions import DescribeTransactionsRequest

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import subprocess
 import sys
+from typing import get_args
 
 import pytest
 
@@ -11,6 +12,12 @@ from blumfeld.protocol.keys import REMOVED_KEYS, ApiKey, request_class, response
 from blumfeld.protocol.schema import Request, Response
 
 DECLARED = [key for key in ApiKey if key not in REMOVED_KEYS and (key < 76 or 80 <= key <= 82 or key == 94)]
+
+
+def test_each_request_names_its_own_response_for_the_type_checker() -> None:
+    for key in set(ApiKey) - REMOVED_KEYS:
+        named = [name.__forward_arg__ for name in get_args(request_class(key).__orig_bases__[0])]
+        assert named == [f"{key.title}Response"], f'derive {key.title}Request from Request["{key.title}Response"]'
 
 
 def test_api_keys_have_no_gaps() -> None:

@@ -23,9 +23,10 @@ from blumfeld.broker.api.offset_commit import offset_commit
 from blumfeld.broker.api.produce import produce
 from blumfeld.cluster.metadata.directories import LOST_DIRECTORY
 from blumfeld.config.kafka_config import Config, Layer
-from blumfeld.coordinator.group.group_coordinator import OFFSETS_TOPIC, GroupCoordinator
+from blumfeld.coordinator.group.group_coordinator import GroupCoordinator
 from blumfeld.env.memory_disk import MemoryDisk
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.internal_topics import OFFSETS_TOPIC
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest
 from blumfeld.protocol.messages.assign_replicas_to_dirs import AssignReplicasToDirsRequest

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Mapping
 from typing import TYPE_CHECKING
 
 from blumfeld.broker.produce.fencing_errors import for_older_clients
-from blumfeld.coordinator.group.group_coordinator import OFFSETS_TOPIC
+from blumfeld.protocol.internal_topics import OFFSETS_TOPIC
 from blumfeld.protocol.messages.add_offsets_to_txn import AddOffsetsToTxnRequest, AddOffsetsToTxnResponse
 
 if TYPE_CHECKING:

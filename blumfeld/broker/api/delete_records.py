@@ -10,9 +10,9 @@ import asyncio
 from collections.abc import Awaitable, Generator, Hashable
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.broker.api.produce import INTERNAL_TOPICS
 from blumfeld.cluster.replica.purgatory import EXPIRED
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.internal_topics import INTERNAL_TOPICS
 from blumfeld.protocol.messages.delete_records import DeleteRecordsRequest, DeleteRecordsResponse
 
 if TYPE_CHECKING:

@@ -43,6 +43,7 @@ from blumfeld.protocol.messages.fetch import (
     FetchResponsePartition,
     FetchResponseTopic,
 )
+from blumfeld.protocol.versions import FETCH_TOPIC_ID_VERSION
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
@@ -57,7 +58,6 @@ if TYPE_CHECKING:
 _NONE: Final = ErrorCode.NONE  # a global is several times faster to read than an enum member
 
 FOLLOWER_READS_VERSION: Final = 11
-TOPIC_ID_VERSION: Final = 13
 REPLICA_STATE_VERSION: Final = 15
 HINTS_VERSION: Final = 16
 READ_COMMITTED: Final = 1
@@ -227,7 +227,7 @@ class FetchOperation:
         self._context = context
         self._request = request
         version = context.api_version
-        self._by_id = version >= TOPIC_ID_VERSION
+        self._by_id = version >= FETCH_TOPIC_ID_VERSION
         if version >= REPLICA_STATE_VERSION:
             self._replica_id = request.replica_state.replica_id
             self._broker_epoch = request.replica_state.replica_epoch

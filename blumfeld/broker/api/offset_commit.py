@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Generator
 from copy import copy
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from blumfeld.broker.request_slices import split_by_partitions
 from blumfeld.concurrency import budgets
@@ -25,12 +25,11 @@ from blumfeld.protocol.messages.offset_commit import (
     OffsetCommitResponsePartition,
     OffsetCommitResponseTopic,
 )
+from blumfeld.protocol.versions import OFFSET_COMMIT_TOPIC_ID_VERSION
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context, Reply
     from blumfeld.cluster.metadata.topics import TopicsImage
-
-FIRST_VERSION_WITH_TOPIC_IDS: Final = 10
 
 
 def offset_commit(broker: Broker, context: Context, request: OffsetCommitRequest) -> Reply[OffsetCommitResponse]:
@@ -78,7 +77,7 @@ def _existing_topics(
     Error results for unknown topics and partitions are appended to `rejected`.
     """
     known = []
-    by_id = version >= FIRST_VERSION_WITH_TOPIC_IDS
+    by_id = version >= OFFSET_COMMIT_TOPIC_ID_VERSION
     for topic in requested:
         found = topics.get_by_id(topic.topic_id) if by_id else topics.get(topic.name)
         if found is None:

@@ -15,6 +15,7 @@ from blumfeld.concurrency.awaitables import maybe_await
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
 from blumfeld.protocol.primitives import ZERO_UUID
+from blumfeld.protocol.versions import OFFSET_FETCH_TOPIC_ID_VERSION
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context, Reply
@@ -22,7 +23,6 @@ if TYPE_CHECKING:
 
 FIRST_VERSION_WITH_TOP_LEVEL_ERROR = 2
 FIRST_VERSION_WITH_SEVERAL_GROUPS = 8
-FIRST_VERSION_WITH_TOPIC_IDS = 10
 
 _Group = OffsetFetchRequest.Group
 _GroupResponse = OffsetFetchResponse.Group
@@ -38,13 +38,13 @@ def offset_fetch(broker: Broker, context: Context, request: OffsetFetchRequest) 
     replies = []
     unknown: list[list[_GroupResponse.Topic]] = []
     for group in request.groups:
-        unknown.append(_resolve_topic_names(topics, group) if version >= FIRST_VERSION_WITH_TOPIC_IDS else [])
+        unknown.append(_resolve_topic_names(topics, group) if version >= OFFSET_FETCH_TOPIC_ID_VERSION else [])
         replies.append(broker.time_slicer.result_of(_fetch(broker, group, require_stable=request.require_stable)))
 
     def respond(results: list[OffsetFetchResponse]) -> OffsetFetchResponse:
         groups = [result.groups[0] for result in results]
         for result, unknown_topics in zip(groups, unknown, strict=True):
-            if version >= FIRST_VERSION_WITH_TOPIC_IDS and result.error_code == ErrorCode.NONE:
+            if version >= OFFSET_FETCH_TOPIC_ID_VERSION and result.error_code == ErrorCode.NONE:
                 result.topics = [*_with_topic_ids(topics, result.topics), *unknown_topics]
         if version >= FIRST_VERSION_WITH_SEVERAL_GROUPS:
             return OffsetFetchResponse(groups=groups)

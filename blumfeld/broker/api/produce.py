@@ -25,8 +25,18 @@ from blumfeld.broker.metadata.leader_hints import leader_of, node_endpoints
 from blumfeld.broker.produce.record_validation import Reply, Validated, is_small, validate_and_append
 from blumfeld.broker.produce.sliced_produce import is_large, produce_in_parts
 from blumfeld.cluster.replica.acknowledgement import PendingAppends, flush_if_due
-from blumfeld.protocol.batch import is_torn
+from blumfeld.protocol.batch import (
+    CODEC_MASK,
+    HEADER_SIZE,
+    LENGTH_AT,
+    MAGIC,
+    MAGIC_AT,
+    PREFIX_SIZE,
+    TRANSACTIONAL_FLAG,
+    is_torn,
+)
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
+from blumfeld.protocol.internal_topics import INTERNAL_TOPICS
 from blumfeld.protocol.messages.produce import (
     ProduceRequest,
     ProduceRequestTopic,
@@ -37,6 +47,7 @@ from blumfeld.protocol.messages.produce import (
     ProduceResponseRecordError,
     ProduceResponseTopic,
 )
+from blumfeld.protocol.versions import PRODUCE_TOPIC_ID_VERSION
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
@@ -50,11 +61,9 @@ _NOT_VALIDATED: Final[Validated] = {}
 
 NO_ACKS: Final = 0
 ALL_ACKS: Final = -1
-TOPIC_ID_VERSION: Final = 13
 HINTS_VERSION: Final = 10
 ZSTD_VERSION: Final = 7
 ADMIN_CLIENT: Final = "__admin_client"
-INTERNAL_TOPICS: Final = frozenset({"__consumer_offsets", "__transaction_state", "__share_group_state"})
 
 WITHOUT_LOG_START: Final = frozenset(
     {
@@ -67,13 +76,8 @@ WITHOUT_LOG_START: Final = frozenset(
 )
 """The errors whose responses omit the log start offset."""
 
-MIN_BATCH_BYTES: Final = 61
 MIN_MESSAGE_BYTES: Final = 14
-UP_TO_MAGIC: Final = 17
-LENGTH: Final = slice(8, 12)
-AFTER_LENGTH: Final = 12
-MAGIC: Final = 16
-NEWEST_MAGIC: Final = 2
+LENGTH: Final = slice(LENGTH_AT, PREFIX_SIZE)
 LENGTH_MAGIC_ATTRIBUTES: Final = Struct(">8xi4xB5xB")
 """The struct that reads the length, the magic byte and the low attributes byte of a record batch.
 
@@ -81,7 +85,6 @@ In the attributes, bits 0–2 hold the compression type and bit 4 is the transac
 """
 _unpack: Final = LENGTH_MAGIC_ATTRIBUTES.unpack_from
 ZSTD: Final = 4
-TRANSACTIONAL: Final = 0x10
 
 
 class _ProduceOperation:
@@ -111,7 +114,7 @@ def produce(
     if len(topics) == 1 and len(topics[0].partition_data) == 1 and is_small(topics[0].partition_data[0].records):
         return _produce(broker, context, request, _NOT_VALIDATED)
     append = partial(_produce_validated, broker, context, request)
-    return validate_and_append(broker, request, append, by_id=context.api_version >= TOPIC_ID_VERSION)
+    return validate_and_append(broker, request, append, by_id=context.api_version >= PRODUCE_TOPIC_ID_VERSION)
 
 
 def _produce_validated(broker: Broker, context: Context, request: ProduceRequest, validated: Validated) -> Reply:
@@ -140,7 +143,7 @@ def _append(
     topics: list[ProduceResponseTopic] = []
     response = ProduceResponse(responses=topics)
     operation = _ProduceOperation(response, verification, validated)
-    by_id = context.api_version >= TOPIC_ID_VERSION
+    by_id = context.api_version >= PRODUCE_TOPIC_ID_VERSION
     request_error = _NONE if request.acks in (ALL_ACKS, 1, NO_ACKS) else ErrorCode.INVALID_REQUIRED_ACKS
     if not broker.may_accept_writes():
         request_error = request_error or ErrorCode.NOT_LEADER_OR_FOLLOWER
@@ -179,7 +182,7 @@ def _append_topic(
         records = data.records
         if partition is None:
             error = request_error or _missing_partition_error(
-                broker, topic, data.index, by_id=context.api_version >= TOPIC_ID_VERSION
+                broker, topic, data.index, by_id=context.api_version >= PRODUCE_TOPIC_ID_VERSION
             )
         elif request_error or records is None:
             error = request_error or ErrorCode.INVALID_RECORD
@@ -247,17 +250,17 @@ def _check(
     A truncated second batch is dropped. The log does the remaining validation.
     """
     size = len(records)
-    length, magic, attributes = _unpack(records) if size >= MIN_BATCH_BYTES else (-1, 0, 0)
-    if length + AFTER_LENGTH != size:
+    length, magic, attributes = _unpack(records) if size >= HEADER_SIZE else (-1, 0, 0)
+    if length + PREFIX_SIZE != size:
         error, records = _first_batch(records)
         if error:
             return error, records
     error = _NONE
-    if magic != NEWEST_MAGIC:
-        error = ErrorCode.INVALID_RECORD if magic < NEWEST_MAGIC else ErrorCode.CORRUPT_MESSAGE
-    elif attributes & TRANSACTIONAL and request.transactional_id is None:
+    if magic != MAGIC:
+        error = ErrorCode.INVALID_RECORD if magic < MAGIC else ErrorCode.CORRUPT_MESSAGE
+    elif attributes & TRANSACTIONAL_FLAG and request.transactional_id is None:
         error = ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED
-    elif attributes & 7 == ZSTD and context.api_version < ZSTD_VERSION:
+    elif attributes & CODEC_MASK == ZSTD and context.api_version < ZSTD_VERSION:
         error = ErrorCode.UNSUPPORTED_COMPRESSION_TYPE
     elif partition.topic in INTERNAL_TOPICS and context.client_id != ADMIN_CLIENT:
         error = ErrorCode.INVALID_TOPIC_EXCEPTION
@@ -269,16 +272,16 @@ def _first_batch(records: Records) -> tuple[ErrorCode, Records]:
 
     Return an error code if the first batch is malformed or if a complete batch follows it.
     """
-    if len(records) < UP_TO_MAGIC:
+    if len(records) <= MAGIC_AT:
         return ErrorCode.INVALID_RECORD, records
     size = int.from_bytes(records[LENGTH], "big", signed=True)
-    if size < MIN_MESSAGE_BYTES or records[MAGIC] > NEWEST_MAGIC:
+    if size < MIN_MESSAGE_BYTES or records[MAGIC_AT] > MAGIC:
         return ErrorCode.CORRUPT_MESSAGE, records
-    end = size + AFTER_LENGTH
+    end = size + PREFIX_SIZE
     if end > len(records) or not is_torn(records, end):
         return ErrorCode.INVALID_RECORD, records
-    if end < MIN_BATCH_BYTES:
-        return ErrorCode.INVALID_RECORD if records[MAGIC] < NEWEST_MAGIC else ErrorCode.CORRUPT_MESSAGE, records
+    if end < HEADER_SIZE:
+        return ErrorCode.INVALID_RECORD if records[MAGIC_AT] < MAGIC else ErrorCode.CORRUPT_MESSAGE, records
     return _NONE, records[:end]
 
 

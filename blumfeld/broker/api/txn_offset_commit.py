@@ -11,13 +11,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from blumfeld.coordinator.group.group_coordinator import OFFSETS_TOPIC
 from blumfeld.coordinator.group.offsets import commit_response
 from blumfeld.coordinator.runtime.shard import client_error
 from blumfeld.coordinator.runtime.shard_log import Transaction
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.internal_topics import OFFSETS_TOPIC
 from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
 from blumfeld.protocol.messages.txn_offset_commit import TxnOffsetCommitRequest, TxnOffsetCommitResponse
+from blumfeld.protocol.versions import TXN_OFFSET_COMMIT_TOPIC_ID_VERSION
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable
@@ -30,7 +31,6 @@ FIRST_VERSION_THAT_KNOWS_LOADING = 2
 FIRST_VERSION_THAT_KNOWS_ABORTABLE = 4
 FIRST_VERSION_THAT_ADDS = 5
 """The first version in which the commit adds the group to the transaction, replacing AddOffsetsToTxn."""
-FIRST_VERSION_WITH_TOPIC_IDS = 6
 
 
 def txn_offset_commit(
@@ -55,7 +55,7 @@ def txn_offset_commit(
 
 
 def _find(topics: TopicsImage, topic: TxnOffsetCommitRequest.Topic, version: int) -> TopicImage | None:
-    return topics.get_by_id(topic.topic_id) if version >= FIRST_VERSION_WITH_TOPIC_IDS else topics.get(topic.name)
+    return topics.get_by_id(topic.topic_id) if version >= TXN_OFFSET_COMMIT_TOPIC_ID_VERSION else topics.get(topic.name)
 
 
 def _existing_topics(topics: TopicsImage, request: TxnOffsetCommitRequest, version: int) -> OffsetCommitRequest:
@@ -148,7 +148,7 @@ def _build_response(
 
     def partition_result(topic: str, index: int) -> TxnOffsetCommitResponse.Topic.Partition:
         error = errors.get((topic, index), ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
-        if not topic and version >= FIRST_VERSION_WITH_TOPIC_IDS:
+        if not topic and version >= TXN_OFFSET_COMMIT_TOPIC_ID_VERSION:
             error = ErrorCode.UNKNOWN_TOPIC_ID
         if error == ErrorCode.COORDINATOR_LOAD_IN_PROGRESS and version < FIRST_VERSION_THAT_KNOWS_LOADING:
             error = ErrorCode.COORDINATOR_NOT_AVAILABLE

@@ -33,6 +33,7 @@ from blumfeld.cluster.replica.partition import Role
 from blumfeld.cluster.replica.partition_listeners import Signal
 from blumfeld.concurrency import budgets
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.versions import FETCH_TOPIC_ID_VERSION
 
 if TYPE_CHECKING:
     from blumfeld.cluster.replica.partition import Partition
@@ -48,7 +49,6 @@ SESSION_ID_LIMIT: Final = 0x7FFFFFFF
 DEFAULT_SLOTS: Final = 1000
 EVICTABLE_AFTER_S: Final = 120.0
 SESSIONS_VERSION: Final = 7
-TOPIC_ID_VERSION: Final = 13
 _OFFLINE: Final = Role.OFFLINE
 
 Key = tuple[str | bytes, int]
@@ -336,7 +336,7 @@ class FetchSessionCache:
         ID or epoch is invalid. `replica_id` is the follower's ID, or negative for a consumer. `broker_epoch` is the
         follower's epoch, or -1 if unknown.
         """
-        by_id = version >= TOPIC_ID_VERSION
+        by_id = version >= FETCH_TOPIC_ID_VERSION
         if self._dropped:
             self._release_entries(
                 replicas,

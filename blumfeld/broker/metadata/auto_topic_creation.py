@@ -13,6 +13,7 @@ from blumfeld.cluster.controller.default_replication import is_defaulted
 from blumfeld.cluster.controller.topic_names import invalid_topic_name
 from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.internal_topics import OFFSETS_TOPIC
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 
 if TYPE_CHECKING:
@@ -24,7 +25,6 @@ if TYPE_CHECKING:
 _log = logging.getLogger("blumfeld.broker.auto_creation")
 
 CREATION_WAIT_MS: Final = 2_000
-OFFSETS_TOPIC: Final = "__consumer_offsets"
 _CREATE_TOPICS_VERSION: Final = 7
 
 

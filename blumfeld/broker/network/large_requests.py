@@ -10,6 +10,7 @@ from typing import Final
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import decode_unsigned_varint
+from blumfeld.protocol.versions import PRODUCE_TOPIC_ID_VERSION
 
 LARGE_REQUEST_BYTES: Final = 64 << 10
 """The size above which a request is decoded in a worker thread.
@@ -19,7 +20,6 @@ A Produce request is decoded there only if it also has more than `MANY_PARTITION
 MANY_PARTITIONS: Final = 1000
 
 _FLEXIBLE: Final = 9
-_BY_ID: Final = 13
 _ACKS_AND_TIMEOUT_BYTES: Final = 6
 _UUID_BYTES: Final = 16
 
@@ -52,7 +52,7 @@ def _partitions(body: memoryview, version: int) -> int:
     The estimate is the number of topics times the number of partitions listed for the first topic.
     """
     topics, position = _count(body, _after_string(body, 0, version) + _ACKS_AND_TIMEOUT_BYTES, version)
-    position = position + _UUID_BYTES if version >= _BY_ID else _after_string(body, position, version)
+    position = position + _UUID_BYTES if version >= PRODUCE_TOPIC_ID_VERSION else _after_string(body, position, version)
     return topics * _count(body, position, version)[0]
 
 

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 from blumfeld.broker.context import OrderedResponse
 from blumfeld.kernel import IS_COMPILED
-from blumfeld.protocol.batch import CODEC_AT, CorruptBatch, RecordBatch
+from blumfeld.protocol.batch import CODEC_AT, CODEC_MASK, CorruptBatch, RecordBatch
 from blumfeld.storage.errors import WouldBlock
 from blumfeld.storage.log.record_validator import Budget, ValidatedRecords, must_validate, validate_records
 
@@ -63,7 +63,7 @@ def is_small(records: Records | None) -> bool:
     """Return whether a partition's records are uncompressed and short enough to validate quickly."""
     if records is None or len(records) <= CODEC_AT:
         return True
-    return len(records) <= _SMALL_BATCH_BYTES and not records[CODEC_AT] & 7
+    return len(records) <= _SMALL_BATCH_BYTES and not records[CODEC_AT] & CODEC_MASK
 
 
 async def _append_later(

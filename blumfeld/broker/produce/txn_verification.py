@@ -14,7 +14,9 @@ from typing import TYPE_CHECKING, Final
 
 from blumfeld.broker.context import OrderedResponse
 from blumfeld.concurrency.awaitables import maybe_await
+from blumfeld.protocol.batch import CODEC_AT, HEADER_SIZE, MAGIC, MAGIC_AT, PRODUCER_ID_AT, TRANSACTIONAL_FLAG
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.versions import PRODUCE_TOPIC_ID_VERSION
 from blumfeld.storage.log.results import AppendResult
 
 if TYPE_CHECKING:
@@ -26,18 +28,12 @@ if TYPE_CHECKING:
     from blumfeld.storage.log.record_validator import ValidatedRecords
     from blumfeld.storage.producer_state.state_manager import Verification
 
-TOPIC_ID_VERSION: Final = 13
 ADDING_VERSION: Final = 12
 ABORTABLE_VERSION: Final = 11
 """The first Produce version whose clients understand TRANSACTION_ABORTABLE."""
 
-MIN_BATCH_BYTES: Final = 61
-MAGIC: Final = 16
-ATTRIBUTES: Final = 22
-TRANSACTIONAL: Final = 0x10
 _producer_at = Struct(">qhi").unpack_from
-_PRODUCER: Final = 43
-"""The position of the producer ID, epoch and base sequence in a batch header."""
+"""Unpacks the producer ID, epoch and base sequence of a batch header."""
 
 COORDINATOR_UNAVAILABLE_ERRORS: Final = frozenset(
     {
@@ -133,7 +129,7 @@ def _find_first_writes(
     Return the (producer ID, producer epoch) pairs of the request's transactional batches.
     """
     replicas, now_ms = broker.replicas, broker.env.clock.time_ms()
-    by_id, adds = context.api_version >= TOPIC_ID_VERSION, context.api_version >= ADDING_VERSION
+    by_id, adds = context.api_version >= PRODUCE_TOPIC_ID_VERSION, context.api_version >= ADDING_VERSION
     producers = set()
     for topic in request.topic_data:
         local_partitions = replicas.partitions_of_id(topic.topic_id) if by_id else replicas.partitions_of(topic.name)
@@ -141,7 +137,7 @@ def _find_first_writes(
             partition, records = local_partitions.get(data.index), data.records
             if partition is None or records is None or not is_transactional(records):
                 continue
-            producer_id, epoch, sequence = _producer_at(records, _PRODUCER)
+            producer_id, epoch, sequence = _producer_at(records, PRODUCER_ID_AT)
             producers.add((producer_id, epoch))
             if adds or partition.log.config.verify_transactions:
                 guard = partition.start_verification(producer_id, epoch, sequence, now_ms, bumped=adds)
@@ -155,7 +151,7 @@ def _find_first_writes(
 
 def is_transactional(records: Records) -> bool:
     """Return whether a record batch is transactional."""
-    return len(records) >= MIN_BATCH_BYTES and records[MAGIC] == 2 and records[ATTRIBUTES] & TRANSACTIONAL != 0
+    return len(records) >= HEADER_SIZE and records[MAGIC_AT] == MAGIC and records[CODEC_AT] & TRANSACTIONAL_FLAG != 0
 
 
 async def _append_later(

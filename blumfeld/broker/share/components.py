@@ -10,7 +10,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
+
+from blumfeld.protocol.internal_topics import SHARES_TOPIC
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -30,8 +32,6 @@ if TYPE_CHECKING:
     from blumfeld.coordinator.share.share_coordinator import ShareCoordinator
     from blumfeld.coordinator.share.state import ShareKey
     from blumfeld.env.environment import Env
-
-SHARES_TOPIC: Final = "__share_group_state"
 
 
 class ShareComponents:

@@ -17,7 +17,7 @@ from collections.abc import Awaitable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
-from blumfeld.broker.api.produce import ALL_ACKS, TOPIC_ID_VERSION, produce
+from blumfeld.broker.api.produce import ALL_ACKS, produce
 from blumfeld.broker.context import Context
 from blumfeld.broker.dispatch import Peer
 from blumfeld.broker.share.dead_letter_batch import BATCH_BYTES, Originals, Source, build_dead_letter_batch
@@ -33,6 +33,7 @@ from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 from blumfeld.protocol.messages.header import RequestHeader
 from blumfeld.protocol.messages.produce import ProduceRequest
+from blumfeld.protocol.versions import PRODUCE_TOPIC_ID_VERSION
 from blumfeld.rpc.errors import NodeConnectionError
 
 if TYPE_CHECKING:
@@ -282,7 +283,7 @@ class DeadLetterQueues:
             return await self._brokers.send(leader, request, 2 * REQUEST_TIMEOUT_MS)
         # A single broker needs no credentials for its own inter-broker listener, so it cannot rely on connecting to it.
         header = RequestHeader(
-            request_api_key=request.KEY, request_api_version=TOPIC_ID_VERSION, correlation_id=0, client_id=_NAME
+            request_api_key=request.KEY, request_api_version=PRODUCE_TOPIC_ID_VERSION, correlation_id=0, client_id=_NAME
         )
         reply: Any = produce(self._broker, Context(header, Peer(0, self._listener, "", "", 0)), request)
         while isinstance(reply, Awaitable):

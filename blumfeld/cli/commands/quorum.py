@@ -12,6 +12,7 @@ from blumfeld.cli.common.session import client_command
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import check
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.internal_topics import METADATA_TOPIC
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
 from blumfeld.protocol.primitives import uuid_to_text
 
@@ -20,7 +21,6 @@ if TYPE_CHECKING:
     from blumfeld.protocol.messages.remove_raft_voter import RemoveRaftVoterResponse
     from blumfeld.protocol.schema import Request
 
-TOPIC = "__cluster_metadata"
 RETRY_BACKOFF_S = 0.2
 MAX_RETRIES = 150
 """The maximum number of retries while the quorum elects a leader.
@@ -95,7 +95,7 @@ async def command(cluster: ClusterClient, add: tuple[int, str, int] | None, remo
 async def describe_quorum(cluster: ClusterClient) -> DescribeQuorumResponse:
     """Return the DescribeQuorum response, retrying while the quorum has no leader."""
     topic = DescribeQuorumRequest.Topic
-    request_topic = topic(topic_name=TOPIC, partitions=[topic.Partition(partition_index=0)])
+    request_topic = topic(topic_name=METADATA_TOPIC, partitions=[topic.Partition(partition_index=0)])
     for backoff_s in (*[RETRY_BACKOFF_S] * MAX_RETRIES, 0.0):
         response = await cluster.any_broker(DescribeQuorumRequest(topics=[request_topic]))
         check(response.error_code, "describing the quorum", response.error_message)

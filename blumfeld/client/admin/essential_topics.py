@@ -2,12 +2,14 @@
 
 from typing import Final
 
+from blumfeld.protocol.internal_topics import OFFSETS_TOPIC, SHARES_TOPIC, TRANSACTIONS_TOPIC
+
 ESSENTIAL_TOPICS: Final = {
-    "__consumer_offsets": "the committed offsets of all consumer groups. Without it, consumers repeat or skip records",
-    "__transaction_state": (
+    OFFSETS_TOPIC: "the committed offsets of all consumer groups. Without it, consumers repeat or skip records",
+    TRANSACTIONS_TOPIC: (
         "the state of all transactions. Without it, open transactions never end and block read_committed consumers"
     ),
-    "__share_group_state": "the progress of all share groups. Without it, share consumers repeat or skip records",
+    SHARES_TOPIC: "the progress of all share groups. Without it, share consumers repeat or skip records",
     "_schemas": (
         "the schemas of the schema registry. Without it, records that refer to them cannot be decoded, and their IDs "
         "can be assigned to other schemas"

@@ -16,12 +16,12 @@ from blumfeld.protocol.messages.share_group_describe import ShareGroupDescribeRe
 from blumfeld.protocol.messages.streams_group_describe import StreamsGroupDescribeRequest
 
 if TYPE_CHECKING:
-    from blumfeld.protocol.messages.streams_group_describe import StreamsGroupDescribeResponse
     from blumfeld.client.cluster import ClusterClient
     from blumfeld.client.groups import ModernGroup
     from blumfeld.protocol.messages.consumer_group_describe import ConsumerGroupDescribeResponse
     from blumfeld.protocol.messages.describe_groups import DescribeGroupsResponse
     from blumfeld.protocol.messages.share_group_describe import ShareGroupDescribeResponse
+    from blumfeld.protocol.messages.streams_group_describe import StreamsGroupDescribeResponse
 
 CONSUMER: Final = "consumer"
 """Both the group type of KIP-848 groups and the protocol type of classic consumer groups."""

@@ -23,6 +23,7 @@ from blumfeld.protocol.messages.delete_share_group_offsets import DeleteShareGro
 from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest
 from blumfeld.protocol.messages.offset_delete import OffsetDeleteRequest
 from blumfeld.protocol.offsets import consumer_lag
+from blumfeld.protocol.versions import OFFSET_COMMIT_TOPIC_ID_VERSION
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
@@ -241,7 +242,7 @@ class GroupOffsets:
             for topic, topic_resets in resets.items()
         ]
         request = OffsetCommitRequest(group_id=self._group_id, member_id="", topics=topics)
-        response = await self._send_to_coordinator(request, max_version=9)
+        response = await self._send_to_coordinator(request, max_version=OFFSET_COMMIT_TOPIC_ID_VERSION - 1)
         for result in response.topics:
             for partition in result.partitions:
                 check(partition.error_code, f"offset of {result.name}-{partition.partition_index}")

@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from blumfeld.client.errors import check
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.internal_topics import METADATA_TOPIC
 from blumfeld.protocol.messages.describe_log_dirs import DescribeLogDirsRequest, DescribeLogDirsResponse
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
-
-_METADATA_TOPIC: Final = "__cluster_metadata"
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +43,7 @@ async def quorum(cluster: ClusterClient) -> Quorum:
     """Describe the metadata quorum. Raise UnsupportedByPeer if the cluster does not support DescribeQuorum."""
     topic_type = DescribeQuorumRequest.Topic
     request = DescribeQuorumRequest(
-        topics=[topic_type(topic_name=_METADATA_TOPIC, partitions=[topic_type.Partition(partition_index=0)])]
+        topics=[topic_type(topic_name=METADATA_TOPIC, partitions=[topic_type.Partition(partition_index=0)])]
     )
 
     async def attempt() -> Quorum:

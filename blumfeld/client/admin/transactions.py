@@ -16,6 +16,7 @@ from blumfeld.client.consumer.consumer import LATEST, Consumer
 from blumfeld.client.errors import check
 from blumfeld.client.groups import Groups
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.internal_topics import OFFSETS_TOPIC
 from blumfeld.protocol.messages.describe_producers import DescribeProducersRequest
 from blumfeld.protocol.messages.describe_transactions import DescribeTransactionsRequest, DescribeTransactionsResponse
 from blumfeld.protocol.messages.init_producer_id import InitProducerIdRequest
@@ -28,7 +29,6 @@ if TYPE_CHECKING:
 
     from blumfeld.client.cluster import ClusterClient
 
-OFFSETS_TOPIC = "__consumer_offsets"
 IDS_PER_REQUEST = 200
 """The maximum number of transactional IDs per DescribeTransactions request."""
 HANGING = "Hanging"

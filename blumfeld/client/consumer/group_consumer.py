@@ -25,13 +25,14 @@ from blumfeld.client.coordinator import COORDINATOR_MOVED_ERRORS, GroupCoordinat
 from blumfeld.client.errors import ClientError, Rebalanced, RequestFailed, check
 from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest
 from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
+from blumfeld.protocol.versions import OFFSET_COMMIT_TOPIC_ID_VERSION, OFFSET_FETCH_TOPIC_ID_VERSION
 
 if TYPE_CHECKING:
     from types import TracebackType
 
     from blumfeld.client.cluster import ClusterClient
 
-LAST_VERSION_WITH_TOPIC_NAMES: Final = 9
+LAST_VERSION_WITH_TOPIC_NAMES: Final = min(OFFSET_COMMIT_TOPIC_ID_VERSION, OFFSET_FETCH_TOPIC_ID_VERSION) - 1
 """The last version of OffsetCommit and OffsetFetch that identifies topics by name."""
 POLL_S: Final = 1.0
 MAX_RECORDS: Final = 500

@@ -5,13 +5,9 @@ Names that differ only in '.' and '_' collide, because metric names replace one 
 
 from __future__ import annotations
 
-from typing import Final
-
 from blumfeld.cluster.metadata.topics import TopicsImage
 from blumfeld.config.topics import topic_name_error
-
-CLUSTER_METADATA_TOPIC: Final = "__cluster_metadata"
-INTERNAL_TOPICS: Final = frozenset({"__consumer_offsets", "__transaction_state", "__share_group_state"})
+from blumfeld.protocol.internal_topics import INTERNAL_TOPICS
 
 
 def invalid_topic_name(name: str) -> str | None:

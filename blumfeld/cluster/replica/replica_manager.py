@@ -55,7 +55,6 @@ _log = logging.getLogger("blumfeld.cluster.replicas")
 _PARTITIONS_PER_YIELD: Final = 100
 _NO_PARTITIONS: Final[dict[int, Partition]] = {}
 MIN_INSYNC_REPLICAS: Final = "min.insync.replicas"
-METADATA_TOPIC: Final = "__cluster_metadata"
 
 
 class LeadershipListener(Protocol):

@@ -23,6 +23,7 @@ from blumfeld.coordinator.runtime.internal_topic import InternalTopic, replicati
 from blumfeld.env.clock import AdjustableClock
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.internal_topics import OFFSETS_TOPIC as OFFSETS_TOPIC
 
 if TYPE_CHECKING:
     from blumfeld.cluster.membership.controller_channel import ControllerChannel
@@ -53,7 +54,6 @@ R = TypeVar("R")
 T = TypeVar("T")
 Reply: TypeAlias = R | Awaitable[R]
 
-OFFSETS_TOPIC: Final = "__consumer_offsets"
 OFFSET_COMMIT_KEY_TYPE: Final = 1
 FEATURES: Final = {"consumer": (GROUP_VERSION, 1), "streams": (STREAMS_VERSION, 1)}
 """The feature and minimum level that enable each group type."""

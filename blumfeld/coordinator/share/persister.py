@@ -25,9 +25,10 @@ from blumfeld.coordinator.share.machine import (
     WriteResult,
     error_result,
 )
-from blumfeld.coordinator.share.share_coordinator import SHARES_TOPIC, ShareCoordinator
+from blumfeld.coordinator.share.share_coordinator import ShareCoordinator
 from blumfeld.coordinator.share.state import ShareKey
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
+from blumfeld.protocol.internal_topics import SHARES_TOPIC
 from blumfeld.protocol.messages.delete_share_group_state import DeleteShareGroupStateRequest
 from blumfeld.protocol.messages.initialize_share_group_state import InitializeShareGroupStateRequest
 from blumfeld.protocol.messages.read_share_group_state import ReadShareGroupStateRequest

@@ -26,6 +26,7 @@ from blumfeld.coordinator.share.machine import (
     error_result,
 )
 from blumfeld.protocol.compression import Codec
+from blumfeld.protocol.internal_topics import SHARES_TOPIC
 
 if TYPE_CHECKING:
     from blumfeld.cluster.membership.controller_channel import ControllerChannel
@@ -47,8 +48,6 @@ if TYPE_CHECKING:
 
 R = TypeVar("R", WriteResult, ReadResult, SummaryResult, InitializeResult, DeleteResult)
 Reply: TypeAlias = R | asyncio.Future[R]
-
-SHARES_TOPIC = "__share_group_state"
 
 
 class ShareCoordinator:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final, Protocol, TypeAlias
 from blumfeld.cluster.replica.acknowledgement import PendingAppends
 from blumfeld.cluster.replica.partition import ACKS_ALL
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.internal_topics import OFFSETS_TOPIC
 
 if TYPE_CHECKING:
     from blumfeld.cluster.replica.partition import Partition
@@ -23,7 +24,6 @@ if TYPE_CHECKING:
     from blumfeld.coordinator.txn.markers import Markers, TopicPartition
     from blumfeld.env.clock import Clock
 
-OFFSETS_TOPIC: Final = "__consumer_offsets"
 NOT_READY: Final = frozenset(
     {ErrorCode.COORDINATOR_NOT_AVAILABLE, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, ErrorCode.NOT_COORDINATOR}
 )

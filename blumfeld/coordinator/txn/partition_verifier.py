@@ -20,6 +20,7 @@ from blumfeld.concurrency.backoff import Backoff
 from blumfeld.coordinator.broker_pool import BrokerPool
 from blumfeld.coordinator.runtime.lazy_response import LazyResponse
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
+from blumfeld.protocol.internal_topics import TRANSACTIONS_TOPIC
 from blumfeld.protocol.messages.add_partitions_to_txn import (
     AddPartitionsToTxnRequest,
     AddPartitionsToTxnTopic,
@@ -37,7 +38,6 @@ _log = logging.getLogger("blumfeld.coordinator.verifying")
 
 Errors: TypeAlias = "Mapping[TopicPartition, ErrorCode]"
 
-TRANSACTIONS_TOPIC: Final = "__transaction_state"
 LATEST_VERSION: Final = 5
 """The AddPartitionsToTxn version with which the local coordinator is called. It allows TRANSACTION_ABORTABLE."""
 INITIAL_BACKOFF_S: Final = 0.002

@@ -27,6 +27,7 @@ from blumfeld.coordinator.txn.producer_ids import SpareProducerId
 from blumfeld.coordinator.txn.state import EPOCH_BUMP_VERSION
 from blumfeld.coordinator.txn.transaction_state_manager import TransactionMachine
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.internal_topics import TRANSACTIONS_TOPIC
 from blumfeld.protocol.messages.describe_transactions import DescribeTransactionsResponse
 from blumfeld.protocol.messages.end_txn import EndTxnResponse
 from blumfeld.protocol.messages.init_producer_id import InitProducerIdResponse
@@ -55,7 +56,6 @@ R = TypeVar("R")
 Reply: TypeAlias = R | Awaitable[R]
 Errors: TypeAlias = "Mapping[TopicPartition, ErrorCode]"
 
-TRANSACTIONS_TOPIC = "__transaction_state"
 
 FIRST_V2_ADD_PARTITIONS_VERSION = 4
 """The first AddPartitionsToTxn version that brokers send on behalf of transaction version 2 clients."""

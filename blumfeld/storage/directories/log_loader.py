@@ -17,6 +17,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from blumfeld.protocol.internal_topics import METADATA_TOPIC
 from blumfeld.storage.causes import DeletionCause, StrayCause
 from blumfeld.storage.directories import checkpoint, strays
 from blumfeld.storage.directories.quarantine import Quarantine
@@ -32,7 +33,6 @@ if TYPE_CHECKING:
 
 _logger = logging.getLogger("blumfeld.storage.loading")
 
-METADATA_TOPIC = "__cluster_metadata"
 _DELETED = "-delete"
 _DELETED_NAME = re.compile(rf"(?P<topic>[\w.-]+)-(?P<partition>[0-9]+)\.[0-9a-f]+{_DELETED}")
 _MAX_NAME_LENGTH = 255

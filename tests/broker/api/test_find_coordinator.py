@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from blumfeld.coordinator.txn.transaction_coordinator import TRANSACTIONS_TOPIC
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.internal_topics import TRANSACTIONS_TOPIC
 from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.protocol.partitioning import partition_for
 from tests.coordinator.brokers import Brokers

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from blumfeld.broker.api.produce import TOPIC_ID_VERSION, produce
+from blumfeld.broker.api.produce import produce
 from blumfeld.broker.share import dead_letter_queue
 from blumfeld.broker.share.dead_letter_queue import RETRY_TIMEOUT_S, DeadLetterQueues
 from blumfeld.broker.share.delivery_state import DeadLetters
@@ -23,6 +23,7 @@ from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.metadata_log import ConfigRecord, FeatureLevelRecord
 from blumfeld.protocol.records import Record, build_batch, read_records
+from blumfeld.protocol.versions import PRODUCE_TOPIC_ID_VERSION
 from tests.cluster.fake_cluster import FakeCluster, context
 
 AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
@@ -142,7 +143,7 @@ def queue(writer, monkeypatch):
     world[2].with_purgatory()
 
     async def send(pool, leader, request, timeout_ms):
-        reply = produce(world[leader].broker, context(request.KEY, TOPIC_ID_VERSION), request)
+        reply = produce(world[leader].broker, context(request.KEY, PRODUCE_TOPIC_ID_VERSION), request)
         while isinstance(reply, Awaitable):
             world.replicate()
             reply = await reply

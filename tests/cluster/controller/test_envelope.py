@@ -11,7 +11,7 @@ from blumfeld.cluster.controller.context import ControllerContext
 from blumfeld.cluster.controller.envelope import ForwardedRequest, unwrap_envelope, wrap_response
 from blumfeld.cluster.membership.envelope import unwrap, wrap
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.protocol.keys import ApiKey, request_class
+from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from blumfeld.protocol.messages.header import RequestHeader
 from blumfeld.security.principal import ANONYMOUS, Principal
@@ -67,10 +67,8 @@ def test_malformed_envelope_is_rejected(changes: dict[str, Any], code: ErrorCode
     assert unwrap_envelope(envelope) is code
 
 
-def test_api_table_matches_message_versions_and_handlers() -> None:
+def test_api_table_is_sorted_and_names_its_deciders() -> None:
     keys = list(CONTROLLER_APIS)
     assert keys == sorted(keys)
     for key, row in CONTROLLER_APIS.items():
-        low, high = request_class(key).VERSIONS
-        assert low <= row.first_version <= row.last_version <= high
         assert (decider(key) is not None) == (row.handler_kind is HandlerKind.DECIDER)

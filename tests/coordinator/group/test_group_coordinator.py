@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
-from blumfeld.coordinator.group.group_coordinator import OFFSETS_TOPIC
 from blumfeld.coordinator.group.group_metadata_manager import CLASSIC_HEARTBEAT_MS, HEARTBEAT_SLACK_MS
 from blumfeld.coordinator.runtime.replica_log import ReplicaLog
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.internal_topics import OFFSETS_TOPIC
 from blumfeld.protocol.messages.heartbeat import HeartbeatRequest
 from blumfeld.protocol.messages.list_groups import ListGroupsRequest
 from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse

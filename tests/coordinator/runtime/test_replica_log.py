@@ -8,10 +8,10 @@ from collections.abc import Callable
 
 import pytest
 
-from blumfeld.coordinator.group.group_coordinator import OFFSETS_TOPIC
 from blumfeld.coordinator.runtime.replica_log import ReplicaLog
 from blumfeld.protocol.batch import RecordBatch
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.internal_topics import OFFSETS_TOPIC
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.storage.log.log_config import LogConfig
 from blumfeld.storage.log.results import ReadResult

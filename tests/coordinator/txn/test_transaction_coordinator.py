@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from blumfeld.coordinator.txn.markers import Markers
-from blumfeld.coordinator.txn.transaction_coordinator import TRANSACTIONS_TOPIC
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.internal_topics import TRANSACTIONS_TOPIC
 from blumfeld.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest, AddPartitionsToTxnTopic
 from blumfeld.protocol.messages.end_txn import EndTxnRequest
 from blumfeld.protocol.messages.init_producer_id import InitProducerIdRequest

@@ -11,6 +11,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 
 from blumfeld.broker.context import OrderedResponse
+from blumfeld.protocol import versions
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.frame import EncodedResponse
 from blumfeld.protocol.keys import ApiKey, response_class
@@ -25,10 +26,10 @@ A = TypeVar("A")
 Q_co = TypeVar("Q_co", bound=Request, covariant=True)
 
 _FIRST_VERSION_WITH_TOPIC_IDS: Mapping[int, int] = {
-    ApiKey.PRODUCE: 13,
-    ApiKey.OFFSET_COMMIT: 10,
-    ApiKey.OFFSET_FETCH: 10,
-    ApiKey.TXN_OFFSET_COMMIT: 6,
+    ApiKey.PRODUCE: versions.PRODUCE_TOPIC_ID_VERSION,
+    ApiKey.OFFSET_COMMIT: versions.OFFSET_COMMIT_TOPIC_ID_VERSION,
+    ApiKey.OFFSET_FETCH: versions.OFFSET_FETCH_TOPIC_ID_VERSION,
+    ApiKey.TXN_OFFSET_COMMIT: versions.TXN_OFFSET_COMMIT_TOPIC_ID_VERSION,
 }
 """In earlier versions, an empty topic name is authorized like any other name."""
 

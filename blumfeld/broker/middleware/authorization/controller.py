@@ -26,15 +26,16 @@ from blumfeld.broker.middleware.authorization.cluster import authorize_config_ch
 from blumfeld.broker.middleware.chain import Middleware
 from blumfeld.cluster.controller.api_table import CONTROLLER_APIS, HandlerKind
 from blumfeld.cluster.controller.error_responses import error_response
-from blumfeld.cluster.controller.topic_names import CLUSTER_METADATA_TOPIC
 from blumfeld.cluster.membership.controller_channel import is_not_controller_error
 from blumfeld.cluster.metadata.configs import ConfigResourceType
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.internal_topics import METADATA_TOPIC
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.create_partitions import CreatePartitionsResponse
 from blumfeld.protocol.messages.create_topics import CreateTopicsResponse
 from blumfeld.protocol.messages.delete_topics import DeleteTopicsResponse
 from blumfeld.protocol.primitives import ZERO_UUID
+from blumfeld.protocol.versions import FETCH_TOPIC_ID_VERSION
 from blumfeld.security.acls import CLUSTER_NAME, Operation, ResourceType
 from blumfeld.security.principal import ANONYMOUS
 
@@ -84,7 +85,6 @@ CLUSTER_OPERATION_BY_API: Final[Mapping[ApiKey, Operation]] = {
 }
 """The cluster operation that each controller API requires."""
 
-_FIRST_FETCH_WITHOUT_PARTITION_ERRORS: Final = 13
 _TOPIC_DENIED: Final = ErrorCode.TOPIC_AUTHORIZATION_FAILED
 _CLUSTER_DENIED: Final = ErrorCode.CLUSTER_AUTHORIZATION_FAILED
 
@@ -140,7 +140,7 @@ class _NotController(Exception):
 
 def _cluster_denial(request: Request, version: int) -> Any:
     response: Any = error_response(request, _CLUSTER_DENIED, _CLUSTER_DENIED.text)
-    if type(request).KEY is ApiKey.FETCH and version < _FIRST_FETCH_WITHOUT_PARTITION_ERRORS:
+    if type(request).KEY is ApiKey.FETCH and version < FETCH_TOPIC_ID_VERSION:
         from blumfeld.broker.middleware.authorization.records import denied_fetch_topics
 
         response.responses = denied_fetch_topics(cast("FetchRequest", request), _CLUSTER_DENIED)
@@ -157,7 +157,7 @@ def _create_topics(call: AuthorizedRequest[CreateTopicsRequest]) -> Any:
     counts = Counter(topic.name for topic in call.request.topics)
 
     def is_allowed(topic: CreateTopicsRequest.Topic) -> bool:
-        is_invalid = counts[topic.name] > 1 or topic.name == CLUSTER_METADATA_TOPIC  # the controller rejects these
+        is_invalid = counts[topic.name] > 1 or topic.name == METADATA_TOPIC  # the controller rejects these
         return may_all or is_invalid or call.may_on_topic(Operation.CREATE, topic.name)
 
     def hide_configs(response: CreateTopicsResponse) -> CreateTopicsResponse:

@@ -26,10 +26,11 @@ from blumfeld.cluster.controller.assignments import (
 )
 from blumfeld.cluster.controller.decision import MAX_RECORDS_PER_OPERATION, ApiError, ControllerState, Decision
 from blumfeld.cluster.controller.replica_placer import ReplicaPlacer, usable_brokers
-from blumfeld.cluster.controller.topic_names import CLUSTER_METADATA_TOPIC, CollisionIndex, invalid_topic_name
+from blumfeld.cluster.controller.topic_names import CollisionIndex, invalid_topic_name
 from blumfeld.cluster.metadata.configs import ConfigResource
 from blumfeld.cluster.metadata.topics import PartitionRegistration
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.internal_topics import METADATA_TOPIC
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from blumfeld.protocol.messages.metadata_log import ConfigRecord, TopicRecord
 
@@ -54,7 +55,7 @@ def create_topics(state: ControllerState, request: CreateTopicsRequest) -> Decis
     records: list[Record] = []
     counts = Counter(topic.name for topic in request.topics)
     for topic in request.topics:
-        if counts[topic.name] > 1 or topic.name == CLUSTER_METADATA_TOPIC:
+        if counts[topic.name] > 1 or topic.name == METADATA_TOPIC:
             continue
         result = creator.create(topic)
         if isinstance(result, ApiError):
@@ -64,9 +65,9 @@ def create_topics(state: ControllerState, request: CreateTopicsRequest) -> Decis
             records.extend(result.records)
     duplicate = ApiError(ErrorCode.INVALID_REQUEST, "Duplicate topic name.")
     results.extend(_error_result(name, duplicate) for name, count in counts.items() if count > 1)
-    if counts[CLUSTER_METADATA_TOPIC] == 1:
-        prohibited = f"Creation of internal topic {CLUSTER_METADATA_TOPIC} is prohibited."
-        results.append(_error_result(CLUSTER_METADATA_TOPIC, ApiError(ErrorCode.INVALID_REQUEST, prohibited)))
+    if counts[METADATA_TOPIC] == 1:
+        prohibited = f"Creation of internal topic {METADATA_TOPIC} is prohibited."
+        results.append(_error_result(METADATA_TOPIC, ApiError(ErrorCode.INVALID_REQUEST, prohibited)))
     if request.validate_only:
         records = []
     return Decision(records, CreateTopicsResponse(topics=results))

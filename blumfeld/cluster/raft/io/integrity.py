@@ -22,15 +22,13 @@ from blumfeld.cluster.raft.io import checkpoint, marker_files
 from blumfeld.cluster.raft.io.files import segment_files, snapshot_files
 from blumfeld.cluster.raft.io.recovery import InconsistentLogError
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
-from blumfeld.protocol.batch import ATTRIBUTES_AT, BASE_OFFSET, LAST_OFFSET_DELTA, LEADER_EPOCH
+from blumfeld.protocol.batch import ATTRIBUTES_AT, BASE_OFFSET, CONTROL_FLAG, LAST_OFFSET_DELTA, LEADER_EPOCH
 from blumfeld.protocol.checksum import crc32c
 from blumfeld.storage.segment.log_segment import INDEX_SUFFIX, LOG_SUFFIX
 from blumfeld.storage.segment.scan import BadBatch, scan, scan_checked
 
 if TYPE_CHECKING:
     from blumfeld.env.disk import Disk
-
-_CONTROL = 0x20
 
 
 class DamagedLogError(InconsistentLogError):
@@ -137,7 +135,7 @@ class _Walk:
                     raise BadBatch(position, f"found offset {first}, expected {self.offset}")
                 end = first + last_delta + 1
                 previous = epoch if self.epoch is None else self.epoch
-                is_in_order = epoch == previous or (epoch > previous and bool(attributes & _CONTROL))
+                is_in_order = epoch == previous or (epoch > previous and bool(attributes & CONTROL_FLAG))
                 if epoch < 0 or not is_in_order or (end == self.flushed.offset and epoch != self.flushed.epoch):
                     raise BadBatch(position, f"unexpected leader epoch {epoch}")
                 self.offset, self.epoch = end, epoch

@@ -10,12 +10,12 @@ from typing import Any, TypeAlias
 from blumfeld.cluster.raft.core import messages as core
 from blumfeld.cluster.raft.core.voters import Endpoint, ReplicaKey
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.internal_topics import METADATA_TOPIC
 from blumfeld.protocol.messages.begin_quorum_epoch import BeginQuorumEpochRequest, BeginQuorumEpochResponse
 from blumfeld.protocol.messages.end_quorum_epoch import EndQuorumEpochRequest, EndQuorumEpochResponse
 from blumfeld.protocol.messages.vote import VoteRequest, VoteResponse
 from blumfeld.protocol.primitives import ZERO_UUID
 
-TOPIC = "__cluster_metadata"
 NO_LEADER = -1
 
 Response: TypeAlias = VoteResponse | BeginQuorumEpochResponse | EndQuorumEpochResponse
@@ -26,7 +26,7 @@ def metadata_partition(topics: list[Any], name: str = "topic_name", index: str =
 
     Return None if the message lists any other partition, or none at all.
     """
-    if len(topics) != 1 or getattr(topics[0], name) != TOPIC:
+    if len(topics) != 1 or getattr(topics[0], name) != METADATA_TOPIC:
         return None
     partitions = topics[0].partitions
     return partitions[0] if len(partitions) == 1 and getattr(partitions[0], index) == 0 else None
@@ -90,7 +90,7 @@ def write_vote(request: core.VoteRequest, cluster_id: str) -> VoteRequest:
         last_offset=request.last_offset,
         pre_vote=request.pre_vote,
     )
-    topic = VoteRequest.Topic(topic_name=TOPIC, partitions=[partition])
+    topic = VoteRequest.Topic(topic_name=METADATA_TOPIC, partitions=[partition])
     return VoteRequest(cluster_id=cluster_id, voter_id=voter.id, topics=[topic])
 
 
@@ -117,7 +117,7 @@ def write_begin(request: core.BeginQuorumEpochRequest, cluster_id: str) -> Begin
     return BeginQuorumEpochRequest(
         cluster_id=cluster_id,
         voter_id=voter.id,
-        topics=[BeginQuorumEpochRequest.Topic(topic_name=TOPIC, partitions=[partition])],
+        topics=[BeginQuorumEpochRequest.Topic(topic_name=METADATA_TOPIC, partitions=[partition])],
         leader_endpoints=[endpoint(name=end.name, host=end.host, port=end.port) for end in request.endpoints],
     )
 
@@ -152,7 +152,7 @@ def write_end(request: core.EndQuorumEpochRequest, cluster_id: str) -> EndQuorum
     endpoint = EndQuorumEpochRequest.LeaderEndpoint
     return EndQuorumEpochRequest(
         cluster_id=cluster_id,
-        topics=[EndQuorumEpochRequest.Topic(topic_name=TOPIC, partitions=[partition])],
+        topics=[EndQuorumEpochRequest.Topic(topic_name=METADATA_TOPIC, partitions=[partition])],
         leader_endpoints=[endpoint(name=end.name, host=end.host, port=end.port) for end in request.endpoints],
     )
 
@@ -173,7 +173,7 @@ def write_response(kind: type[Any], response: core.Response, *, with_endpoints: 
     }
     if isinstance(response, core.VoteResponse):
         fields["vote_granted"] = response.granted
-    topic = kind.Topic(topic_name=TOPIC, partitions=[kind.Topic.Partition(**fields)])
+    topic = kind.Topic(topic_name=METADATA_TOPIC, partitions=[kind.Topic.Partition(**fields)])
     endpoints = node_endpoints(response, kind.NodeEndpoint) if with_endpoints else []
     message: Response = kind(error_code=ErrorCode.NONE, topics=[topic], node_endpoints=endpoints)
     return message

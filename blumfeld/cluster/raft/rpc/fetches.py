@@ -15,7 +15,6 @@ from blumfeld.cluster.raft.io.files import TOPIC_ID
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.cluster.raft.rpc.elections import (
     NO_LEADER,
-    TOPIC,
     leader_endpoints,
     leader_id_of,
     metadata_partition,
@@ -23,6 +22,7 @@ from blumfeld.cluster.raft.rpc.elections import (
 )
 from blumfeld.protocol.batch import CorruptBatch
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.internal_topics import METADATA_TOPIC
 from blumfeld.protocol.messages.fetch import FetchRequest, FetchResponse
 from blumfeld.protocol.messages.fetch_snapshot import FetchSnapshotRequest, FetchSnapshotResponse
 
@@ -36,7 +36,7 @@ def fetched_partition(topics: list[Any], index: str) -> Any | None:
 
     Return None if the message lists any other partition, or none at all. The topic may be identified by id or by name.
     """
-    if len(topics) != 1 or (topics[0].topic_id != TOPIC_ID and topics[0].topic != TOPIC):
+    if len(topics) != 1 or (topics[0].topic_id != TOPIC_ID and topics[0].topic != METADATA_TOPIC):
         return None
     partitions = topics[0].partitions
     return partitions[0] if len(partitions) == 1 and getattr(partitions[0], index) == 0 else None
@@ -71,7 +71,7 @@ def write_fetch(request: core.FetchRequest, cluster_id: str) -> FetchRequest:
         max_wait_ms=request.max_wait_ms,
         min_bytes=0,
         max_bytes=request.max_bytes,
-        topics=[FetchRequest.Topic(topic=TOPIC, topic_id=TOPIC_ID, partitions=[partition])],
+        topics=[FetchRequest.Topic(topic=METADATA_TOPIC, topic_id=TOPIC_ID, partitions=[partition])],
     )
 
 
@@ -97,7 +97,7 @@ def write_fetch_response(response: core.FetchResponse, version: int) -> FetchRes
             partition.snapshot_id = kind.SnapshotId(end_offset=offset, epoch=epoch)
     with_endpoints = version >= FIRST_VERSION_WITH_ENDPOINTS
     return FetchResponse(
-        responses=[FetchResponse.Topic(topic=TOPIC, topic_id=TOPIC_ID, partitions=[partition])],
+        responses=[FetchResponse.Topic(topic=METADATA_TOPIC, topic_id=TOPIC_ID, partitions=[partition])],
         node_endpoints=node_endpoints(response, FetchResponse.NodeEndpoint) if with_endpoints else [],
     )
 
@@ -163,7 +163,7 @@ def write_fetch_snapshot(request: core.FetchSnapshotRequest, cluster_id: str) ->
         cluster_id=cluster_id,
         replica_id=request.replica.id,
         max_bytes=min(request.max_bytes, _MAX_INT32),
-        topics=[FetchSnapshotRequest.Topic(name=TOPIC, partitions=[partition])],
+        topics=[FetchSnapshotRequest.Topic(name=METADATA_TOPIC, partitions=[partition])],
     )
 
 
@@ -183,7 +183,7 @@ def write_fetch_snapshot_response(response: core.FetchSnapshotResponse, version:
     )
     return FetchSnapshotResponse(
         error_code=ErrorCode.NONE,
-        topics=[FetchSnapshotResponse.Topic(name=TOPIC, partitions=[partition])],
+        topics=[FetchSnapshotResponse.Topic(name=METADATA_TOPIC, partitions=[partition])],
         node_endpoints=node_endpoints(response, FetchSnapshotResponse.NodeEndpoint) if version >= 1 else [],
     )
 

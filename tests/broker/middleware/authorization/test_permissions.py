@@ -13,6 +13,7 @@ from uuid import uuid4
 import pytest
 
 from blumfeld.broker.api_table import SERVED
+from blumfeld.broker.controller_apis import controller_table
 from blumfeld.cluster.controller.api_table import CONTROLLER_APIS
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.keys import ApiKey, request_class
@@ -26,7 +27,7 @@ PROPERTIES = {
     "super.users": f"User:{ADMIN};User:ANONYMOUS",
     "delegation.token.secret.key": "secret",
 }
-APIS = {BROKER: SERVED, CONTROLLER: CONTROLLER_APIS}
+APIS = {BROKER: SERVED, CONTROLLER: controller_table()}
 RULES = all_rules(lambda name: [name])
 BATCHED_RULES = [
     rule for rule, single in zip(all_rules(among_public), RULES, strict=True) if rule.fields != single.fields
@@ -245,7 +246,10 @@ def test_each_resource_in_a_request_is_authorized_separately(checker, rule, list
 
 @pytest.mark.parametrize(
     ("rule", "listener"),
-    cases([rule for rule in RULES if rule.key in CONTROLLER_APIS and CONTROLLER_APIS[rule.key].forwardable], [BROKER]),
+    cases(
+        [rule for rule in RULES if rule.key in CONTROLLER_APIS and CONTROLLER_APIS[rule.key].forwardable],
+        [BROKER],
+    ),
 )
 def test_request_in_an_envelope_is_authorized_as_its_client(forwarding_checker, rule, listener):
     forwarding_checker.check(rule, listener, versions_of(rule, listener)[-1:], subsets(rule))
