@@ -118,7 +118,8 @@ def _fields(name: str, text: str) -> Iterator[tuple[str, str]]:
         return iter(list(islice(_leaves(name, exact_json.loads(text)), MAX_FIELDS)))
     if name != "value":
         words = [text]
-    elif "|" in text and text.isprintable():  # a row, whose columns keep their numbers even if one is empty
+    elif "|" in text and text.isprintable() and "\ufffd" not in text:  # random bytes can be printable by chance
+        # The columns of a row keep their numbers even if one is empty.
         words = [column.strip() for column in text.split("|")]
     else:
         words = _SEPARATORS.split(text.strip())

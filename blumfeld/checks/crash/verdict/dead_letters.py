@@ -2,7 +2,7 @@
 
 Invariants:
 - A dead letter accounts only for the inputs that it mentions.
-- The only names that count are the usual ones of dead letter topics.
+- The only names that count are the usual ones of dead letter topics. A value such as `failed` needs an error too.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from blumfeld.checks.crash.verdict.record import RunRecord
 _WORD: Final = re.compile(r"[A-Z]+(?![a-z])|[^\W\d_][^\W\d_A-Z]*")
 _DEAD_LETTER: Final = re.compile(r"dlqs?|dlts?|dead(letter(s|ed|queue|topic)?)?")
 _FAILURE: Final = re.compile(
-    rf"{_DEAD_LETTER.pattern}|(error|exception|fail|invalid|parked|poison|quarantin|reject)\w*"
+    rf"{_DEAD_LETTER.pattern}|invalid|parked|(error|exception|fail|poison|quarantin|reject)(e|ed|ing|ion|ure)?s?"
 )
 
 
@@ -71,8 +71,10 @@ class DeadLetters:
         """Return the mapping to which an unexpected effect adds its inputs, or an unused one."""
         if self._is_retry(content):
             return {} if difference.clean else self.retried
-        if self._is_dead_letter(difference, content) or self._states_failure(difference, content):
+        if self._is_dead_letter(difference, content):
             return self.certain
+        if self._states_failure(difference, content):  # without an error, it may reject a redelivery as a duplicate
+            return self.certain if self._record.has_errors else self.possible
         return self.possible if self._may_record_error(difference, content) else {}
 
     def _is_retry(self, content: Content) -> bool:

@@ -85,7 +85,8 @@ class Expectation:
         idle_rows = [content for content in first.idle if has_rows(content.place)]
         self._idle_texts, final_texts = set(map(str, idle_rows)), set(map(str, first.effects))
         written = [content for content in first.effects if str(content) not in self._idle_texts]
-        self.ownership = Ownership(self.inputs, written + [row for row in idle_rows if str(row) not in final_texts])
+        replaced = [row for row in idle_rows if str(row) not in final_texts]
+        self.ownership = Ownership(self.inputs, written + replaced, [s for run in runs[:2] for s in run.snapshots])
         self._references = References(self.ownership, [run.effects for run in runs])
         self.heartbeats: set[Stream] = {(c.place, None) for c in first.idle if not has_rows(c.place)}
         self.batches = {stream for run in runs for stream in self._batched(run.effects)}

@@ -13,6 +13,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from blumfeld.checks.crash.verdict.content import MAX_ANCESTORS, Content, has_rows, number, phrases, with_ancestors
+from blumfeld.checks.crash.verdict.record import Snapshot
 
 MANY_IDS: Final = 3
 """The number of matching values from which even short ones are taken for IDs rather than for a coincidence."""
@@ -47,10 +48,14 @@ class _Rule(NamedTuple):
 
 
 class Ownership:
-    """The rules that link effects to inputs, learned from the effects of one clean run."""
+    """The rules that link effects to inputs, learned from the effects of one clean run.
 
-    def __init__(self, inputs: Sequence[Content], effects: Sequence[Content]) -> None:
-        self._inputs = inputs
+    Args:
+        snapshots: The effects of the clean runs after a part of the inputs.
+    """
+
+    def __init__(self, inputs: Sequence[Content], effects: Sequence[Content], snapshots: Sequence[Snapshot]) -> None:
+        self._inputs, self._snapshots = inputs, snapshots
         self._known: dict[object, list[Owner]] = {}
         found: dict[tuple[str, Column], set[int]] = defaultdict(set)
         for index, content in enumerate(inputs):
@@ -169,11 +174,12 @@ class Ownership:
     def _may_be_counter(self, rule: _Rule, effects: Sequence[Content]) -> bool:
         """Return whether a number that equals an ID may count inputs instead, as 4, 8, 12 or 1, 2, 3 for each key do.
 
-        A single series 1, 2, 3 is as likely to be IDs, so there only the field's name raises the doubt.
+        A single series 1, 2, 3 is as likely to be IDs, unless a number appears before its input. The inputs may
+        always have been fed in that order, so the field's name raises the doubt too.
         """
         if _name(rule.path) == _name(rule.column[1]):
             return False
-        if _COUNTER.search(_name(rule.path)):
+        if _COUNTER.search(_name(rule.path)) or self._precedes_its_input(rule, effects[0].place):
             return True
         series: dict[object, list[int]] = defaultdict(list)
         for effect in effects:
@@ -183,6 +189,16 @@ class Ownership:
         is_counting = all(value == n * step for values in series.values() for n, value in enumerate(values, 1))
         total = sum(values[-1] for values in series.values())
         return is_counting and 0 < total <= len(self._inputs) and (step > 1 or len(series) > 1)
+
+    def _precedes_its_input(self, rule: _Rule, place: str) -> bool:
+        """Return whether a record has had the ID of an input that was not fed yet. A row may exist beforehand."""
+        return not has_rows(place) and any(
+            owner.column == rule.column and snapshot.fed.isdisjoint(owner.inputs)
+            for snapshot in self._snapshots
+            for effect in snapshot.effects
+            if effect.place == place
+            for owner in self._owners.get(effect.fields.get(rule.path, ""), ())
+        )
 
     def _rank(self, rule: _Rule, found: Mapping[int, set[Owner]], effects: Sequence[Content]) -> tuple[object, ...]:
         owners = set().union(*found.values())
@@ -230,7 +246,7 @@ class Ownership:
 
 def _own_fields(content: Content) -> Iterator[tuple[str, str]]:
     """Yield the paths and values of the fields that are not foreign keys, with `*` for each index of an array."""
-    has_arrays = "[" in content.text and content.text.endswith(("]", "}"))  # the words of a line are numbered too
+    has_arrays = any(".0." in f"{path}." for path in content.fields)  # the words of a line are numbered from 1
     foreign_keys = {path for reference in content.references for path in reference.paths}
     for path, value in content.fields.items():
         if path not in foreign_keys:

@@ -189,18 +189,43 @@ class ValueJudge:
     def _names_instance(self, change: Change, path: str) -> bool:
         """Return whether a field has another value with a second instance, but not after a restart of the first."""
         is_own = change.values(path)[1] not in EMPTY and not _alike(self._restart_changes, change, path)
-        return "second-instance" in self._record.faults and is_own and not self._is_unfinished(change)
+        is_left = self._is_unfinished(change) or self._may_be_abandoned(change, path)
+        return "second-instance" in self._record.faults and is_own and not is_left
+
+    def _may_be_abandoned(self, change: Change, path: str) -> bool:
+        """Return whether only the rows of redelivered inputs have another text. A rebalance may have cut their work."""
+        inputs = (self._expectation.inputs_of(other.cell) for other in _alike(self._changes, change, path))
+        is_other_text = has_rows(change.cell.place) and not change.has_only_other_digits(path)
+        return is_other_text and all(map(self._record.may_repeat, inputs))
 
     def _is_counter(self, change: Change, path: str) -> bool:
         """Return whether a field counts attempts or time. It then rises only for the inputs that met the fault."""
         is_forgotten = len(_alike(self._restart_changes, change, path)) > 1  # a duration can differ once by chance
-        if not change.has_counted(path) or change.cell.owner is None or is_forgotten or self._is_unfinished(change):
+        if change.cell.owner is None or is_forgotten or self._is_unfinished(change):
             return False
+        if not change.has_counted(path):
+            return all(
+                self._counts_deliveries(other, path) for other in _alike(self._changes, change, path) or [change]
+            )
         alike, stream = _alike(self._changes, change, path), change.cell.stream
         is_retried = all(self._record.may_repeat(self._expectation.inputs_of(other.cell)) for other in alike)
         last = max(cell.owner.inputs[-1] for cell in self._expectation.clean if cell.owner and cell.stream == stream)
         is_lasting = len(alike) > 1 and any(last in self._expectation.inputs_of(other.cell) for other in alike)
         return is_retried or not is_lasting
+
+    def _counts_deliveries(self, change: Change, path: str) -> bool:
+        """Return whether a record's number has moved by at most 1 for each further delivery of its input.
+
+        An error alone is no evidence, because skipped work lowers a count too. So does unfinished work in a row, and
+        a zero can say that nothing was done.
+        """
+        before, after = map(number, change.values(path))
+        if _is_stored(change.cell) or before is None or not after:
+            return False
+        (index,), record = self._expectation.inputs_of(change.cell), self._record
+        retries = (effect for effect in record.effects if effect.place == self._letters.retried.get(index))
+        count = record.redeliveries[index] + sum(index in self._expectation.ownership.mentioned(r) for r in retries)
+        return abs(after - before) in range(1, count + 1)
 
     def _may_be_total(self, change: Change, path: str) -> bool:
         """Return whether a counter is stored and counts its input. One that starts at zero counts errors or time."""

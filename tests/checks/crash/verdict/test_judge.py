@@ -149,6 +149,10 @@ def payment(state, receipt):
     return {"extra": [effect(PROBE, {"order": "o-6", "state": state, "receipt": receipt})]}
 
 
+def retried_as(value):
+    return RETRY | {"extra": [*RETRY["extra"], effect("out", f"o-6|{value}")]}
+
+
 def left_by_a_stop(row):
     return row | {"again": [5], "faults": ["stop"], "snapshots": [Snapshot(row["extra"], frozenset(ALL))]}
 
@@ -300,6 +304,18 @@ CASES = {
     "a fee that an error raises": (marked("3", "out"), without(5), ERROR | sent(9, 5), "unknown"),
     "a fee that changes for good": (marked("0", "out"), [ALL[:9]], sent(9, 9, 10, 11), "wrong"),
     "an instance name": (marked("blue", "out"), without(9, 11), SECOND | sent("green", 9, 11), "explained"),
+    "an instance name in rows": (
+        marked("blue"),
+        without(9, 11),
+        SECOND | sent("green", 9, 11, place=PROBE) | {"again": [9]},
+        "explained",
+    ),
+    "a row that a rebalance leaves pending": (
+        marked("done"),
+        without(5),
+        SECOND | line("o-6|pending") | {"again": [5]},
+        "unknown",
+    ),
     "a field that the second instance lacks": (marked("a", "out"), without(9), SECOND | sent("", 9), "unknown"),
     "a name for each start": (signed("worker-{}".format), RESTART, {}, "explained"),
     "a generation that counts down": (signed(lambda life: 10 - life), RESTART, {}, "explained"),
@@ -312,6 +328,24 @@ CASES = {
         RETRY | {"extra": [*RETRY["extra"], effect("out", "o-6|2")]},
         "explained",
     ),
+    "a countdown from a retry topic": (marked("5", "out"), without(5), retried_as(4), "explained"),
+    "a countdown that outruns its retries": (marked("5", "out"), without(5), retried_as(3), "explained unknown"),
+    "a flag that a retry clears": (marked("1", "out"), without(5), retried_as(0), "explained unknown"),
+    "a countdown after a redelivery": (marked("5", "out"), without(5), sent(4, 5) | {"again": [5]}, "explained"),
+    "a count that an error lowers": (marked("5", "out"), without(5), ERROR | sent(4, 5), "unknown"),
+    "a row that a redelivery leaves too low": (
+        marked("5"),
+        without(5),
+        ERROR | sent(4, 5, place=PROBE) | {"again": [5]},
+        "unknown",
+    ),
+    "a redelivery that is rejected as a duplicate": (
+        invoices,
+        without(5),
+        line("o-6|rejected", "audit") | {"again": [5]},
+        "explained undecided",
+    ),
+    "a word that only begins like a failure": (payments, without(5), ERROR | payment("failover", None), "unknown"),
     "a generation, exactly once": (signed(int), RESTART, ONCE | {"again": [6]}, "explained"),
     "random bytes": (signed(lambda _: noise()), RESTART, {}, ""),
     "raw random bytes": (each("out", lambda order, _: f"{order['id']} {noise()}"), RESTART, {}, ""),
@@ -463,6 +497,12 @@ def test_the_cause_of_a_loss_follows_from_the_record(scenario, fetches, is_commi
 def test_deeply_nested_and_huge_values_are_only_text():
     assert effect("out", "[" * 100_000).fields == {"value": "[" * 100_000}
     assert len(effect("out", list(range(100_000))).fields) == 2_000
+
+
+@pytest.mark.parametrize("tail", ["\ufffdk|\ufffd", "\ufffd[\ufffd]"], ids=["row", "array"])
+def test_random_bytes_that_resemble_another_format_keep_their_input(tail):
+    ownership = Bench(CASES["raw random bytes"][0]).evidence.expectation.ownership
+    assert [owner.id for owner in ownership.owners(effect("out", f"o-1 {tail}"))] == ["o-1"]
 
 
 def test_a_probe_may_print_one_json_array():

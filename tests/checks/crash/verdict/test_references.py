@@ -58,12 +58,12 @@ def test_an_item_of_another_product_is_wrong():
     assert "value.product should be the row of sku-4, not the row of sku-0" in outcome.effects[0]
 
 
-def progress(lives):
-    return [effect("metrics", {"n": n}) for life in lives for n in range(3, len(flat([life])) + 1, 3)]
-
-
+@pytest.mark.parametrize("step", [1, 3])
 @pytest.mark.parametrize("restart", [4, 7])
-def test_a_counter_with_any_name_is_no_id(restart):
+def test_a_counter_with_any_name_is_no_id(restart, step):
+    def progress(lives):
+        return [effect("metrics", {"n": n}) for life in lives for n in range(step, len(flat([life])) + 1, step)]
+
     bench = Bench(both(models.invoices, progress), ORDERS)
     assert bench.results(ALL[:restart], ALL[restart:]).isdisjoint(KINDS)
 
