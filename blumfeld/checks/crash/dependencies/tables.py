@@ -12,6 +12,7 @@ Each row carries the rows that its foreign keys reference, so that the verdict n
 from __future__ import annotations
 
 import json
+import time
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
@@ -27,6 +28,10 @@ from blumfeld.checks.crash.verdict.content import MAX_ANCESTORS, Content, Refere
 SMALL_TABLE_ROWS: Final = 200
 MAX_ROWS: Final = 20_000
 BUCKETS: Final = 4_096
+SESSION_END_S: Final = 2.0
+_OTHER_CLIENTS: Final = """
+    select from pg_stat_activity where datname = current_database() and pid <> pg_backend_pid() and usename is not null
+"""
 _IS_WRITTEN: Final = "age(xmin) <= (select age({}::xid))"
 _TABLES: Final = """
     select c.oid, n.nspname, c.relname, c.relkind = 'p', row_security_active(c.oid),
@@ -225,8 +230,11 @@ class Tables:
     def consumed(self, connection: Connection[Any]) -> set[str]:
         """Return the places of the tables from which rows were deleted, such as an outbox.
 
-        A session reports its deletions when it ends, and otherwise up to some seconds late.
+        A session may report its deletions only when it ends, so this waits for those of the stopped service.
         """
+        deadline_s = time.monotonic() + SESSION_END_S
+        while connection.execute(_OTHER_CLIENTS).fetchall() and time.monotonic() < deadline_s:
+            time.sleep(0.02)
         query = "select coalesce(pg_partition_root(relid), relid)::oid from pg_stat_user_tables where n_tup_del > 0"
         oids = {oid for (oid,) in connection.execute(query)}
         return {table.place for table in self._list(connection) if table.oid in oids}

@@ -175,6 +175,6 @@ def test_a_table_from_which_rows_were_deleted_is_consumed(database_url):
         reader = Tables(connection, [])
         if connection.info.server_version < 150_000:
             pytest.skip("PostgreSQL 14 cannot be made to report its statistics at once")
-        connection.execute("insert into log values (1); insert into outbox values (1); delete from outbox")
-        connection.execute("select pg_stat_force_next_flush()")
+        with psycopg.connect(database_url, autocommit=True) as service:
+            service.execute("insert into log values (1); insert into outbox values (1); delete from outbox")
         assert reader.consumed(connection) == {"(table outbox)"}
