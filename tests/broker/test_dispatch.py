@@ -89,8 +89,8 @@ def test_layers_run_in_a_fixed_order_regardless_of_installation_order(step: int)
     for layer in list(Layer)[::step]:
         dispatcher.set_middleware(layer, Trace(layer.name, calls))
     assert send(dispatcher) == 0
-    order = ["METRICS", "OBSERVER", "CRASH_TEST", "FAULTS", "WRITTEN_OFFSETS", "QUOTAS", "AUTHORIZATION"]
-    order += ["AS_VERSION", "ADVERTISED_LISTENER_CHECK"]
+    order = ["METRICS", "OBSERVER", "CRASH_TEST", "FAULTS", "WRITTEN_OFFSETS", "EVICTIONS", "QUOTAS"]
+    order += ["AUTHORIZATION", "AS_VERSION", "ADVERTISED_LISTENER_CHECK"]
     assert calls == [f"{stage} {name}" for stage in ("start", "handle") for name in order] + ["User:ANONYMOUS"]
 
 
