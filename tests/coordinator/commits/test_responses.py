@@ -273,6 +273,29 @@ def test_response_is_an_error_if_the_write_fails(runner, script, failure):
             runner.broker.run(runner.run_script(script, failure, position, write))
 
 
+@pytest.mark.parametrize("last", [GROUPS, TOPIC])
+@pytest.mark.parametrize("is_one_marker", [True, False])
+def test_markers_are_acknowledged_only_after_the_last_partition_has_committed(runner, is_one_marker, last):
+    broker, logs = runner.broker, runner.logs
+    topics = [{"name": name, "partition_indexes": [0]} for name in (GROUPS, TOPIC)]
+    unknown = [{"name": "unknown", "partition_indexes": [0]}]  # This one fails at once.
+    parts = [topics + unknown] if is_one_marker else [unknown, topics[:1], topics[1:]]
+
+    async def check():
+        logs.is_held = True
+        markers = [{"producer_id": number, "topics": part} for number, part in enumerate(parts)]
+        request = asyncio.ensure_future(broker.send(ApiKey.WRITE_TXN_MARKERS, {"markers": markers}))
+        await asyncio.sleep(SETTLE_S)
+        assert logs.uncommitted() == {GROUPS, TOPIC}
+        for log in (TOPIC if last == GROUPS else GROUPS, last):
+            assert not request.done()
+            logs.commit(log, logs.end_offset(log))
+            await asyncio.sleep(SETTLE_S)
+        assert errors_in(request.result()) == {ErrorCode.UNKNOWN_TOPIC_OR_PARTITION}
+
+    broker.run(check())
+
+
 def test_share_state_is_pruned_only_after_its_replacement_is_committed(runner):
     broker, logs = runner.broker, runner.logs
 
