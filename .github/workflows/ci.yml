@@ -15,12 +15,16 @@ concurrency:
 
 jobs:
   quick:
-    runs-on: ubuntu-24.04
+    runs-on: ${{ matrix.os }}
     timeout-minutes: 30
     strategy:
       fail-fast: false
       matrix:
+        os: [ubuntu-24.04]
         python: ["3.11", "3.15"]
+        include:
+          - os: macos-latest
+            python: "3.13"
     steps:
       - uses: actions/checkout@v7
       - uses: actions/setup-python@v7
@@ -29,12 +33,15 @@ jobs:
           cache: pip
           cache-dependency-path: constraints.txt
       - name: Allow user namespaces
+        if: runner.os == 'Linux'
         run: .github/allow-user-namespaces
       - run: make check
+        if: runner.os == 'Linux'
       - run: make test
       - run: make test-install
         if: matrix.python == '3.11' # the lowest dependencies have no wheels for newer versions
       - run: make smoke ARGS=latest
+        if: runner.os == 'Linux'
 
   system:
     runs-on: ubuntu-24.04

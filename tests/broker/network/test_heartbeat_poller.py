@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-import sys
+import select
 from collections.abc import AsyncIterator
 
 import pytest
@@ -15,7 +15,7 @@ from blumfeld.protocol.keys import ApiKey
 from tests.broker.listener_harness import ListenerHarness, correlation_ids, heartbeat, list_groups, produce
 from tests.helpers.waiting import until
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has epoll")
+pytestmark = pytest.mark.skipif(not hasattr(select, "epoll"), reason="only Linux has epoll")
 
 
 @pytest.fixture

@@ -6,6 +6,7 @@ import asyncio
 import errno
 import os
 import threading
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -164,11 +165,15 @@ async def test_stop_waits_for_a_cancelled_start(tmp_path: Path, monkeypatch: pyt
     may_open.set()
     await stopping
     monkeypatch.undo()
-    assert not [link for link in _open_files() if link.startswith(str(tmp_path))]
+    assert not [path for path in tmp_path.rglob("*") if _is_open(path)]
 
 
-def _open_files() -> list[str]:
-    return [os.path.realpath(entry.path) for entry in os.scandir("/proc/self/fd")]
+def _is_open(path: Path) -> bool:
+    for descriptor in os.listdir("/dev/fd"):  # Linux and macOS both have this directory.
+        with suppress(OSError):  # The descriptor of the listing itself is closed by now.
+            if os.path.samestat(os.fstat(int(descriptor)), path.stat()):
+                return True
+    return False
 
 
 # ---------------------------------------------------------------- three voters
