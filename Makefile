@@ -126,7 +126,7 @@ accidents: venv  ## lose or corrupt disks and apply the documented repairs (SEED
 
 COUNT ?= 100
 
-mutants: venv  ## measure which share of random changes to the core fails a test; needs Linux (SEED=7 COUNT=50 ARGS=--retry)
+mutants: venv  ## measure which share of random changes to the source fails a test; needs Linux (SEED=7 COUNT=50 ARGS="--only verdict")
 	$(BIN)/python -m tests.mutants --seed $(SEED) --count $(COUNT) --workers $(WORKERS) $(ARGS)
 
 SECONDS ?= 180

@@ -1,14 +1,55 @@
-"""Measures which share of small, random changes to the core packages makes a test fail (`make mutants`)."""
+"""Measures which share of small, random changes to the source makes a test fail (`make mutants`)."""
 
-SOURCE_FILES = (
-    "blumfeld/broker/middleware/authorization/*.py",
-    "blumfeld/broker/share/*.py",
-    "blumfeld/cluster/controller/**/*.py",
-    "blumfeld/cluster/raft/**/*.py",
-    "blumfeld/cluster/replica/*.py",
-    "blumfeld/coordinator/**/*.py",
-    "blumfeld/security/acls.py",
-    "blumfeld/security/authorizer.py",
-    "blumfeld/storage/cleaner/*.py",
-    "blumfeld/storage/log/*.py",
-)
+from typing import NamedTuple
+
+
+class Subject(NamedTuple):
+    """The patterns of the files to mutate, and of the test files to run."""
+
+    sources: tuple[str, ...]
+    tests: tuple[str, ...]
+
+
+SUBJECTS = {
+    "broker": Subject(
+        sources=(
+            "blumfeld/broker/middleware/authorization/*.py",
+            "blumfeld/broker/share/*.py",
+            "blumfeld/cluster/controller/**/*.py",
+            "blumfeld/cluster/raft/**/*.py",
+            "blumfeld/cluster/replica/*.py",
+            "blumfeld/coordinator/**/*.py",
+            "blumfeld/security/acls.py",
+            "blumfeld/security/authorizer.py",
+            "blumfeld/storage/cleaner/*.py",
+            "blumfeld/storage/log/*.py",
+        ),
+        tests=(
+            "tests/broker/api/test_*.py",
+            "tests/broker/middleware/authorization/test_*.py",
+            "tests/broker/produce/test_*.py",
+            "tests/broker/share/test_*.py",
+            "tests/cluster/**/test_*.py",
+            "tests/coordinator/**/test_*.py",
+            "tests/epochs/test_*.py",
+            "tests/security/test_authorizer.py",
+            "tests/sim/test_seeds.py",
+            "tests/storage/**/test_*.py",
+        ),
+    ),
+    "assertions": Subject(
+        sources=(
+            "blumfeld/client/consumer/blocked.py",
+            "blumfeld/client/waiting.py",
+            "blumfeld/testing/assertions.py",
+            "blumfeld/testing/helpers/matching/*.py",
+            "blumfeld/testing/helpers/polling.py",
+            "blumfeld/testing/watching.py",
+        ),
+        tests=("tests/sim/test_assertions.py", "tests/testing/test_matchers.py", "tests/testing/test_verdicts*.py"),
+    ),
+    "verdict": Subject(
+        sources=("blumfeld/checks/crash/verdict/*.py",),
+        tests=("tests/checks/crash/verdict/test_*.py",),
+    ),
+}

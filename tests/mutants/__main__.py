@@ -7,7 +7,7 @@ import argparse
 import json
 import random
 
-from tests.mutants import SOURCE_FILES
+from tests.mutants import SUBJECTS
 from tests.mutants.operators import list_mutants
 from tests.mutants.selection import digest, measure, select
 from tests.mutants.workspace import ROOT, Workspace
@@ -19,6 +19,7 @@ def parse_options():
     parser = argparse.ArgumentParser(prog="python -m tests.mutants", description=__doc__)
     parser.add_argument("--seed", type=int, default=0)
     parser.add_argument("--count", type=positive, default=100)
+    parser.add_argument("--only", choices=SUBJECTS, action="append", help="mutate only this subject; repeatable")
     parser.add_argument("--workers", type=positive, default=1)
     parser.add_argument("--budget", type=positive, default=10, help="the CPU seconds of tests for each mutant")
     parser.add_argument("--retry", action="store_true", help="run the survivors again, after you have added tests")
@@ -65,7 +66,8 @@ def judge(workspace, mutants, tests, options):
 
 def main():
     options = parse_options()
-    files = sorted(file for pattern in SOURCE_FILES for file in ROOT.glob(pattern))
+    subjects = [name for name in SUBJECTS if name in (options.only or SUBJECTS)]
+    files = sorted(file for name in subjects for pattern in SUBJECTS[name].sources for file in ROOT.glob(pattern))
     sources = {file.relative_to(ROOT).as_posix(): file.read_bytes() for file in files}
     population = [mutant for path, source in sources.items() for mutant in list_mutants(path, source)]
     sample = random.Random(options.seed).sample(population, min(options.count, len(population)))
@@ -73,7 +75,7 @@ def main():
 
     state = OUTPUT / digest(b"".join(sources.values()))
     workspace = Workspace(OUTPUT / "tree")
-    tests = measure(workspace, state / "coverage")
+    tests = measure(workspace, state / "coverage", subjects)
     results = {mutant: state / f"{digest(text.encode())}.json" for mutant, text in descriptions.items()}
     for file in results.values():
         if options.retry and file.exists() and not json.loads(file.read_text())["test"]:

@@ -8,7 +8,7 @@ from pathlib import Path
 import coverage
 import pytest
 
-from tests.mutants import SOURCE_FILES
+from tests.mutants import SUBJECTS
 
 
 def pytest_addoption(parser):
@@ -24,7 +24,8 @@ class Recorder:
         self.output = output
         self.tests = {}
         self.failed = set()
-        self.coverage = coverage.Coverage(data_file=None, config_file=False, include=list(SOURCE_FILES))
+        sources = [pattern for subject in SUBJECTS.values() for pattern in subject.sources]
+        self.coverage = coverage.Coverage(data_file=None, config_file=False, include=sources)
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtestloop(self):

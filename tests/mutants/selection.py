@@ -6,30 +6,18 @@ from bisect import bisect
 from itertools import accumulate
 from pathlib import Path, PurePosixPath
 
+from tests.mutants import SUBJECTS
 from tests.mutants.operators import Mutant
 from tests.mutants.workspace import ROOT, Workspace
-
-TEST_FILES = (
-    "tests/broker/api/test_*.py",
-    "tests/broker/middleware/authorization/test_*.py",
-    "tests/broker/produce/test_*.py",
-    "tests/broker/share/test_*.py",
-    "tests/cluster/**/test_*.py",
-    "tests/coordinator/**/test_*.py",
-    "tests/epochs/test_*.py",
-    "tests/security/test_authorizer.py",
-    "tests/sim/test_seeds.py",
-    "tests/storage/**/test_*.py",
-)
 
 
 def digest(data: bytes) -> str:
     return hashlib.sha256(data).hexdigest()[:12]
 
 
-def measure(workspace: Workspace, cache: Path) -> dict[str, dict]:
+def measure(workspace: Workspace, cache: Path, subjects: list[str]) -> dict[str, dict]:
     """Return the CPU time and the covered lines of each test. Only new and changed test files are run."""
-    files = sorted(file for pattern in TEST_FILES for file in ROOT.glob(pattern))
+    files = sorted(file for name in subjects for pattern in SUBJECTS[name].tests for file in ROOT.glob(pattern))
     entries = {file.relative_to(ROOT).as_posix(): cache / f"{digest(file.read_bytes())}.json" for file in files}
     if missing := [name for name, entry in entries.items() if not entry.exists()]:
         print(f"Measuring the coverage of {len(missing)} test files", flush=True)
