@@ -268,6 +268,7 @@ async def test_wide_acks_all_waits_for_every_partition(world: FakeCluster) -> No
     assert {a.error_code for a in response.responses[0].partition_responses} == {ErrorCode.REQUEST_TIMED_OUT}
 
 
+@pytest.mark.slow
 async def test_rejected_request_is_freed_without_the_garbage_collector(world: FakeCluster) -> None:
     """Old objects are collected rarely, and a request may hold many megabytes."""
 

@@ -115,6 +115,7 @@ def test_same_seed_gives_the_same_run() -> None:
     assert first.universe.fingerprint == second.universe.fingerprint
 
 
+@pytest.mark.slow
 def test_expired_member_cannot_commit_offsets_in_a_transaction() -> None:
     """Another member may have consumed the same records by then, so they would be processed twice."""
     world = Harness(1)

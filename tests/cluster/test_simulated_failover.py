@@ -32,6 +32,7 @@ async def leader_of(cluster: ClusterClient) -> int:
     return (await cluster.topic(TOPIC)).partitions[0].leader_id
 
 
+@pytest.mark.quick_sample(one_in=2)
 @simulated(seeds=2)
 async def test_dead_leader_stays_in_metadata_until_after_the_leader_change(world: World) -> None:
     await world.topic(TOPIC)
@@ -118,6 +119,7 @@ class ShareMember:
         return response.error_code or response.responses[0].partitions[0].error_code
 
 
+@pytest.mark.quick_sample(one_in=2)
 @simulated(seeds=2, config={"share.coordinator.state.topic.num.partitions": 1})
 async def test_failover_redelivers_acquired_records_but_never_accepted_ones(world: World) -> None:
     await world.topic(TOPIC)

@@ -59,6 +59,7 @@ def test_exactly_the_compiled_modules_say_that_they_are_compiled() -> None:
     assert noted == {*MODULES, *generated} - {"blumfeld.kernel.source"}  # the kernel's docstring has its own rules
 
 
+@pytest.mark.slow
 def test_no_nested_function_captures_another() -> None:
     """Compiled, the two would form a reference cycle, which keeps a request's data in memory."""
     functions = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda

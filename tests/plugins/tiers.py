@@ -4,6 +4,8 @@
 - `system`: other tests that are in one of `SYSTEM_FOLDERS`, use one of `BROKER_FIXTURES`, or are marked `slow`.
 - `quick`: all other tests, and the few end-to-end tests that are marked `readme`.
 
+An expensive table can be marked `quick_sample(one_in=N)`, which marks all but every Nth case `slow`.
+
 With `--tier`, a test that lacks its marker fails on every machine. A quick test cannot start a process unless it is
 marked `readme`, and outside the `interop` tier the programs of other languages are replaced with ones that fail.
 """
@@ -23,7 +25,7 @@ import pytest
 TESTS = Path(__file__).parents[1]
 TIERS = ("quick", "system", "interop")
 SYSTEM_FOLDERS = (
-    *("cli", "client", "console", "launch", "metrics", "registry", "schemas", "testing"),  # not the broker itself
+    *("cli", "console", "launch", "metrics", "registry", "schemas"),  # not the broker, its client or the fixture
     *("bench", "cluster_e2e", "interop", "promise", "robustness"),
 )
 BROKER_FIXTURES = frozenset(
@@ -45,6 +47,20 @@ exit 1
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--tier", choices=TIERS, action="append", help="Run only the tests of this tier; repeatable")
     parser.addoption("--full", action="store_true", help="Also run the tests marked 'full', and draw new seeds")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "quick_sample(one_in): all but one in so many cases of this test are slow")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_pycollect_makeitem() -> Generator[None, object, object]:
+    """Apply `quick_sample` to all cases of a function, so that a case's tier does not depend on the selection."""
+    cases = yield
+    for index, case in enumerate(cases if isinstance(cases, list) else ()):
+        if (sample := case.get_closest_marker("quick_sample")) and index % sample.kwargs["one_in"]:
+            case.add_marker(pytest.mark.slow)
+    return cases
 
 
 def tier_of(item: pytest.Item) -> str:

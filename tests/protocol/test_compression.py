@@ -129,6 +129,7 @@ def test_streamed_zstd_frames_are_decompressed() -> None:
     assert decompress(Codec.ZSTD, bytes(compressor.finish()), 1 << 20) == SAMPLES["text"]
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize("codec", PACKED, ids=lambda codec: codec.name)
 @pytest.mark.skipif(sys.platform == "win32", reason="requires POSIX resource usage")
 def test_decompression_bomb_uses_bounded_memory(codec: Codec) -> None:

@@ -130,6 +130,7 @@ def node_on(data: Path, **changes: str) -> Node:
     return Node(resolved.plan, 1, resolved.config, pytest.fail)
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("name", ["stopped", "killed", "one-of-three"])
 async def test_a_refused_start_writes_nothing(tmp_path: Path, name: str):
     data = unpack(name, tmp_path)

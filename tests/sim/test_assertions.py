@@ -9,57 +9,21 @@ from __future__ import annotations
 import asyncio
 import random
 from collections import Counter
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from dataclasses import dataclass, field
-from types import SimpleNamespace
 from typing import NamedTuple
 
 import pytest
 
 from blumfeld.client.admin.purge import purge_topic
-from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer import consumer
-from blumfeld.client.producing import Producer
-from blumfeld.testing import Kafka, assertions
-from blumfeld.testing.helpers import polling
-from blumfeld.testing.simulation.cluster import SimulatedCluster
-from blumfeld.testing.simulation.universe import Universe
+from blumfeld.testing import assertions
+from tests.helpers.simulated_kafka import SimulatedKafka, simulated_kafka
 
 TOPIC = "orders"
 VALUES = (b"tea", b"coffee", b"cake", b"soup", b"toast", b"juice", b"salad", b"pie")
 SEEDS = range(3)
 CALLS_PER_SEED = 60
-
-
-class SimulatedKafka(Kafka):
-    """A `Kafka` client of a simulated broker. A wait polls once a second, and `between_polls` runs in each pause."""
-
-    def __init__(self, universe, monkeypatch):
-        # Patching the standard library at every request is slow, and the broker and the client do not need it.
-        monkeypatch.setattr(universe.library, "applied", nullcontext)
-        self.universe = universe
-        self.pauses = 0
-        self.between_polls = lambda: None
-        cluster = SimulatedCluster(universe, brokers=1, properties={"log.cleaner.backoff.ms": "1000"})
-        universe.run(cluster.start())
-        super().__init__(cluster.bootstrap_servers)
-        monkeypatch.setattr(polling, "real_time", SimpleNamespace(monotonic=lambda: self.pauses))
-        monkeypatch.setattr(polling, "sleep", self._pause)
-
-    def _connect(self):
-        self._env = self.universe.host("world").env()
-        self._cluster = ClusterClient(self._env, self.bootstrap_servers, timeout_s=60)
-        self._producer = Producer(self._cluster)
-
-    def _run(self, coroutine):
-        return self.universe.run(coroutine)
-
-    def _now_ms(self):
-        return self._env.clock.time_ms()
-
-    def _pause(self, _):
-        self.pauses += 1
-        self.between_polls()
 
 
 @pytest.fixture
@@ -68,12 +32,9 @@ def seed():
 
 
 @pytest.fixture
-def client(seed, monkeypatch):
-    universe = Universe(seed)
-    try:
-        yield SimulatedKafka(universe, monkeypatch)
-    finally:
-        universe.close()
+def client(seed):
+    with simulated_kafka(seed) as kafka:
+        yield kafka
 
 
 @dataclass
@@ -257,6 +218,7 @@ def compare_with_the_model(kafka, seed):
             assert result == expected, f"{call} has the wrong result: {views}"
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_waits_agree_with_the_model(client, seed):
     compare_with_the_model(client, seed)
@@ -353,3 +315,137 @@ def test_polls_do_not_decode_old_records_again(client, name, monkeypatch):
         WAITS[name](client)
     assert client.pauses == 20
     assert 2 <= len(batches) <= 3
+
+
+@dataclass
+class Group:
+    """A group that commits random offsets, and the model's verdicts on its progress."""
+
+    history: History
+    offsets: dict = field(default_factory=dict)
+
+    def commit(self):
+        rng, kafka = self.history.rng, self.history.kafka
+        for partition, end in kafka.offsets(TOPIC).items():
+            if rng.random() < 0.8:
+                visible = [offset + 1 for index, offset, _ in self.history.view().committed if index == partition]
+                needed = max(visible, default=0)
+                self.offsets[partition] = rng.choice([max(0, needed - 1), needed, needed, end, end, end + 1])
+        if self.offsets:
+            with kafka.transaction("commits") as transaction:
+                transaction.commit_offsets("billing", {(TOPIC, index): each for index, each in self.offsets.items()})
+
+    def is_done(self, partition, end):
+        """Return whether the group is at the end, or only markers and aborted records are left for it."""
+        position = self.offsets.get(partition, 0)
+        entries = [entry for entry in self.history.entries if entry.partition == partition]
+        is_open = any(entry.state == "open" for entry in entries)
+        is_left = any(each.is_deleted or each.state == "committed" for each in entries if each.offset >= position)
+        return position >= end or not (is_open or is_left)
+
+
+def passes(call, *arguments, **options):
+    try:
+        call("billing", TOPIC, *arguments, timeout=0, **options)
+    except (AssertionError, TimeoutError):
+        return False
+    return True
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_assertions_on_offsets_agree_with_the_model(client, seed):
+    rng = random.Random(seed)
+    history = History(client, rng)
+    history.create()
+    group = Group(history)
+    changes = [history.produce, history.produce_in_transaction, history.end_transaction, history.delete_records]
+    for _ in range(20):
+        rng.choices(changes, weights=[2, 3, 4, 2])[0]()
+        group.commit()
+        ends = client.offsets(TOPIC)
+        is_done = all(group.is_done(partition, end) for partition, end in ends.items())
+        assert passes(client.wait_until_consumed) == is_done, group
+        assert passes(client.assert_consumed) == (is_done and any(ends.values()) and bool(group.offsets)), group
+        for partition, end in ends.items():
+            position, guess = group.offsets.get(partition), max(0, group.offsets.get(partition, 0) + rng.randint(-1, 1))
+            is_at_end = position is not None and position <= end and group.is_done(partition, end)
+            assert passes(client.assert_committed, partition=partition) == is_at_end, group
+            assert passes(client.assert_committed, guess, partition=partition) == (guess == position), group
+
+
+def test_a_commit_counts_only_for_its_group_and_topic(client):
+    for topic in (TOPIC, "refunds"):
+        client.produce(topic, "tea")
+    for group, topic in (("billing", "refunds"), ("shipping", TOPIC)):
+        with client.transaction() as transaction:
+            transaction.commit_offsets(group, {(topic, 0): 1})
+    assert not any(map(passes, (client.wait_until_consumed, client.assert_consumed, client.assert_committed)))
+    assert not passes(client.assert_committed, 1)
+
+
+def test_a_topic_without_committed_records_is_not_consumed(client):
+    client.topic(TOPIC)
+    with client.transaction() as transaction:
+        transaction.commit_offsets("billing", {(TOPIC, 0): 0})
+    with pytest.raises(AssertionError, match="the topic is empty"):
+        client.assert_consumed("billing", TOPIC)
+    with client.transaction() as transaction:
+        transaction.produce(TOPIC, "tea")
+        transaction.abort()
+    with pytest.raises(AssertionError, match="only aborted records"):
+        client.assert_consumed("misspelled", TOPIC)
+
+
+@pytest.mark.parametrize("is_other_open", [False, True])
+@pytest.mark.parametrize("blocked", [0, 1])
+def test_a_record_behind_an_open_transaction_is_found_in_each_partition(client, blocked, is_other_open, monkeypatch):
+    monkeypatch.setattr("blumfeld.client.consumer.blocked.PAGE_RECORDS", 1)
+    client.topic(TOPIC, partitions=2)
+    client.produce(TOPIC, "tea", "jam", "jam", "jam", "jam", partition=1 - blocked)  # Both partitions use each offset.
+    with client.transaction() as transaction:
+        for partition in (0, 1) if is_other_open else (blocked,):
+            transaction.produce(TOPIC, "soup", partition=partition)
+        for value in ("tea", "cake", "pie"):
+            client.produce(TOPIC, value, partition=blocked)
+        client.assert_not_produced(TOPIC, "soup", read_committed=True, timeout=0)
+        for value, times in (("tea", 1), ("cake", 0), ("pie", 0)):
+            with pytest.raises(AssertionError, match="An earlier open transaction"):
+                client.assert_produced(TOPIC, value, times=times, read_committed=True)
+        with pytest.raises(AssertionError, match="An earlier open transaction"):
+            client.assert_not_produced(TOPIC, "pie", read_committed=True, timeout=0)
+
+
+@pytest.mark.parametrize(
+    ("headers", "is_match"),
+    [
+        ({"waiter": "Ada"}, True),
+        ({"waiter": "Bo", "note": None}, True),
+        ({"note": ...}, True),
+        ({"waiter": "Cy"}, False),
+        ({"table": "Ada"}, False),
+        ({"table": None}, False),
+        ({"table": ...}, False),
+        ({"waiter": "Ada", "note": ""}, False),
+        ({"note": "", "waiter": "Ada"}, False),
+    ],
+    ids=str,
+)
+def test_each_expected_header_must_match_one_of_the_record(client, headers, is_match):
+    client.produce(TOPIC, "tea", headers=[("waiter", "Ada"), ("waiter", "Bo"), ("note", None)])
+    client.assert_produced(TOPIC, "tea", headers=headers, times=int(is_match))
+
+
+def test_times_zero_watches_for_an_explicit_timeout(client):
+    client.topic(TOPIC)
+    produce_at(client, 3, "tea")
+    with pytest.raises(AssertionError, match=r"\(expected 0\)"):
+        client.assert_produced(TOPIC, times=0, timeout=5)
+
+
+def test_a_record_that_was_deleted_before_its_commit_is_not_consumed(client):
+    client.produce(TOPIC, "tea", "cake")
+    client._run(purge_topic(client._cluster, TOPIC, [0], before_offset=2))
+    for position in (1, 2):
+        with client.transaction() as transaction:
+            transaction.commit_offsets("billing", {(TOPIC, 0): position})
+        assert passes(client.assert_consumed) == (position == 2)

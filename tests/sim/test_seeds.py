@@ -42,7 +42,7 @@ NEW_SEEDS = {
 }
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", [*range(6), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(6, 10))])
 @pytest.mark.parametrize("simulation", WORLDS)
 def test_invariants_hold_with_the_first_seeds(simulation, seed):
     print(f"replay: python -m tests.sim.{simulation} --seed {seed}")

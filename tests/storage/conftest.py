@@ -13,7 +13,7 @@ from blumfeld.env.memory_disk import MemoryDisk
 from tests.storage.builders import LogHarness
 
 
-@pytest.fixture(params=["real", "memory"])
+@pytest.fixture(params=[pytest.param("real", marks=pytest.mark.slow), "memory"])
 def disk(request: pytest.FixtureRequest) -> Disk:
     return RealDisk() if request.param == "real" else MemoryDisk()
 

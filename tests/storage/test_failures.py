@@ -221,6 +221,7 @@ def left_by_a_kill(number: int) -> tuple[LogHarness, FaultyDisk, list[int]]:
     return bench, disk, offsets
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("code", [errno.EIO, errno.ENOSPC])
 def test_an_error_at_any_call_of_a_recovery_loses_nothing(code: int) -> None:
     failed = 0

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
+from uuid import uuid4
 
 import pytest
 
@@ -23,6 +24,7 @@ class GatedCluster(Cluster):
         return super().start()
 
 
+@pytest.mark.slow
 async def test_event_loop_runs_while_the_cluster_starts() -> None:
     cluster = GatedCluster()
     asyncio.get_running_loop().call_soon(cluster.may_start.set)
@@ -41,3 +43,15 @@ async def test_cancelled_start_leaves_no_broker() -> None:
         await entering
     assert cluster.brokers
     assert not cluster.is_running
+
+
+async def test_only_a_blocking_call_points_to_aio(kafka, kafka_topic):
+    await kafka.aio.produce(kafka_topic, {"table": 4, "id": uuid4()})
+    await kafka.aio.assert_produced(kafka_topic, {"table": 4}, partial=True, times=1)
+    for name, arguments in (("assert_produced", [kafka_topic, "tea"]), ("assert_consumed", ["cooks", kafka_topic])):
+        with pytest.raises(AssertionError, match=r"kafka\.aio"):
+            getattr(kafka, name)(*arguments, timeout=0)
+        with pytest.raises(AssertionError) as failure:
+            await getattr(kafka.aio, name)(*arguments, timeout=0)
+        assert "kafka.aio" not in str(failure.value)
+        assert not [entry for entry in failure.traceback if "concurrent" in str(entry.path)]

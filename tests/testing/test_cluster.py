@@ -44,6 +44,7 @@ def test_unknown_broker_id_error_lists_the_valid_ids(kafka_broker: Cluster) -> N
     idle.stop()
 
 
+@pytest.mark.slow
 def test_environment_settings_for_another_broker_are_ignored(job: pytest.MonkeyPatch, tmp_path: Path) -> None:
     job.setenv("KAFKA_NUM_PARTITIONS", "4")
     job.setenv("KAFKA_CREATE_TOPICS", "made:2:1")
@@ -56,6 +57,7 @@ def test_environment_settings_for_another_broker_are_ignored(job: pytest.MonkeyP
         assert list(tmp_path.glob("1/orders-*"))
 
 
+@pytest.mark.slow
 def test_invalid_environment_values_are_ignored_with_a_warning(job: pytest.MonkeyPatch) -> None:
     environment._warn.cache_clear()  # Each warning is issued once per process, possibly in an earlier test.
     job.setenv("KAFKA_COMPRESSION_TYPE", "none")
@@ -70,11 +72,13 @@ def test_invalid_environment_values_are_ignored_with_a_warning(job: pytest.Monke
     assert "at most 1, the number of brokers" in text
 
 
+@pytest.mark.slow
 def test_invalid_explicit_config_fails_the_start() -> None:
     with pytest.raises(StartFailed, match=r"'none'.*is not allowed"), Cluster(config={"compression.type": "none"}):
         pass
 
 
+@pytest.mark.slow
 def test_kill_restart_pause_and_resume_apply_to_all_brokers(tmp_path: Path) -> None:
     with Cluster(brokers=2, config={"num.partitions": 2}) as cluster:
         cluster.kafka.produce("orders", "value")
@@ -88,6 +92,7 @@ def test_kill_restart_pause_and_resume_apply_to_all_brokers(tmp_path: Path) -> N
         assert "ready in" in cluster.logs
 
 
+@pytest.mark.slow
 def test_start_is_idempotent() -> None:
     with Cluster().start() as cluster:
         pid = cluster.broker.pid
@@ -139,6 +144,7 @@ def test_public_names_are_attributes_of_the_package() -> None:
         blumfeld.nothing  # noqa: B018
 
 
+@pytest.mark.slow
 def test_second_cluster_leaves_the_settings_of_a_running_one_unchanged(tmp_path):
     with Cluster(data=tmp_path):
         before = (tmp_path / "cluster.json").read_text()

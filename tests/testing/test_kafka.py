@@ -89,6 +89,7 @@ def test_async_condition_is_rejected(kafka: Kafka) -> None:
         kafka.wait_until(condition, "the condition holds")
 
 
+@pytest.mark.slow
 def test_unreachable_cluster_and_closed_client_raise_clear_errors() -> None:
     with Cluster() as cluster:
         servers = cluster.bootstrap_servers
@@ -106,6 +107,7 @@ def _names(connection: object) -> None:
 
 
 @pytest.mark.filterwarnings("ignore:This process .* is multi-threaded:DeprecationWarning")
+@pytest.mark.slow
 def test_names_are_unique_in_forked_processes_too() -> None:
     context = multiprocessing.get_context("fork")
     names = [unique_name() for _ in range(3)]

@@ -31,7 +31,8 @@ from dirty_equals import (
 )
 from google.protobuf.api_pb2 import Api
 
-from blumfeld.testing import AssertionWarning, Cluster
+from blumfeld.testing import AssertionWarning
+from tests.helpers.simulated_kafka import simulated_kafka
 
 NOON = datetime(2024, 5, 1, 12, tzinfo=UTC)
 Status = enum.Enum("Status", ["NEW", "PAID"])
@@ -116,13 +117,13 @@ EVENTS = {
 
 @pytest.fixture(scope="module")
 def client():
-    with Cluster(registry=True, timeout_s=60) as cluster:
+    with simulated_kafka(registry=True) as kafka:
         for name, (schema, event) in EVENTS.items():
             topic = name.replace(" ", "-")
             if schema:
-                cluster.registry.register(f"{topic}-value", schema)
-            cluster.kafka.produce(topic, event, key="paid", headers={"id": str(UUID(int=7))})
-        yield cluster.kafka
+                kafka.registry.register(f"{topic}-value", schema)
+            kafka.produce(topic, event, key="paid", headers={"id": str(UUID(int=7))})
+        yield kafka
 
 
 def verdict(client, topic, *value, **options):

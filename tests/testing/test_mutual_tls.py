@@ -15,6 +15,7 @@ from blumfeld.testing import ClientError, Cluster, Kafka
 REQUIRED = {"ssl.client.auth": "required"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("brokers", [1, pytest.param(3, marks=pytest.mark.full)])
 async def test_client_settings_include_a_certificate(brokers: int) -> None:
     seed = {"topics": {"orders": {"records": ["seeded"]}}}
@@ -33,6 +34,7 @@ async def test_client_settings_include_a_certificate(brokers: int) -> None:
             client.topics()
 
 
+@pytest.mark.slow
 def test_own_trust_store_stays_trusted(tmp_path: Path) -> None:
     authority = Authority("Own CA")
     (tmp_path / "ca.pem").write_text(authority.certificate)

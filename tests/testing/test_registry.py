@@ -64,6 +64,7 @@ def test_avro_records_are_encoded_compared_and_decoded(cluster: Cluster) -> None
     assert not [request for request in cluster.requests() if request.client_id == "blumfeld-registry"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "schema", ['syntax = "proto3"; message M { int64 id = 1; string note = 2; }', '{"type": "object"}']
 )
@@ -83,6 +84,7 @@ def test_other_formats_work_through_a_registry_url(cluster: Cluster, schema: str
             kafka.consume(topic, decode=True)
 
 
+@pytest.mark.slow
 def test_ids_are_not_reused_after_restore_or_reset(cluster: Cluster) -> None:
     registry = cluster.registry
     cluster.reset()
@@ -100,6 +102,7 @@ def test_ids_are_not_reused_after_restore_or_reset(cluster: Cluster) -> None:
     assert registry.register("last", '"bytes"') == discarded + 2
 
 
+@pytest.mark.slow
 def test_seed_registers_versions_and_references_and_encodes_records(cluster: Cluster, tmp_path: Path) -> None:
     (tmp_path / "order.avsc").write_text(json.dumps(ORDER))
     (tmp_path / "seed.yaml").write_text("""
@@ -124,6 +127,7 @@ topics:
     assert [(r.key, r.value) for r in records] == [(4, {"order": {"id": 1, "note": ""}}), (None, b"raw")]
 
 
+@pytest.mark.slow
 def test_text_finer_than_its_type_is_truncated_and_logged(cluster: Cluster, caplog: pytest.LogCaptureFixture) -> None:
     kafka, topic, text = cluster.kafka, "punches", "2024-01-01T00:00:00.123456"
     schema = {"type": "long", "logicalType": "timestamp-millis"}
@@ -134,6 +138,7 @@ def test_text_finer_than_its_type_is_truncated_and_logged(cluster: Cluster, capl
     assert caplog.text.count(f"{text!r} was truncated") == 2
 
 
+@pytest.mark.slow
 def test_a_failed_assertion_shows_all_digits(cluster: Cluster) -> None:
     kafka, topic = cluster.kafka, cluster.kafka.topic()
     cluster.registry.register(f"{topic}-value", '{"properties": {"total": {"type": "number"}}}')
@@ -142,6 +147,7 @@ def test_a_failed_assertion_shows_all_digits(cluster: Cluster) -> None:
         kafka.assert_produced(topic, {"total": Decimal("987654321098765.42")}, timeout=0)
 
 
+@pytest.mark.slow
 def test_seed_that_the_registry_rejects_creates_no_topic(cluster: Cluster) -> None:
     with pytest.raises(ValueError, match=r"schemas\.bad\[1\].*409"):
         cluster.kafka.seed({"schemas": {"bad": [{"schema": '"int"'}, {"schema": '"string"'}]}, "topics": ["bad"]})

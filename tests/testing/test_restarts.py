@@ -36,6 +36,7 @@ def unexpected(monkeypatch):
     assert not found
 
 
+@pytest.mark.slow
 def test_every_restart_warns_once_if_it_discards_records():
     with Cluster() as cluster:
         for name, restart in RESTARTS.items():
@@ -48,6 +49,7 @@ def test_every_restart_warns_once_if_it_discards_records():
             assert warning.filename == __file__ or name == "control port"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keep_data", [True, False])
 def test_every_restart_follows_keep_data_and_logs_requests(keep_data):
     with Cluster(keep_data=keep_data, requests=True) as cluster:
@@ -61,6 +63,7 @@ def test_every_restart_follows_keep_data_and_logs_requests(keep_data):
     assert not os.path.exists(cluster._scratch)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("arguments", [{}, {"tls": True, "user": "alice:secret"}])
 def test_data_kept_without_a_block_lasts_as_long_as_the_cluster(arguments):
     cluster = Cluster(keep_data=True, **arguments).start()
@@ -76,6 +79,7 @@ def test_data_kept_without_a_block_lasts_as_long_as_the_cluster(arguments):
     assert not os.path.exists(directory)
 
 
+@pytest.mark.slow
 def test_seed_is_lost_only_if_it_is_not_written_again():
     with Cluster(seed={"topics": {"menu": {"records": ["tea"]}}}) as cluster:
         cluster.restart()
@@ -83,6 +87,7 @@ def test_seed_is_lost_only_if_it_is_not_written_again():
             cluster.broker.restart()
 
 
+@pytest.mark.slow
 def test_restart_after_an_unexpected_exit_warns():
     with Cluster() as cluster:
         cluster.pause()
@@ -93,6 +98,7 @@ def test_restart_after_an_unexpected_exit_warns():
             cluster.start()
 
 
+@pytest.mark.slow
 def test_restart_warns_if_the_broker_did_not_list_its_records_in_time(monkeypatch):
     monkeypatch.setattr(restarts, "TIME_LIMIT_S", 0.01)
     with Cluster() as cluster:
@@ -102,6 +108,7 @@ def test_restart_warns_if_the_broker_did_not_list_its_records_in_time(monkeypatc
             cluster.start()
 
 
+@pytest.mark.slow
 def test_several_brokers_lose_records_only_to_stop():
     with Cluster(2) as cluster:
         cluster.kafka.produce("orders", "tea")
@@ -113,6 +120,7 @@ def test_several_brokers_lose_records_only_to_stop():
             cluster.start()
 
 
+@pytest.mark.slow
 def test_directory_in_the_config_keeps_records(tmp_path):
     with Cluster(config={"log.dirs": tmp_path}) as cluster:
         cluster.kafka.produce("orders", "tea")
@@ -120,6 +128,7 @@ def test_directory_in_the_config_keeps_records(tmp_path):
         cluster.kafka.assert_produced("orders")
 
 
+@pytest.mark.slow
 async def test_async_block_removes_the_kept_data():
     async with Cluster(keep_data=True) as cluster:
         await cluster.kafka.aio.produce("orders", "tea")

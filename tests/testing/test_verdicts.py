@@ -36,8 +36,9 @@ from dirty_equals import (
 )
 from google.protobuf.api_pb2 import Api, Method
 
-from blumfeld.testing import Cluster, Kafka, RegistryError, assertions
+from blumfeld.testing import Kafka, RegistryError, assertions
 from blumfeld.testing.failure_report import describe
+from tests.helpers.simulated_kafka import SimulatedKafka, simulated_kafka
 
 NOON = datetime(2024, 5, 1, 12, tzinfo=UTC)
 LINE = {
@@ -98,14 +99,20 @@ class OrderModel(pydantic.BaseModel):
 
 
 @pytest.fixture(scope="module")
-def cluster():
-    with Cluster(registry=True, timeout_s=60) as cluster:
-        yield cluster
+def client():
+    with simulated_kafka(registry=True) as kafka:
+        yield kafka
 
 
 @pytest.fixture
-def client(cluster):
-    return cluster.kafka
+def plain(client):
+    """A client without a schema registry."""
+    return SimulatedKafka(client.universe, client.bootstrap_servers)
+
+
+@pytest.fixture
+def topic(plain):
+    return plain.topic()
 
 
 def send(client, serializer_class, schema, value, topic=None, **conf):
@@ -303,8 +310,8 @@ def test_a_decoded_avro_record_keeps_its_branch(client):
         client.assert_produced(topic, {"Locked": {"door": "front"}}, timeout=0)
 
 
-def test_the_failure_report_decodes_records(client):
-    with Kafka(client.bootstrap_servers, registry=client.registry) as own:
+def test_the_failure_report_decodes_records(kafka, client):
+    with Kafka(kafka.bootstrap_servers, registry=client.registry) as own:
         send(own, AvroSerializer, ORDER, avro_order())
         assert "'total': Decimal('19.90')" in describe(own, None)
         own.registry = f"{client.registry.url}/wrong/path"
@@ -422,87 +429,86 @@ def test_undecodable_records_cannot_be_ruled_out(client):
     client.assert_not_produced(topic, b"other bytes", timeout=0)
 
 
-def test_a_missing_or_unreachable_registry_proves_nothing(client):
+def test_a_missing_or_unreachable_registry_proves_nothing(client, plain):
     topic = send(client, AvroSerializer, ORDER, avro_order())
-    with Kafka(client.bootstrap_servers) as plain:
-        assert_unproved(plain, topic, "requires a schema registry", {"id": "o-1"}, partial=True)
-        plain.assert_not_produced(topic, lambda data: b"o-2" in data, timeout=0)
-        plain.registry = f"{client.registry.url}/wrong/path"
-        with pytest.raises(RegistryError, match="registry"):
-            plain.assert_not_produced(topic, avro_order(), timeout=0)
+    assert_unproved(plain, topic, "requires a schema registry", {"id": "o-1"}, partial=True)
+    plain.assert_not_produced(topic, lambda data: b"o-2" in data, timeout=0)
+    plain.registry = f"{client.registry.url}/wrong/path"
+    with pytest.raises(RegistryError, match="registry"):
+        plain.assert_not_produced(topic, avro_order(), timeout=0)
 
 
-def test_plain_json_scalars(kafka, kafka_topic):
+def test_plain_json_scalars(plain, topic):
     text = '{"paid": true, "ratio": NaN, "wei": 40.000000000000000001, "fee": "0.50", "at": "2024-05-01T12:00:00Z", '
-    kafka.produce(kafka_topic, text + '"ms": 1714564800000}')
+    plain.produce(topic, text + '"ms": 1714564800000}')
     for same in ({"ratio": float("nan")}, {"wei": Decimal("40.000000000000000001")}, {"fee": Decimal("0.5")}):
-        kafka.assert_produced(kafka_topic, same | {"at": NOON}, partial=True, timeout=0)
+        plain.assert_produced(topic, same | {"at": NOON}, partial=True, timeout=0)
     for other in ({"paid": 1}, {"wei": Decimal(40)}, {"ms": NOON + timedelta(hours=1)}):
-        kafka.assert_not_produced(kafka_topic, other, partial=True, timeout=0)
-    assert_unproved(kafka, kafka_topic, "time zone", {"at": NOON.replace(tzinfo=None)}, partial=True)
-    assert_unproved(kafka, kafka_topic, "as a number", {"ms": NOON}, partial=True)
-    assert_unproved(kafka, kafka_topic, "is a string", {"fee": pytest.approx(0.5000001)}, partial=True)
+        plain.assert_not_produced(topic, other, partial=True, timeout=0)
+    assert_unproved(plain, topic, "time zone", {"at": NOON.replace(tzinfo=None)}, partial=True)
+    assert_unproved(plain, topic, "as a number", {"ms": NOON}, partial=True)
+    assert_unproved(plain, topic, "is a string", {"fee": pytest.approx(0.5000001)}, partial=True)
 
 
 @pytest.mark.parametrize("never_equal", [object(), {4}, timedelta(1), str])
-def test_a_value_that_could_never_match_is_rejected(kafka, kafka_topic, never_equal):
+def test_a_value_that_could_never_match_is_rejected(plain, topic, never_equal):
     with pytest.raises(TypeError, match=r"value\.table: cannot compare"):
-        kafka.assert_not_produced(kafka_topic, {"table": never_equal})
+        plain.assert_not_produced(topic, {"table": never_equal})
 
 
-def test_plain_json_is_decoded_on_request(kafka, kafka_topic):
-    kafka.produce(kafka_topic, {"table": 4}, "tea", None, key="42")
-    decoded = [(record.key, record.value) for record in kafka.consume(kafka_topic, decode=True)]
+def test_plain_json_is_decoded_on_request(plain, topic):
+    plain.produce(topic, {"table": 4}, "tea", None, key="42")
+    decoded = [(record.key, record.value) for record in plain.consume(topic, decode=True)]
     assert decoded == [(b"42", {"table": 4}), (b"42", b"tea"), (b"42", None)]
-    kafka.assert_produced(kafka_topic, lambda bill: bill["table"] == 4, decode=True, times=1)
+    plain.assert_produced(topic, lambda bill: bill["table"] == 4, decode=True, times=1)
     with pytest.raises(TypeError, match=r"(?s)while checking the record 0:0.*unless decode=True"):
-        kafka.assert_not_produced(kafka_topic, lambda bill: bill["table"] == 4)
+        plain.assert_not_produced(topic, lambda bill: bill["table"] == 4)
 
 
-def test_only_times_zero_accepts_a_topic_that_was_never_created(kafka, kafka_topic):
-    dead_letters = f"{kafka_topic}.DLT"
+def test_only_times_zero_accepts_a_topic_that_was_never_created(plain, topic):
+    dead_letters = f"{topic}.DLT"
     for options in ({}, {"read_committed": True}, {"timeout": 0.01}):
-        assert kafka.assert_produced(dead_letters, times=0, **options) == []
-    with pytest.raises(AssertionError, match=f"did you mean {kafka_topic}"):
-        kafka.assert_not_produced(dead_letters, timeout=0)
-    with pytest.raises(AssertionError, match=f"did you mean {kafka_topic}"):
-        kafka.assert_produced(dead_letters, times=1, timeout=0)
+        assert plain.assert_produced(dead_letters, times=0, **options) == []
+    with pytest.raises(AssertionError, match=f"did you mean {topic}"):
+        plain.assert_not_produced(dead_letters, timeout=0)
+    with pytest.raises(AssertionError, match=f"did you mean {topic}"):
+        plain.assert_produced(dead_letters, times=1, timeout=0)
 
 
-def test_a_commit_whose_markers_are_late_hides_nothing(kafka, kafka_topic, monkeypatch):
-    with kafka.transaction() as transaction:
-        transaction.produce(kafka_topic, "tea")
-        (ongoing,) = [each for each in kafka.transactions() if each.name == transaction.transactional_id]
+def test_a_commit_whose_markers_are_late_hides_nothing(plain, topic, monkeypatch):
+    with plain.transaction() as transaction:
+        transaction.produce(topic, "tea")
+        (ongoing,) = [each for each in plain.transactions() if each.name == transaction.transactional_id]
 
         def listings():  # the markers of a single broker cannot be delayed, so the commit happens at the third listing
             yield from [[replace(ongoing, state="PrepareCommit")]] * 2
             monkeypatch.undo()
             transaction.commit()
-            yield kafka.transactions()
+            yield plain.transactions()
 
-        monkeypatch.setattr(kafka, "transactions", listings().__next__)
+        monkeypatch.setattr(plain, "transactions", listings().__next__)
         with pytest.raises(AssertionError, match="has one record"):
-            kafka.assert_not_produced(kafka_topic, "tea", read_committed=True, timeout=0)
+            plain.assert_not_produced(topic, "tea", read_committed=True, timeout=0)
 
 
-def test_a_transaction_that_ends_during_the_assertion_hides_nothing(kafka, kafka_topic, monkeypatch):
+def test_a_transaction_that_ends_during_the_assertion_hides_nothing(plain, topic, monkeypatch):
     read_hidden = assertions._Search._read_hidden
-    with kafka.transaction() as blocking:
-        blocking.produce(kafka_topic, "soup")
-        kafka.produce(kafka_topic, "tea")
+    with plain.transaction() as blocking:
+        blocking.produce(topic, "soup")
+        plain.produce(topic, "tea")
         monkeypatch.setattr(
             assertions._Search, "_read_hidden", lambda search: (blocking.abort(), read_hidden(search))[1]
         )
         with pytest.raises(AssertionError, match="has one record"):
-            kafka.assert_not_produced(kafka_topic, "tea", read_committed=True, timeout=0)
+            plain.assert_not_produced(topic, "tea", read_committed=True, timeout=0)
 
 
-def test_a_failure_shows_the_differences_from_the_closest_record(kafka, kafka_topic):
+def test_a_failure_shows_the_differences_from_the_closest_record(plain, topic):
     order = {"note": "x" * 900 + "a", "lines": [{"sku": "tea", "count": 2}]}
-    kafka.produce(kafka_topic, order | {"paid": True}, {"other": 1}, None, key="k")
+    plain.produce(topic, order | {"paid": True}, {"other": 1}, None, key="k")
     with pytest.raises(AssertionError) as failure:
-        kafka.assert_produced(
-            kafka_topic, {"note": "x" * 900 + "b", "lines": [{"sku": "tea", "count": "2"}]}, key="j", timeout=0
+        plain.assert_produced(
+            topic, {"note": "x" * 900 + "b", "lines": [{"sku": "tea", "count": "2"}]}, key="j", timeout=0
         )
     assert str(failure.value).splitlines()[-5:] == [
         "the closest record, 0:0, differs in:",
@@ -513,34 +519,22 @@ def test_a_failure_shows_the_differences_from_the_closest_record(kafka, kafka_to
     ]
 
 
-def test_a_failure_names_aborted_matches(kafka, kafka_topic):
-    with kafka.transaction() as transaction:
-        transaction.produce(kafka_topic, "tea")
+def test_a_failure_names_aborted_matches(plain, topic):
+    with plain.transaction() as transaction:
+        transaction.produce(topic, "tea")
         transaction.abort()
     with pytest.raises(AssertionError, match="with read_committed=True: 0:0"):
-        kafka.assert_not_produced(kafka_topic, "tea")
+        plain.assert_not_produced(topic, "tea")
     with pytest.raises(AssertionError, match="read_committed=True excludes matching records"):
-        kafka.assert_produced(kafka_topic, "tea", read_committed=True, timeout=0)
+        plain.assert_produced(topic, "tea", read_committed=True, timeout=0)
 
 
-def test_similar_groups_are_suggested(kafka, kafka_topic, kafka_group):
-    kafka.produce(kafka_topic, "tea")
-    with kafka.transaction() as transaction:
-        transaction.commit_offsets(kafka_group, {(kafka_topic, 0): 1})
-    for call in (kafka.assert_consumed, kafka.assert_committed, kafka.wait_until_consumed):
-        with pytest.raises((AssertionError, TimeoutError), match=f"did you mean {kafka_group}"):
-            call(f"{kafka_group}s", kafka_topic, timeout=0)
-    with pytest.raises(TimeoutError, match=f"did you mean {kafka_group}"):
-        kafka.wait_for_assignment(f"{kafka_group}s", timeout=0)
-
-
-async def test_only_a_blocking_call_points_to_aio(kafka, kafka_topic):
-    await kafka.aio.produce(kafka_topic, {"table": 4, "id": uuid4()})
-    await kafka.aio.assert_produced(kafka_topic, {"table": 4}, partial=True, times=1)
-    for name, arguments in (("assert_produced", [kafka_topic, "tea"]), ("assert_consumed", ["cooks", kafka_topic])):
-        with pytest.raises(AssertionError, match=r"kafka\.aio"):
-            getattr(kafka, name)(*arguments, timeout=0)
-        with pytest.raises(AssertionError) as failure:
-            await getattr(kafka.aio, name)(*arguments, timeout=0)
-        assert "kafka.aio" not in str(failure.value)
-        assert not [entry for entry in failure.traceback if "concurrent" in str(entry.path)]
+def test_similar_groups_are_suggested(plain, topic):
+    plain.produce(topic, "tea")
+    with plain.transaction() as transaction:
+        transaction.commit_offsets("cooks", {(topic, 0): 1})
+    for call in (plain.assert_consumed, plain.assert_committed, plain.wait_until_consumed):
+        with pytest.raises((AssertionError, TimeoutError), match="did you mean cooks"):
+            call("cook", topic, timeout=0)
+    with pytest.raises(TimeoutError, match="did you mean cooks"):
+        plain.wait_for_assignment("cook", timeout=0)

@@ -17,7 +17,8 @@ import fastavro
 import pytest
 from dirty_equals import Contains, IsDatetime, IsInt, IsList, IsOneOf, IsPartialDict, IsUUID
 
-from blumfeld.testing import Cluster, Message
+from blumfeld.testing import Message
+from tests.helpers.simulated_kafka import simulated_kafka
 
 pytestmark = pytest.mark.filterwarnings("ignore::blumfeld.testing.AssertionWarning")  # the mistakes are deliberate
 
@@ -64,20 +65,20 @@ class Written:
 
 
 @pytest.fixture(scope="module")
-def cluster():
-    with Cluster(registry=True, timeout_s=60) as cluster:
-        yield cluster
+def client():
+    with simulated_kafka(registry=True) as client:
+        yield client
 
 
 def random_event(rng):
     return {name: rng.choice(choices) for name, choices in CHOICES.items()}
 
 
-def serialize(cluster, form, schema_id, kind, event):
+def serialize(client, form, schema_id, kind, event):
     text = json.dumps(event, default=lambda item: item.isoformat() if isinstance(item, datetime) else str(item))
     prefix = b"\0" + schema_id.to_bytes(4)
     if kind == "other event":
-        return b"\0" + cluster.registry.register("Refund", OTHER_EVENT).to_bytes(4) + b"\x08late"
+        return b"\0" + client.registry.register("Refund", OTHER_EVENT).to_bytes(4) + b"\x08late"
     if kind != "event":
         unknown = b"\0\x7f\0\0\0" + text.encode()
         fixed = {"text": b"tea", "bytes": b"\xff\xfe", "tombstone": None, "truncated": prefix + b"\x80"}
@@ -85,17 +86,17 @@ def serialize(cluster, form, schema_id, kind, event):
     if form == "avro":
         fastavro.schemaless_writer(stream := BytesIO(), SCHEMAS["avro"], event)
         return prefix + stream.getvalue()
-    return cluster.registry.encode(schema_id, json.loads(text)) if form == "protobuf" else prefix + text.encode()
+    return client.registry.encode(schema_id, json.loads(text)) if form == "protobuf" else prefix + text.encode()
 
 
-def write_topic(cluster, rng, form):
-    topic = cluster.kafka.topic(partitions=2)
-    schema_id = cluster.registry.register(f"{topic}-value", SCHEMAS[form]) if form in SCHEMAS else 0
+def write_topic(client, rng, form):
+    topic = client.topic(partitions=2)
+    schema_id = client.registry.register(f"{topic}-value", SCHEMAS[form]) if form in SCHEMAS else 0
     kinds = KINDS if schema_id else [kind for kind in KINDS if kind not in ("event", "other event", "truncated")]
     events, written, batches = [random_event(rng), random_event(rng)], [], {False: [], True: []}
     for _ in range(rng.randrange(3, 10)):
         record = Written(rng.choice(kinds), rng.choice(events), rng.choice("ab"), rng.choice("xy"), rng.random() < 0.25)
-        record.raw = value = serialize(cluster, form, schema_id, record.kind, record.event)
+        record.raw = value = serialize(client, form, schema_id, record.kind, record.event)
         headers = {"source": record.source}
         if record.kind == "event" and rng.random() < 0.3:
             split = 6 if form == "protobuf" else 5
@@ -103,12 +104,12 @@ def write_topic(cluster, rng, form):
         written.append(record)
         batches[record.is_aborted].append(Message(record.raw, record.key, headers))
     if batches[True]:
-        with cluster.kafka.transaction() as transaction:
+        with client.transaction() as transaction:
             for message in batches[True]:
                 transaction.produce(topic, message.value, key=message.key, headers=message.headers)
             transaction.abort()
     if batches[False]:
-        cluster.kafka.produce_messages(topic, batches[False])
+        client.produce_messages(topic, batches[False])
     return topic, written
 
 
@@ -180,9 +181,9 @@ def random_value(rng, written, form):
     )
 
 
-def check_seed(cluster, seed, form, questions):
+def check_seed(client, seed, form, questions):
     rng = random.Random(f"{form} {seed}")
-    topic, written = write_topic(cluster, rng, form)
+    topic, written = write_topic(client, rng, form)
     outcomes = set()
     for _ in range(questions):
         value, options, verdict, fits = random_value(rng, written, form)
@@ -203,30 +204,30 @@ def check_seed(cluster, seed, form, questions):
         message = None
         try:
             if times == "never":
-                cluster.kafka.assert_not_produced(topic, value, **options)
+                client.assert_not_produced(topic, value, **options)
             else:
                 quiet = 0.001 if times and rng.random() < 0.2 else 0
-                found = cluster.kafka.assert_produced(topic, value, times=times, quiet=quiet, **options)
+                found = client.assert_produced(topic, value, times=times, quiet=quiet, **options)
         except AssertionError as error:
             message = str(error)
         assert (message is None) == should_pass, (value, options, times, written, message)
         assert message or times == "never" or len(found) == matches
         outcomes.add(should_pass)
     assert outcomes == {False, True}
-    cluster.kafka.delete_topic(topic)
+    client.delete_topic(topic)
 
 
 @pytest.mark.parametrize("form", ["plain", *SCHEMAS])
-@pytest.mark.parametrize("seed", range(2))
-def test_verdicts_agree_with_the_model(cluster, form, seed):
-    check_seed(cluster, seed, form, 25)
+@pytest.mark.parametrize("seed", [0, pytest.param(1, marks=pytest.mark.slow)])
+def test_verdicts_agree_with_the_model(client, form, seed):
+    check_seed(client, seed, form, 25)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("form", ["plain", *SCHEMAS])
-def test_verdicts_agree_with_the_model_for_more_seeds(cluster, form):
+def test_verdicts_agree_with_the_model_for_more_seeds(client, form):
     for seed in range(2, 8):
-        check_seed(cluster, seed, form, 40)
+        check_seed(client, seed, form, 40)
 
 
 def passes(assertion, *arguments, **options):
@@ -251,16 +252,16 @@ def spellings(value):
 
 @pytest.mark.parametrize("form", ["plain", *SCHEMAS])
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in (1, 2))])
-def test_a_literal_keeps_its_verdict_inside_a_matcher(cluster, form, seed):
-    rng, kafka = random.Random(f"{form} {seed}"), cluster.kafka
-    topic, event = kafka.topic(), random_event(rng)
-    schema_id = cluster.registry.register(f"{topic}-value", SCHEMAS[form]) if form in SCHEMAS else 0
-    kafka.produce(topic, serialize(cluster, form, schema_id, "event" if schema_id else "json", event))
+def test_a_literal_keeps_its_verdict_inside_a_matcher(client, form, seed):
+    rng = random.Random(f"{form} {seed}")
+    topic, event = client.topic(), random_event(rng)
+    schema_id = client.registry.register(f"{topic}-value", SCHEMAS[form]) if form in SCHEMAS else 0
+    client.produce(topic, serialize(client, form, schema_id, "event" if schema_id else "json", event))
 
     def verdict(expected):
-        if passes(kafka.assert_produced, topic, expected, partial=True):
+        if passes(client.assert_produced, topic, expected, partial=True):
             return True
-        return False if passes(kafka.assert_not_produced, topic, expected, partial=True) else None
+        return False if passes(client.assert_not_produced, topic, expected, partial=True) else None
 
     literals = [(name, each) for name in CHOICES for value in CHOICES[name] for each in spellings(value)]
     for name, literal in rng.sample(literals, 40 if seed else 10):
@@ -272,22 +273,23 @@ def test_a_literal_keeps_its_verdict_inside_a_matcher(cluster, form, seed):
         assert verdict({name: ~IsOneOf(literal)}) in (not plain, None), (name, literal)
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize("seed", range(4))
-def test_offset_verdicts_agree_with_the_model(cluster, seed):
-    rng, kafka = random.Random(seed), cluster.kafka
-    topic, visible = kafka.topic(), []
+def test_offset_verdicts_agree_with_the_model(client, seed):
+    rng = random.Random(seed)
+    topic, visible = client.topic(), []
     for _ in range(3):
-        with kafka.transaction() as transaction:
+        with client.transaction() as transaction:
             written = transaction.produce(topic, *rng.choices(["tea", None], k=rng.randrange(1, 3)))
             if rng.random() < 0.5:
                 transaction.abort()
             else:
                 visible += [offset for _, offset in written]
-    end = kafka.offsets(topic)[0]
+    end = client.offsets(topic)[0]
     for position in rng.sample(range(end + 1), 4):
-        with kafka.transaction() as transaction:
+        with client.transaction() as transaction:
             transaction.commit_offsets(topic, {(topic, 0): position})
         is_done, guess = all(offset < position for offset in visible), position + rng.choice([-1, 0, 1])
-        assert passes(kafka.assert_consumed, topic, topic) == is_done
-        assert passes(kafka.assert_committed, topic, topic) == is_done
-        assert passes(kafka.assert_committed, topic, topic, guess) == (guess == position)
+        assert passes(client.assert_consumed, topic, topic) == is_done
+        assert passes(client.assert_committed, topic, topic) == is_done
+        assert passes(client.assert_committed, topic, topic, guess) == (guess == position)

@@ -156,6 +156,7 @@ def test_replica_moves_while_records_are_produced() -> None:
     LogDirCluster(1).run(scenario)
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("end", ["stop", "kill", "cut_power"])
 def test_move_resumes_after_a_restart(end: str) -> None:
     async def scenario(harness: LogDirCluster) -> None:
@@ -268,6 +269,7 @@ def test_relative_directories_are_reported_as_absolute_and_match_both_forms() ->
     LogDirCluster(1, properties={"log.dirs": "first/,second"}).run(scenario)
 
 
+@pytest.mark.slow
 def test_replaced_disk_is_refilled_by_replication() -> None:
     async def scenario(harness: LogDirCluster) -> None:
         await harness.write(50)

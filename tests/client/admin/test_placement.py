@@ -108,6 +108,7 @@ def test_rebalancing_copies_only_the_replicas_above_the_even_share() -> None:
         assert copies(before, plan) == fewest, seed
 
 
+@pytest.mark.slow
 def test_plans_respect_racks_and_are_stable() -> None:
     for seed in range(300):
         rng = random.Random(seed)

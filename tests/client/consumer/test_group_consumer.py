@@ -72,6 +72,7 @@ async def test_every_record_is_consumed_once_as_members_join_and_leave(world: Wo
     assert [what for what, _ in first.events + second.events if what == "lost"] == []
 
 
+@pytest.mark.slow
 @simulated(config={"min.insync.replicas": "2"})
 async def test_group_survives_a_killed_coordinator(world: World) -> None:
     harness = await start(world)

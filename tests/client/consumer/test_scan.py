@@ -113,6 +113,7 @@ def test_scan_returns_every_record_once_and_in_order(
     run_in_simulation(story, seed)
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("is_backward", [False, True])
 def test_throttled_scan_misses_no_records(is_backward: bool) -> None:
     async def story(client: ClusterClient) -> None:
@@ -130,6 +131,7 @@ def test_throttled_scan_misses_no_records(is_backward: bool) -> None:
     run_in_simulation(story)
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("is_backward", [False, True])
 @pytest.mark.parametrize("fetch_bytes", [100, 100_000])
 def test_scan_reports_transaction_outcomes(

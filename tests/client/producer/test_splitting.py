@@ -71,6 +71,7 @@ async def check_split(world: World, kind: str, messages: list[Message]) -> None:
         assert [values[place] for place in places] == [message.value for message in messages * 2]
 
 
+@pytest.mark.quick_sample(one_in=5)
 @pytest.mark.parametrize("kind", PRODUCERS)
 @pytest.mark.parametrize(
     ("config", "size"),
@@ -83,6 +84,7 @@ async def test_records_keep_their_order_and_offsets(world: World, kind: str, con
     await check_split(world, kind, numbered(60, size, partitions=2))
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize("kind", PRODUCERS)
 @simulated(brokers=1, config={"message.max.bytes": 20_000, "socket.request.max.bytes": MIB})
 async def test_the_brokers_limits_apply(world: World, kind: str) -> None:
@@ -103,6 +105,7 @@ async def test_a_client_that_may_not_describe_the_topic_splits_rejected_batches(
     await check_split(world, kind, numbered(40, 50))
 
 
+@pytest.mark.quick_sample(one_in=5)
 @pytest.mark.parametrize("kind", PRODUCERS[:3])
 @pytest.mark.parametrize("size", [50, 200_000], ids=["low limit", "high limit"])
 @pytest.mark.parametrize(("excess", "batches"), [(0, 1), (1, 2)])
@@ -116,6 +119,7 @@ async def test_records_that_just_fit_stay_one_batch(
     assert await count_batches(world) == batches
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("kind", PRODUCERS[:3])
 @simulated(brokers=1)
 async def test_one_large_record_among_small_ones_fails_before_any_is_written(world: World, kind: str) -> None:

@@ -212,6 +212,7 @@ def test_producer_can_continue_by_aborting_its_timed_out_transaction() -> None:
     ada.add("orders-0").ok()
 
 
+@pytest.mark.slow
 def test_two_phase_commit_transaction_never_times_out() -> None:
     world = TransactionHarness()
     world.producer().ready(timeout_ms=2**31 - 1).add("orders-0").ok()

@@ -141,6 +141,7 @@ def zero_a_page(node):
     file.close()
 
 
+@pytest.mark.quick_sample(one_in=2)
 @ADVICE
 @pytest.mark.parametrize("brokers", [1, 2])
 def test_a_damaged_tail_that_cannot_be_copied_keeps_one_replica_offline(run, advice, brokers):
@@ -179,6 +180,7 @@ def test_a_damaged_tail_whose_copy_would_expire_is_truncated_with_a_warning(run)
     run(scenario, 1)
 
 
+@pytest.mark.quick_sample(one_in=3)
 @ADVICE
 @pytest.mark.parametrize("brokers", [1, 2])
 def test_damaged_flushed_records_are_not_set_aside_without_room(run, advice, brokers):
@@ -223,6 +225,7 @@ def test_a_log_without_a_topic_id_is_not_set_aside_without_room(run, advice):
     run(scenario, 2)
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("advice", ["room", "consent", "room without a restart"])
 def test_an_old_leader_without_room_does_not_blame_the_new_leader(run, advice):
     async def scenario(scene):

@@ -98,6 +98,7 @@ def test_number_of_record_errors_is_limited(bench: LogHarness) -> None:
     assert len(result.record_errors) == 1000
 
 
+@pytest.mark.slow
 def test_timestamp_lookup_skips_a_decompression_bomb_in_bounded_memory(bench: LogHarness) -> None:
     bench.configure(max_decompressed_bytes=MIB, segment_bytes=8 * MIB, validate_records=False)
     bench.append(bomb(64 * MIB, Codec.ZSTD))

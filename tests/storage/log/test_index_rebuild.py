@@ -46,6 +46,7 @@ def write_and_close(bench, seed=0):
     return expected
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("seed", range(2))
 @pytest.mark.parametrize("clean", [True, False])
 @pytest.mark.parametrize("snapshots", ["", "*.snapshot", "*[0-4].snapshot"])

@@ -138,6 +138,7 @@ def test_consumer_follows_leader_moves(three: Cluster) -> None:
         three.move_leader(orders, 0, to=3)
 
 
+@pytest.mark.slow
 def test_unclean_election_loses_unreplicated_records(three: Cluster) -> None:
     """Records acknowledged by the only in-sync replica are lost when another replica becomes the leader."""
     orders = topic_on(three, 1, 2, min_insync_replicas="1")
@@ -159,6 +160,7 @@ def test_unclean_election_loses_unreplicated_records(three: Cluster) -> None:
     assert [record.value for record in three.kafka.consume(orders)] == [b"two coffees", b"a cake"]
 
 
+@pytest.mark.slow
 def test_full_disk_returns_a_storage_error_to_the_producer(three: Cluster) -> None:
     orders = topic_on(three, 1, 2)
     wait_for_isr(three, orders, [1, 2], at=1)  # The producer does not retry, so the leader must know the topic.
@@ -195,6 +197,7 @@ def test_disk_failure_moves_leadership_to_another_broker(three: Cluster) -> None
     assert [record.value for record in three.kafka.consume(orders)] == [b"two coffees", b"a tea", b"a tea"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("hold_isr", [Cluster.hold_isr, by_http.hold_isr])
 def test_restricted_isr_rejects_acks_all_immediately(three: Cluster, hold_isr: Any) -> None:
     orders = topic_on(three, 1, 2)
@@ -210,6 +213,7 @@ def test_restricted_isr_rejects_acks_all_immediately(three: Cluster, hold_isr: A
     producer.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("trouble", ["delay", "requests", "answers"])
 def test_slow_link_and_one_way_cut_delay_acks_all(three: Cluster, trouble: str) -> None:
     """Delaying or dropping a follower's requests or the leader's responses delays a producer with acks=all."""
@@ -232,6 +236,7 @@ def test_slow_link_and_one_way_cut_delay_acks_all(three: Cluster, trouble: str) 
         assert waiter.all_told() == [None]
 
 
+@pytest.mark.slow
 def test_link_endpoints_return_the_fault_as_json(three: Cluster) -> None:
     cut = by_http.post(three, "links/cut", to=2, lost="answers")
     slow = by_http.post(three, "links/delay", seconds=0.01)
@@ -242,6 +247,7 @@ def test_link_endpoints_return_the_fault_as_json(three: Cluster) -> None:
     assert by_http.post(three, "troubles/end") == [slow]
 
 
+@pytest.mark.slow
 def test_control_calls_do_not_block_on_a_paused_broker(three: Cluster) -> None:
     """The broker applies the queued control requests when it resumes."""
     fault = three.fault("produce", delay=0.01)
@@ -260,6 +266,7 @@ def test_control_calls_do_not_block_on_a_paused_broker(three: Cluster) -> None:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("verb", "arguments", "words"),
     [

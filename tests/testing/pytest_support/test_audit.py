@@ -96,6 +96,7 @@ def test_a_run_that_checked_nothing_fails(tmp_path, command, expected):
     assert (code, expected in output) == (1, True), output
 
 
+@pytest.mark.slow
 def test_an_unknown_name_is_a_usage_error(tmp_path):
     code, output = run(tmp_path, *RUN, "--audit", "--audit-ignore=acks", "--", sys.executable)
     assert code == 2

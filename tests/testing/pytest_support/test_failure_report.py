@@ -86,6 +86,7 @@ def test_report_does_not_count_a_missing_commit_as_no_lag(kafka: Kafka, kafka_gr
         assert f"lag 0, but no committed offset for {topic}-1" in describe(kafka, kafka.cluster)
 
 
+@pytest.mark.slow
 def test_report_says_that_a_restart_lost_the_request_log() -> None:
     with Cluster(requests=True) as cluster:
         cluster.broker.restart()

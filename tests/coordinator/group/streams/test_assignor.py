@@ -63,6 +63,7 @@ def tasks(target: Target, role: str) -> set[tuple[str, int]]:
     return {(name, p) for name, partitions in getattr(target, role).items() for p in partitions}
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("seed", range(100))
 def test_every_task_has_one_active_owner_and_standbys_in_other_processes(seed: int) -> None:
     life = RandomGroup(seed)
