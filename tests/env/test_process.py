@@ -3,11 +3,17 @@
 from __future__ import annotations
 
 import os
-import sys
 
 import pytest
 
 from blumfeld.env import process
+
+
+def has_procfs() -> bool:
+    try:
+        return bool(os.listdir("/proc/self"))
+    except FileNotFoundError:
+        return False
 
 
 def test_cpu_time_increases() -> None:
@@ -17,7 +23,7 @@ def test_cpu_time_increases() -> None:
     assert process.thread_cpu_s() > before[1]
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="requires /proc (Linux)")
+@pytest.mark.skipif(not has_procfs(), reason="requires /proc (Linux)")
 def test_resident_memory_and_open_files_are_reported() -> None:
     assert 1 << 20 < (process.resident_bytes() or 0) < 1 << 36
     before = process.open_files()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import sys
+import resource
 import time
 
 import pytest
@@ -10,7 +10,7 @@ import pytest
 from blumfeld.env.threads import RealThreads
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="requires per-thread resource usage (Linux)")
+@pytest.mark.skipif(not hasattr(resource, "RUSAGE_THREAD"), reason="requires per-thread resource usage (Linux)")
 def test_blocking_increments_the_wait_count() -> None:
     threads = RealThreads()
     before = threads.voluntary_switches()

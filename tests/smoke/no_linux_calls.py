@@ -17,6 +17,8 @@ REMOVED = {
 
 def hide_procfs(event, arguments):
     if event in ("open", "os.listdir", "os.scandir") and str(arguments[0]).startswith(("/proc/", "/sys/")):
+        if sys._getframe(1).f_globals.get("__name__", "").startswith("psutil"):
+            return  # On macOS, psutil gets the same facts from system calls.
         raise FileNotFoundError(2, "No such file or directory", arguments[0])
 
 
