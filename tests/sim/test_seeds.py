@@ -1,4 +1,4 @@
-"""Runs the first seeds of each simulation in `make test`, and seeds that are drawn at random in `make test-full`.
+"""Runs the first seeds of each component's simulation in `make test`, and random seeds of all in `make test-full`.
 
 The test file of each simulation runs more fixed seeds, and checks fault coverage and the detection of planted bugs.
 """
@@ -20,7 +20,6 @@ from tests.sim.raft.world import World as RaftWorld
 from tests.sim.shares.world import World as ShareWorld
 from tests.sim.storage.world import World as StorageWorld
 from tests.sim.transactions.world import World as TransactionWorld
-from tests.sim.universe.runner import run_seed
 
 WORLDS = {
     "cluster": ClusterWorld,
@@ -47,11 +46,6 @@ NEW_SEEDS = {
 def test_invariants_hold_with_the_first_seeds(simulation, seed):
     print(f"replay: python -m tests.sim.{simulation} --seed {seed}")
     WORLDS[simulation](seed).run()  # Raises if an invariant is violated.
-
-
-def test_whole_cluster_invariants_hold_with_the_first_seed():
-    result = run_seed(0)
-    assert not result.failure, f"{result.story}\n{result.failure}\nreplay: python -m tests.sim.universe --seed 0"
 
 
 @pytest.mark.full

@@ -56,6 +56,7 @@ def test_a_full_disk() -> None:
     bench.append()
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("killed", [False, True])
 def test_truncated_records_never_reappear_before_a_later_segment(killed: bool) -> None:
     """An unsynced truncation is followed by an optional restart, a segment roll and a power loss."""

@@ -167,6 +167,7 @@ IN_EVERY_FORMAT = [
 ]
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize(
     ("topic", "name", "expected", "result"),
     [

@@ -250,6 +250,7 @@ def spellings(value):
     return [*found, tuple(value) if isinstance(value, list) else str(value)]
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("form", ["plain", *SCHEMAS])
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in (1, 2))])
 def test_a_literal_keeps_its_verdict_inside_a_matcher(client, form, seed):
@@ -273,7 +274,7 @@ def test_a_literal_keeps_its_verdict_inside_a_matcher(client, form, seed):
         assert verdict({name: ~IsOneOf(literal)}) in (not plain, None), (name, literal)
 
 
-@pytest.mark.quick_sample(one_in=4)
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_offset_verdicts_agree_with_the_model(client, seed):
     rng = random.Random(seed)

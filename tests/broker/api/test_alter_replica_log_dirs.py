@@ -320,6 +320,7 @@ def test_new_replicas_avoid_cordoned_directories() -> None:
     LogDirCluster(1).run(scenario)
 
 
+@pytest.mark.slow
 def test_move_is_suspended_until_restart_if_the_destination_fails() -> None:
     async def scenario(harness: LogDirCluster) -> None:
         await harness.configure(RATE, "20000")

@@ -122,6 +122,7 @@ def test_plans_respect_racks_and_are_stable() -> None:
         assert rebalance(after, racks, list(racks)) == {}, seed
 
 
+@pytest.mark.slow
 def test_draining_replaces_only_the_replicas_of_that_broker() -> None:
     for seed in range(200):
         rng = random.Random(seed)

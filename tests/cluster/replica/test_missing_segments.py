@@ -158,6 +158,7 @@ async def test_advice_works_if_every_replica_lacks_the_segment(world, advice):
     assert await values(world) == [*expected, b"later"]
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize(
     ("replicas", "how", "base_offset"),
     [

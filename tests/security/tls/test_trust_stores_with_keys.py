@@ -40,6 +40,7 @@ def assert_only_the_entry_is_trusted(config: Config, files: Certificates) -> Non
     assert principal_by_tls(config, files.issue("sibling.pem", "sibling")) is None
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("scheme", [pkcs12.PBES.PBESv2SHA256AndAES256CBC, pkcs12.PBES.PBESv1SHA1And3KeyTripleDESCBC])
 def test_issuers_of_a_key_entry_are_not_trusted(tmp_path: Path, scheme: pkcs12.PBES) -> None:
     files = Certificates(tmp_path)

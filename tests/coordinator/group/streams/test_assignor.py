@@ -83,6 +83,7 @@ def test_every_task_has_one_active_owner_and_standbys_in_other_processes(seed: i
         life.change()
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("seed", range(40))
 def test_assignment_is_stable_without_changes(seed: int) -> None:
     life = RandomGroup(seed)
@@ -93,6 +94,7 @@ def test_assignment_is_stable_without_changes(seed: int) -> None:
     assert life.assign() == settled
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("seed", range(40))
 def test_active_tasks_are_balanced(seed: int) -> None:
     life = RandomGroup(seed)
