@@ -387,6 +387,7 @@ def test_the_result_of_a_run(name):
 
 
 @pytest.mark.parametrize("name", [name for name, case in CASES.items() if "ignored_fields" not in case[2]])
+@pytest.mark.quick_sample(one_in=3)
 def test_a_variant_of_a_service_keeps_its_result(name):
     expected = set(CASES[name][-1].split())
     for seed in SEEDS[: len(SEEDS) // 4]:
