@@ -4,7 +4,7 @@ A declaration is an annotated class whose annotations are strings (`from __futur
 `encoders.py` and `decoders.py` generate the code that serializes it. Only declarations import this module; other code
 uses the classes of the same names in `schema.py`, from which the native messages of a compiled wheel also derive.
 
-    class ProduceRequest(Request["ProduceResponse"], key=ApiKey.PRODUCE, versions="3-13", flexible="9+"):
+    class ProduceRequest(Request["ProduceResponse"], versions="3-13", flexible="9+"):
         transactional_id: String | None = None
         acks: Int16
         topics: Array[Topic]
@@ -12,6 +12,8 @@ uses the classes of the same names in `schema.py`, from which the native message
         class Topic(Struct):
             name: String = field(versions="0-12", default="")
             topic_id: Uuid = field(versions="13+", default=ZERO_UUID)
+
+The API key of a request or response follows from its name. Other messages take an optional `key`.
 
 An annotation is a type from `primitives.py`, the name of a Struct (declared anywhere in the class body or the module),
 or `Array[…]` of either, optionally followed by `| None`. An assigned value is the field's default, and `field(…)`
@@ -32,6 +34,7 @@ from typing import TYPE_CHECKING, Any, cast, dataclass_transform
 
 from blumfeld.protocol import schema
 from blumfeld.protocol.fields import MISSING, field
+from blumfeld.protocol.keys import key_of_message
 
 __all__ = ["Data", "Record", "Request", "Response", "Struct", "StructMeta", "field"]
 
@@ -61,6 +64,8 @@ class StructMeta(type):
         }
         namespace["__slots__"] = tuple(declared)
         cls = super().__new__(mcs, name, bases, namespace)
+        if key is None and versions is not None and issubclass(cls, schema.Request | schema.Response):
+            key = key_of_message(name)
         schema.describe(cast("type[Struct]", cls), declared, key, versions, flexible)
         return cls
 

@@ -131,6 +131,15 @@ REMOVED_KEYS = frozenset(
 )
 
 
+def key_of_message(class_name: str) -> ApiKey:
+    """Return the API key of a class such as `ListOffsetsRequest`. Raises LookupError if no API has that name."""
+    title = class_name.removesuffix("Request").removesuffix("Response")
+    name = "".join(f"_{letter}" if letter.isupper() else letter for letter in title)[1:].upper()
+    if name not in ApiKey.__members__:
+        raise LookupError(f"{class_name} belongs to no API. Add {name} to ApiKey in blumfeld/protocol/keys.py.")
+    return ApiKey[name]
+
+
 @cache
 def request_class(key: ApiKey) -> type[Request]:
     """Return the request class of an API. Raises LookupError if the API has none."""

@@ -8,20 +8,25 @@ from typing import get_args
 
 import pytest
 
-from blumfeld.protocol.keys import REMOVED_KEYS, ApiKey, request_class, response_class
+from blumfeld.protocol.keys import REMOVED_KEYS, ApiKey, key_of_message, request_class, response_class
 from blumfeld.protocol.schema import Request, Response
 
-DECLARED = [key for key in ApiKey if key not in REMOVED_KEYS and (key < 76 or 80 <= key <= 82 or key == 94)]
+DECLARED = [key for key in ApiKey if key not in REMOVED_KEYS]
 
 
 def test_each_request_names_its_own_response_for_the_type_checker() -> None:
-    for key in set(ApiKey) - REMOVED_KEYS:
+    for key in DECLARED:
         named = [name.__forward_arg__ for name in get_args(request_class(key).__orig_bases__[0])]
         assert named == [f"{key.title}Response"], f'derive {key.title}Request from Request["{key.title}Response"]'
 
 
+def test_message_without_an_api_key_is_refused_with_the_missing_name() -> None:
+    with pytest.raises(LookupError, match="Add LIST_THINGS to ApiKey"):
+        key_of_message("ListThingsRequest")
+
+
 def test_api_keys_have_no_gaps() -> None:
-    assert [int(key) for key in ApiKey] == list(range(95))
+    assert [int(key) for key in ApiKey] == list(range(len(ApiKey)))
 
 
 @pytest.mark.parametrize(

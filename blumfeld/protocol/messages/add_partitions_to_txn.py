@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int16, Int32, Int64, String
 
 
@@ -12,9 +11,7 @@ class AddPartitionsToTxnTopic(Struct):
     partitions: Array[Int32]
 
 
-class AddPartitionsToTxnRequest(
-    Request["AddPartitionsToTxnResponse"], key=ApiKey.ADD_PARTITIONS_TO_TXN, versions="0-5", flexible="3+"
-):
+class AddPartitionsToTxnRequest(Request["AddPartitionsToTxnResponse"], versions="0-5", flexible="3+"):
     """A request to add partitions to transactions.
 
     Up to version 3, the request comes from a client and covers one transaction. From version 4, it comes from a broker
@@ -48,7 +45,7 @@ class AddPartitionsToTxnTopicResult(Struct):
         partition_error_code: Int16
 
 
-class AddPartitionsToTxnResponse(Response, key=ApiKey.ADD_PARTITIONS_TO_TXN, versions="0-5", flexible="3+"):
+class AddPartitionsToTxnResponse(Response, versions="0-5", flexible="3+"):
     """The result for each partition, grouped by transaction from version 4.
 
     Version 4 adds batching and a top-level error. Version 5 can return TRANSACTION_ABORTABLE (KIP-890).

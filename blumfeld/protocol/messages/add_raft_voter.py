@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int16, Int32, String, UInt16, Uuid
 
 
-class AddRaftVoterRequest(Request["AddRaftVoterResponse"], key=ApiKey.ADD_RAFT_VOTER, versions="0-1", flexible="0+"):
+class AddRaftVoterRequest(Request["AddRaftVoterResponse"], versions="0-1", flexible="0+"):
     """A request with the new voter's node id, directory id and listeners.
 
     Version 1 adds `ack_when_committed` (KIP-1186).
@@ -26,7 +25,7 @@ class AddRaftVoterRequest(Request["AddRaftVoterResponse"], key=ApiKey.ADD_RAFT_V
         port: UInt16
 
 
-class AddRaftVoterResponse(Response, key=ApiKey.ADD_RAFT_VOTER, versions="0-1", flexible="0+"):
+class AddRaftVoterResponse(Response, versions="0-1", flexible="0+"):
     throttle_time_ms: Int32 = 0
     error_code: Int16
     error_message: String | None

@@ -3,18 +3,15 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Int16, Int32, Int64
 
 
-class AllocateProducerIdsRequest(
-    Request["AllocateProducerIdsResponse"], key=ApiKey.ALLOCATE_PRODUCER_IDS, versions="0", flexible="0+"
-):
+class AllocateProducerIdsRequest(Request["AllocateProducerIdsResponse"], versions="0", flexible="0+"):
     broker_id: Int32
     broker_epoch: Int64 = -1
 
 
-class AllocateProducerIdsResponse(Response, key=ApiKey.ALLOCATE_PRODUCER_IDS, versions="0", flexible="0+"):
+class AllocateProducerIdsResponse(Response, versions="0", flexible="0+"):
     """The allocated block of producer ids, as its first id and its length."""
 
     throttle_time_ms: Int32 = 0

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Float64, Int16, Int32, String
 
 
-class AlterClientQuotasRequest(
-    Request["AlterClientQuotasResponse"], key=ApiKey.ALTER_CLIENT_QUOTAS, versions="0-1", flexible="1+"
-):
+class AlterClientQuotasRequest(Request["AlterClientQuotasResponse"], versions="0-1", flexible="1+"):
     """The quota changes for each entity. A null entity name means the default entity of its type."""
 
     entries: Array[Entry]
@@ -29,7 +26,7 @@ class AlterClientQuotasRequest(
             remove: Bool
 
 
-class AlterClientQuotasResponse(Response, key=ApiKey.ALTER_CLIENT_QUOTAS, versions="0-1", flexible="1+"):
+class AlterClientQuotasResponse(Response, versions="0-1", flexible="1+"):
     throttle_time_ms: Int32 = 0
     entries: Array[Entry]
 

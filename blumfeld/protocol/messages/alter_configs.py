@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int8, Int16, Int32, String
 
 
-class AlterConfigsRequest(Request["AlterConfigsResponse"], key=ApiKey.ALTER_CONFIGS, versions="0-2", flexible="2+"):
+class AlterConfigsRequest(Request["AlterConfigsResponse"], versions="0-2", flexible="2+"):
     """The complete dynamic configuration of each resource.
 
     Properties that are omitted are reset to their defaults, so IncrementalAlterConfigs is usually preferable.
@@ -26,7 +25,7 @@ class AlterConfigsRequest(Request["AlterConfigsResponse"], key=ApiKey.ALTER_CONF
             value: String | None
 
 
-class AlterConfigsResponse(Response, key=ApiKey.ALTER_CONFIGS, versions="0-2", flexible="2+"):
+class AlterConfigsResponse(Response, versions="0-2", flexible="2+"):
     throttle_time_ms: Int32 = 0
     responses: Array[Resource]
 

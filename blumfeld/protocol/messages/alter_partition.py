@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int8, Int16, Int32, Int64, Uuid
 
 
-class AlterPartitionRequest(
-    Request["AlterPartitionResponse"], key=ApiKey.ALTER_PARTITION, versions="2-3", flexible="0+"
-):
+class AlterPartitionRequest(Request["AlterPartitionResponse"], versions="2-3", flexible="0+"):
     """A leader's proposed ISR changes, with the leader and partition epochs that they are based on.
 
     Version 2 adds topic ids (KIP-841). Version 3 adds the broker epoch of each ISR member (KIP-903).
@@ -36,7 +33,7 @@ class AlterPartitionRequest(
                 broker_epoch: Int64 = -1
 
 
-class AlterPartitionResponse(Response, key=ApiKey.ALTER_PARTITION, versions="2-3", flexible="0+"):
+class AlterPartitionResponse(Response, versions="2-3", flexible="0+"):
     """The partition states that the controller committed."""
 
     throttle_time_ms: Int32 = 0

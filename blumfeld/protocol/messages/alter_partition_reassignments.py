@@ -3,16 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int16, Int32, String
 
 
-class AlterPartitionReassignmentsRequest(
-    Request["AlterPartitionReassignmentsResponse"],
-    key=ApiKey.ALTER_PARTITION_REASSIGNMENTS,
-    versions="0-1",
-    flexible="0+",
-):
+class AlterPartitionReassignmentsRequest(Request["AlterPartitionReassignmentsResponse"], versions="0-1", flexible="0+"):
     """The target replicas of each partition. Null cancels a reassignment in progress.
 
     Version 1 adds `allow_replication_factor_change` (KIP-860).
@@ -31,9 +25,7 @@ class AlterPartitionReassignmentsRequest(
             replicas: Array[Int32] | None = None
 
 
-class AlterPartitionReassignmentsResponse(
-    Response, key=ApiKey.ALTER_PARTITION_REASSIGNMENTS, versions="0-1", flexible="0+"
-):
+class AlterPartitionReassignmentsResponse(Response, versions="0-1", flexible="0+"):
     """The result of the reassignment request for each partition.
 
     Version 1 adds `allow_replication_factor_change` (KIP-860).

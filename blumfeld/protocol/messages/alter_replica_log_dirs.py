@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, String
 
 
-class AlterReplicaLogDirsRequest(
-    Request["AlterReplicaLogDirsResponse"], key=ApiKey.ALTER_REPLICA_LOG_DIRS, versions="1-2", flexible="2+"
-):
+class AlterReplicaLogDirsRequest(Request["AlterReplicaLogDirsResponse"], versions="1-2", flexible="2+"):
     """The replicas to move to each log directory."""
 
     dirs: Array[Dir]
@@ -23,7 +20,7 @@ class AlterReplicaLogDirsRequest(
             partitions: Array[Int32]
 
 
-class AlterReplicaLogDirsResponse(Response, key=ApiKey.ALTER_REPLICA_LOG_DIRS, versions="1-2", flexible="2+"):
+class AlterReplicaLogDirsResponse(Response, versions="1-2", flexible="2+"):
     throttle_time_ms: Int32 = 0
     results: Array[Result]
 

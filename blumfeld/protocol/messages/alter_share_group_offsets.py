@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, Int64, String, Uuid
 
 
-class AlterShareGroupOffsetsRequest(
-    Request["AlterShareGroupOffsetsResponse"], key=ApiKey.ALTER_SHARE_GROUP_OFFSETS, versions="0", flexible="0+"
-):
+class AlterShareGroupOffsetsRequest(Request["AlterShareGroupOffsetsResponse"], versions="0", flexible="0+"):
     """The share group's new start offset for each partition."""
 
     group_id: String
@@ -24,7 +21,7 @@ class AlterShareGroupOffsetsRequest(
             start_offset: Int64
 
 
-class AlterShareGroupOffsetsResponse(Response, key=ApiKey.ALTER_SHARE_GROUP_OFFSETS, versions="0", flexible="0+"):
+class AlterShareGroupOffsetsResponse(Response, versions="0", flexible="0+"):
     throttle_time_ms: Int32 = 0
     error_code: Int16
     error_message: String | None = None

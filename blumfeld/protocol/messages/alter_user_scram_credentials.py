@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bytes, Int8, Int16, Int32, String
 
 
-class AlterUserScramCredentialsRequest(
-    Request["AlterUserScramCredentialsResponse"], key=ApiKey.ALTER_USER_SCRAM_CREDENTIALS, versions="0", flexible="0+"
-):
+class AlterUserScramCredentialsRequest(Request["AlterUserScramCredentialsResponse"], versions="0", flexible="0+"):
     """The SCRAM credentials to delete, and those to create or replace."""
 
     deletions: Array[Deletion]
@@ -27,7 +24,7 @@ class AlterUserScramCredentialsRequest(
         salted_password: Bytes
 
 
-class AlterUserScramCredentialsResponse(Response, key=ApiKey.ALTER_USER_SCRAM_CREDENTIALS, versions="0", flexible="0+"):
+class AlterUserScramCredentialsResponse(Response, versions="0", flexible="0+"):
     throttle_time_ms: Int32 = 0
     results: Array[Result]
 

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int16, Int32, Int64, String
 
 
-class ApiVersionsRequest(Request["ApiVersionsResponse"], key=ApiKey.API_VERSIONS, versions="0-5", flexible="3+"):
+class ApiVersionsRequest(Request["ApiVersionsResponse"], versions="0-5", flexible="3+"):
     """The first request on a connection. A request with an unsupported version receives a version 0 response.
 
     Version 3 adds the client software name and version (KIP-511). Version 4 supports features whose minimum level is 0
@@ -20,7 +19,7 @@ class ApiVersionsRequest(Request["ApiVersionsResponse"], key=ApiKey.API_VERSIONS
     node_id: Int32 = field(versions="5+", default=-1, ignorable=True)
 
 
-class ApiVersionsResponse(Response, key=ApiKey.API_VERSIONS, versions="0-5", flexible="3+"):
+class ApiVersionsResponse(Response, versions="0-5", flexible="3+"):
     """The supported API versions and the supported and finalized features. The response header is always version 0.
 
     Version 1 adds the throttle time. Version 3 adds features as tagged fields (KIP-584). Version 4 includes features

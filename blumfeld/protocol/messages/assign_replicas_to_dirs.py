@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, Int64, Uuid
 
 
-class AssignReplicasToDirsRequest(
-    Request["AssignReplicasToDirsResponse"], key=ApiKey.ASSIGN_REPLICAS_TO_DIRS, versions="0", flexible="0+"
-):
+class AssignReplicasToDirsRequest(Request["AssignReplicasToDirsResponse"], versions="0", flexible="0+"):
     """The partitions that are stored in each of a broker's log directories."""
 
     broker_id: Int32
@@ -28,7 +25,7 @@ class AssignReplicasToDirsRequest(
                 partition_index: Int32
 
 
-class AssignReplicasToDirsResponse(Response, key=ApiKey.ASSIGN_REPLICAS_TO_DIRS, versions="0", flexible="0+"):
+class AssignReplicasToDirsResponse(Response, versions="0", flexible="0+"):
     throttle_time_ms: Int32 = 0
     error_code: Int16
     directories: Array[Directory]

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Int16, Int32, String, UInt16, Uuid
 
 
-class BeginQuorumEpochRequest(
-    Request["BeginQuorumEpochResponse"], key=ApiKey.BEGIN_QUORUM_EPOCH, versions="0-1", flexible="1+"
-):
+class BeginQuorumEpochRequest(Request["BeginQuorumEpochResponse"], versions="0-1", flexible="1+"):
     """A leader's announcement of its epoch, which is resent until the voter acknowledges it.
 
     Version 1 adds the voter key and the leader's endpoints (KIP-853).
@@ -36,7 +33,7 @@ class BeginQuorumEpochRequest(
         port: UInt16
 
 
-class BeginQuorumEpochResponse(Response, key=ApiKey.BEGIN_QUORUM_EPOCH, versions="0-1", flexible="1+"):
+class BeginQuorumEpochResponse(Response, versions="0-1", flexible="1+"):
     """A voter's response to a leader's announcement, with the leader and epoch that the voter knows.
 
     Version 1 adds node endpoints (KIP-853).

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int16, Int32, Int64, Uuid
 
 
-class BrokerHeartbeatRequest(
-    Request["BrokerHeartbeatResponse"], key=ApiKey.BROKER_HEARTBEAT, versions="0-2", flexible="0+"
-):
+class BrokerHeartbeatRequest(Request["BrokerHeartbeatResponse"], versions="0-2", flexible="0+"):
     """A broker's heartbeat, with which it also asks to be unfenced or to shut down.
 
     Version 1 adds offline log directories (KIP-858). Version 2 adds cordoned log directories (KIP-1066).
@@ -24,7 +21,7 @@ class BrokerHeartbeatRequest(
     cordoned_log_dirs: Array[Uuid] | None = field(versions="2+", tag=1, default=None)
 
 
-class BrokerHeartbeatResponse(Response, key=ApiKey.BROKER_HEARTBEAT, versions="0-2", flexible="0+"):
+class BrokerHeartbeatResponse(Response, versions="0-2", flexible="0+"):
     """The controller's decision on whether the broker is caught up, is fenced and may shut down."""
 
     throttle_time_ms: Int32 = 0

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int16, Int32, Int64, String, UInt16, Uuid
 
 
-class BrokerRegistrationRequest(
-    Request["BrokerRegistrationResponse"], key=ApiKey.BROKER_REGISTRATION, versions="0-4", flexible="0+"
-):
+class BrokerRegistrationRequest(Request["BrokerRegistrationResponse"], versions="0-4", flexible="0+"):
     """A broker's incarnation id, listeners, supported features and log directories.
 
     Version 1 adds the ZooKeeper migration flag (KIP-866). Version 2 adds directory ids (KIP-858). Version 3 adds the
@@ -39,7 +36,7 @@ class BrokerRegistrationRequest(
         max_supported_version: Int16
 
 
-class BrokerRegistrationResponse(Response, key=ApiKey.BROKER_REGISTRATION, versions="0-4", flexible="0+"):
+class BrokerRegistrationResponse(Response, versions="0-4", flexible="0+"):
     """The broker epoch that the controller assigned to the registration."""
 
     throttle_time_ms: Int32 = 0

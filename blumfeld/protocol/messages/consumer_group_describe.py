@@ -3,18 +3,15 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int8, Int16, Int32, String, Uuid
 
 
-class ConsumerGroupDescribeRequest(
-    Request["ConsumerGroupDescribeResponse"], key=ApiKey.CONSUMER_GROUP_DESCRIBE, versions="0-1", flexible="0+"
-):
+class ConsumerGroupDescribeRequest(Request["ConsumerGroupDescribeResponse"], versions="0-1", flexible="0+"):
     group_ids: Array[String]
     include_authorized_operations: Bool
 
 
-class ConsumerGroupDescribeResponse(Response, key=ApiKey.CONSUMER_GROUP_DESCRIBE, versions="0-1", flexible="0+"):
+class ConsumerGroupDescribeResponse(Response, versions="0-1", flexible="0+"):
     """The described groups, with each member's current and target assignment.
 
     Version 1 adds the member type (KIP-1099).

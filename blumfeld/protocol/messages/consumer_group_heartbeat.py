@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, String, Uuid
 
 
-class ConsumerGroupHeartbeatRequest(
-    Request["ConsumerGroupHeartbeatResponse"], key=ApiKey.CONSUMER_GROUP_HEARTBEAT, versions="0-1", flexible="0+"
-):
+class ConsumerGroupHeartbeatRequest(Request["ConsumerGroupHeartbeatResponse"], versions="0-1", flexible="0+"):
     """A heartbeat from a consumer group member. Null fields are unchanged since the last heartbeat.
 
     Member epoch 0 joins the group, -1 leaves it, and -2 leaves it temporarily as a static member.
@@ -33,7 +30,7 @@ class ConsumerGroupHeartbeatRequest(
         partitions: Array[Int32]
 
 
-class ConsumerGroupHeartbeatResponse(Response, key=ApiKey.CONSUMER_GROUP_HEARTBEAT, versions="0-1", flexible="0+"):
+class ConsumerGroupHeartbeatResponse(Response, versions="0-1", flexible="0+"):
     """The member's epoch and assignment. A null assignment means that it is unchanged."""
 
     throttle_time_ms: Int32 = 0

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int16, Int32, String, UInt16, Uuid
 
 
-class ControllerRegistrationRequest(
-    Request["ControllerRegistrationResponse"], key=ApiKey.CONTROLLER_REGISTRATION, versions="0", flexible="0+"
-):
+class ControllerRegistrationRequest(Request["ControllerRegistrationResponse"], versions="0", flexible="0+"):
     """A controller's incarnation id, listeners and supported features."""
 
     controller_id: Int32
@@ -30,7 +27,7 @@ class ControllerRegistrationRequest(
         max_supported_version: Int16
 
 
-class ControllerRegistrationResponse(Response, key=ApiKey.CONTROLLER_REGISTRATION, versions="0", flexible="0+"):
+class ControllerRegistrationResponse(Response, versions="0", flexible="0+"):
     throttle_time_ms: Int32 = 0
     error_code: Int16
     error_message: String | None

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int8, Int16, Int32, String
 
 
-class CreateAclsRequest(Request["CreateAclsResponse"], key=ApiKey.CREATE_ACLS, versions="1-3", flexible="2+"):
+class CreateAclsRequest(Request["CreateAclsResponse"], versions="1-3", flexible="2+"):
     """The ACLs to create.
 
     Version 1 adds pattern types (KIP-290). Version 3 adds user resources (KIP-373).
@@ -25,7 +24,7 @@ class CreateAclsRequest(Request["CreateAclsResponse"], key=ApiKey.CREATE_ACLS, v
         permission_type: Int8  # 2 deny, 3 allow
 
 
-class CreateAclsResponse(Response, key=ApiKey.CREATE_ACLS, versions="1-3", flexible="2+"):
+class CreateAclsResponse(Response, versions="1-3", flexible="2+"):
     """The result for each ACL, in request order."""
 
     throttle_time_ms: Int32 = 0

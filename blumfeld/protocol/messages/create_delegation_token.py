@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bytes, Int16, Int32, Int64, String
 
 
-class CreateDelegationTokenRequest(
-    Request["CreateDelegationTokenResponse"], key=ApiKey.CREATE_DELEGATION_TOKEN, versions="1-3", flexible="2+"
-):
+class CreateDelegationTokenRequest(Request["CreateDelegationTokenResponse"], versions="1-3", flexible="2+"):
     """The renewers and the maximum lifetime of the new delegation token.
 
     Version 3 adds an owner other than the requester (KIP-373).
@@ -25,7 +22,7 @@ class CreateDelegationTokenRequest(
         principal_name: String
 
 
-class CreateDelegationTokenResponse(Response, key=ApiKey.CREATE_DELEGATION_TOKEN, versions="1-3", flexible="2+"):
+class CreateDelegationTokenResponse(Response, versions="1-3", flexible="2+"):
     """The new delegation token and its HMAC.
 
     Version 3 adds the requester (KIP-373).

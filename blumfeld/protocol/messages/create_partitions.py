@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int16, Int32, String
 
 
-class CreatePartitionsRequest(
-    Request["CreatePartitionsResponse"], key=ApiKey.CREATE_PARTITIONS, versions="0-3", flexible="2+"
-):
+class CreatePartitionsRequest(Request["CreatePartitionsResponse"], versions="0-3", flexible="2+"):
     """The new partition count of each topic, optionally with replica assignments for the new partitions.
 
     Version 3 can return THROTTLING_QUOTA_EXCEEDED (KIP-599).
@@ -28,7 +25,7 @@ class CreatePartitionsRequest(
             broker_ids: Array[Int32]
 
 
-class CreatePartitionsResponse(Response, key=ApiKey.CREATE_PARTITIONS, versions="0-3", flexible="2+"):
+class CreatePartitionsResponse(Response, versions="0-3", flexible="2+"):
     """The result of adding partitions to each topic.
 
     Version 3 can return THROTTLING_QUOTA_EXCEEDED (KIP-599).

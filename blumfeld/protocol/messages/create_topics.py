@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Bool, Int8, Int16, Int32, String, Uuid
 
 
-class CreateTopicsRequest(Request["CreateTopicsResponse"], key=ApiKey.CREATE_TOPICS, versions="2-7", flexible="5+"):
+class CreateTopicsRequest(Request["CreateTopicsResponse"], versions="2-7", flexible="5+"):
     """The topics to create, each with a partition count and replication factor or with a replica assignment.
 
     If a topic has a replica assignment, its partition count and replication factor must be -1. Otherwise, in version 4
@@ -37,7 +36,7 @@ class CreateTopicsRequest(Request["CreateTopicsResponse"], key=ApiKey.CREATE_TOP
             value: String | None
 
 
-class CreateTopicsResponse(Response, key=ApiKey.CREATE_TOPICS, versions="2-7", flexible="5+"):
+class CreateTopicsResponse(Response, versions="2-7", flexible="5+"):
     """The result of creating each topic.
 
     Version 5 adds the partition count, replication factor and configs (KIP-525). Version 7 adds the topic id (KIP-516).

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int8, Int16, Int32, String
 
 
-class DeleteAclsRequest(Request["DeleteAclsResponse"], key=ApiKey.DELETE_ACLS, versions="1-3", flexible="2+"):
+class DeleteAclsRequest(Request["DeleteAclsResponse"], versions="1-3", flexible="2+"):
     """The filters that select the ACLs to delete.
 
     Version 1 adds pattern types (KIP-290). Version 3 adds user resources (KIP-373).
@@ -25,7 +24,7 @@ class DeleteAclsRequest(Request["DeleteAclsResponse"], key=ApiKey.DELETE_ACLS, v
         permission_type: Int8
 
 
-class DeleteAclsResponse(Response, key=ApiKey.DELETE_ACLS, versions="1-3", flexible="2+"):
+class DeleteAclsResponse(Response, versions="1-3", flexible="2+"):
     """The ACLs that each filter matched.
 
     Version 1 adds pattern types (KIP-290). Version 3 adds user resources (KIP-373).

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, String
 
 
-class DeleteGroupsRequest(Request["DeleteGroupsResponse"], key=ApiKey.DELETE_GROUPS, versions="0-3", flexible="2+"):
+class DeleteGroupsRequest(Request["DeleteGroupsResponse"], versions="0-3", flexible="2+"):
     groups_names: Array[String]
 
 
-class DeleteGroupsResponse(Response, key=ApiKey.DELETE_GROUPS, versions="0-3", flexible="2+"):
+class DeleteGroupsResponse(Response, versions="0-3", flexible="2+"):
     """The result of deleting each group.
 
     Version 3 adds an error message.

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, Int64, String
 
 
-class DeleteRecordsRequest(Request["DeleteRecordsResponse"], key=ApiKey.DELETE_RECORDS, versions="0-2", flexible="2+"):
+class DeleteRecordsRequest(Request["DeleteRecordsResponse"], versions="0-2", flexible="2+"):
     """The new log start offset of each partition; -1 means the high watermark."""
 
     topics: Array[Topic]
@@ -22,7 +21,7 @@ class DeleteRecordsRequest(Request["DeleteRecordsResponse"], key=ApiKey.DELETE_R
             offset: Int64
 
 
-class DeleteRecordsResponse(Response, key=ApiKey.DELETE_RECORDS, versions="0-2", flexible="2+"):
+class DeleteRecordsResponse(Response, versions="0-2", flexible="2+"):
     """The low watermark of each partition after the deletion."""
 
     throttle_time_ms: Int32 = 0

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, String, Uuid
 
 
-class DeleteShareGroupOffsetsRequest(
-    Request["DeleteShareGroupOffsetsResponse"], key=ApiKey.DELETE_SHARE_GROUP_OFFSETS, versions="0", flexible="0+"
-):
+class DeleteShareGroupOffsetsRequest(Request["DeleteShareGroupOffsetsResponse"], versions="0", flexible="0+"):
     group_id: String
     topics: Array[Topic]
 
@@ -17,7 +14,7 @@ class DeleteShareGroupOffsetsRequest(
         topic_name: String
 
 
-class DeleteShareGroupOffsetsResponse(Response, key=ApiKey.DELETE_SHARE_GROUP_OFFSETS, versions="0", flexible="0+"):
+class DeleteShareGroupOffsetsResponse(Response, versions="0", flexible="0+"):
     throttle_time_ms: Int32 = 0
     error_code: Int16
     error_message: String | None = None

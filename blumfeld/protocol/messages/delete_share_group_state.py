@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, String, Uuid
 
 
-class DeleteShareGroupStateRequest(
-    Request["DeleteShareGroupStateResponse"], key=ApiKey.DELETE_SHARE_GROUP_STATE, versions="0", flexible="0+"
-):
+class DeleteShareGroupStateRequest(Request["DeleteShareGroupStateResponse"], versions="0", flexible="0+"):
     group_id: String
     topics: Array[Topic]
 
@@ -21,7 +18,7 @@ class DeleteShareGroupStateRequest(
             partition: Int32
 
 
-class DeleteShareGroupStateResponse(Response, key=ApiKey.DELETE_SHARE_GROUP_STATE, versions="0", flexible="0+"):
+class DeleteShareGroupStateResponse(Response, versions="0", flexible="0+"):
     results: Array[Topic]
 
     class Topic(Struct):

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Int16, Int32, String, Uuid
 
 
-class DeleteTopicsRequest(Request["DeleteTopicsResponse"], key=ApiKey.DELETE_TOPICS, versions="1-6", flexible="4+"):
+class DeleteTopicsRequest(Request["DeleteTopicsResponse"], versions="1-6", flexible="4+"):
     """The topics to delete, by name or, from version 6, by id.
 
     Version 5 can return THROTTLING_QUOTA_EXCEEDED (KIP-599). Version 6 adds topic ids (KIP-516).
@@ -22,7 +21,7 @@ class DeleteTopicsRequest(Request["DeleteTopicsResponse"], key=ApiKey.DELETE_TOP
         topic_id: Uuid
 
 
-class DeleteTopicsResponse(Response, key=ApiKey.DELETE_TOPICS, versions="1-6", flexible="4+"):
+class DeleteTopicsResponse(Response, versions="1-6", flexible="4+"):
     """The result of deleting each topic.
 
     Version 3 can return TOPIC_DELETION_DISABLED (KIP-322). Version 5 adds an error message (KIP-599). Version 6 adds

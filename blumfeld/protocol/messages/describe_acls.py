@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int8, Int16, Int32, String
 
 
-class DescribeAclsRequest(Request["DescribeAclsResponse"], key=ApiKey.DESCRIBE_ACLS, versions="1-3", flexible="2+"):
+class DescribeAclsRequest(Request["DescribeAclsResponse"], versions="1-3", flexible="2+"):
     """A filter on the resource pattern and the access control entry of ACLs.
 
     Version 1 adds pattern types (KIP-290). Version 3 adds user resources (KIP-373).
@@ -22,7 +21,7 @@ class DescribeAclsRequest(Request["DescribeAclsResponse"], key=ApiKey.DESCRIBE_A
     permission_type: Int8  # 1 any, 2 deny, 3 allow
 
 
-class DescribeAclsResponse(Response, key=ApiKey.DESCRIBE_ACLS, versions="1-3", flexible="2+"):
+class DescribeAclsResponse(Response, versions="1-3", flexible="2+"):
     """The matching ACLs, grouped by resource.
 
     Version 1 adds pattern types (KIP-290). Version 3 adds user resources (KIP-373).

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Float64, Int8, Int16, Int32, String
 
 
-class DescribeClientQuotasRequest(
-    Request["DescribeClientQuotasResponse"], key=ApiKey.DESCRIBE_CLIENT_QUOTAS, versions="0-1", flexible="1+"
-):
+class DescribeClientQuotasRequest(Request["DescribeClientQuotasResponse"], versions="0-1", flexible="1+"):
     """A request for the client quotas that match all components of a filter.
 
     A component's match type is 0 for an exact name, 1 for the default entity and 2 for any name.
@@ -24,7 +21,7 @@ class DescribeClientQuotasRequest(
         match: String | None
 
 
-class DescribeClientQuotasResponse(Response, key=ApiKey.DESCRIBE_CLIENT_QUOTAS, versions="0-1", flexible="1+"):
+class DescribeClientQuotasResponse(Response, versions="0-1", flexible="1+"):
     """The matching entities with their quotas. `entries` is null if there is an error."""
 
     throttle_time_ms: Int32 = 0

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int8, Int16, Int32, String
 
 
-class DescribeClusterRequest(
-    Request["DescribeClusterResponse"], key=ApiKey.DESCRIBE_CLUSTER, versions="0-2", flexible="0+"
-):
+class DescribeClusterRequest(Request["DescribeClusterResponse"], versions="0-2", flexible="0+"):
     """A request for the cluster's brokers or controllers.
 
     Version 1 adds the endpoint type, 1 for brokers or 2 for controllers (KIP-919). Version 2 can include fenced brokers
@@ -21,7 +18,7 @@ class DescribeClusterRequest(
     include_fenced_brokers: Bool = field(versions="2+", default=False)
 
 
-class DescribeClusterResponse(Response, key=ApiKey.DESCRIBE_CLUSTER, versions="0-2", flexible="0+"):
+class DescribeClusterResponse(Response, versions="0-2", flexible="0+"):
     """The cluster id, the controller id and the nodes of the requested endpoint type.
 
     Version 1 adds the endpoint type (KIP-919). Version 2 adds the fenced flag (KIP-1073).

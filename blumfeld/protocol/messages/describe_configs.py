@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int8, Int16, Int32, String
 
 
-class DescribeConfigsRequest(
-    Request["DescribeConfigsResponse"], key=ApiKey.DESCRIBE_CONFIGS, versions="1-4", flexible="4+"
-):
+class DescribeConfigsRequest(Request["DescribeConfigsResponse"], versions="1-4", flexible="4+"):
     """The resources and config keys to describe. A null key list selects all configs of the resource.
 
     Version 1 adds synonyms (KIP-226). Version 3 adds documentation (KIP-569).
@@ -25,7 +22,7 @@ class DescribeConfigsRequest(
         configuration_keys: Array[String] | None
 
 
-class DescribeConfigsResponse(Response, key=ApiKey.DESCRIBE_CONFIGS, versions="1-4", flexible="4+"):
+class DescribeConfigsResponse(Response, versions="1-4", flexible="4+"):
     """The config values of each resource with their sources. Sensitive values are null.
 
     Version 1 adds the config source and synonyms (KIP-226). Version 3 adds types and documentation (KIP-569).

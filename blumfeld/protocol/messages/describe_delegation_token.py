@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bytes, Int16, Int32, Int64, String
 
 
-class DescribeDelegationTokenRequest(
-    Request["DescribeDelegationTokenResponse"], key=ApiKey.DESCRIBE_DELEGATION_TOKEN, versions="1-3", flexible="2+"
-):
+class DescribeDelegationTokenRequest(Request["DescribeDelegationTokenResponse"], versions="1-3", flexible="2+"):
     """A request for the delegation tokens of the given owners.
 
     If `owners` is null, all tokens that the requester may see are returned.
@@ -22,7 +19,7 @@ class DescribeDelegationTokenRequest(
         principal_name: String
 
 
-class DescribeDelegationTokenResponse(Response, key=ApiKey.DESCRIBE_DELEGATION_TOKEN, versions="1-3", flexible="2+"):
+class DescribeDelegationTokenResponse(Response, versions="1-3", flexible="2+"):
     """The matching delegation tokens.
 
     Version 3 adds the requester (KIP-373).

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Bytes, Int16, Int32, String
 
 
-class DescribeGroupsRequest(
-    Request["DescribeGroupsResponse"], key=ApiKey.DESCRIBE_GROUPS, versions="0-6", flexible="5+"
-):
+class DescribeGroupsRequest(Request["DescribeGroupsResponse"], versions="0-6", flexible="5+"):
     """The ids of the groups to describe.
 
     Version 3 adds authorized operations (KIP-430).
@@ -19,7 +16,7 @@ class DescribeGroupsRequest(
     include_authorized_operations: Bool = field(versions="3+", default=False)
 
 
-class DescribeGroupsResponse(Response, key=ApiKey.DESCRIBE_GROUPS, versions="0-6", flexible="5+"):
+class DescribeGroupsResponse(Response, versions="0-6", flexible="5+"):
     """The described groups with their members.
 
     An unknown group has the state Dead up to version 5, and the error GROUP_ID_NOT_FOUND from version 6.

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int16, Int32, Int64, String
 
 
-class DescribeLogDirsRequest(
-    Request["DescribeLogDirsResponse"], key=ApiKey.DESCRIBE_LOG_DIRS, versions="1-5", flexible="2+"
-):
+class DescribeLogDirsRequest(Request["DescribeLogDirsResponse"], versions="1-5", flexible="2+"):
     """A request to describe a broker's log directories and the given partitions in them.
 
     If `topics` is null, all partitions are described.
@@ -22,7 +19,7 @@ class DescribeLogDirsRequest(
         partitions: Array[Int32]
 
 
-class DescribeLogDirsResponse(Response, key=ApiKey.DESCRIBE_LOG_DIRS, versions="1-5", flexible="2+"):
+class DescribeLogDirsResponse(Response, versions="1-5", flexible="2+"):
     """The broker's log directories with their replicas.
 
     Version 3 adds a top-level error (KIP-784). Version 4 adds the total and usable bytes (KIP-827). Version 5 adds the

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, Int64, String
 
 
-class DescribeProducersRequest(
-    Request["DescribeProducersResponse"], key=ApiKey.DESCRIBE_PRODUCERS, versions="0", flexible="0+"
-):
+class DescribeProducersRequest(Request["DescribeProducersResponse"], versions="0", flexible="0+"):
     """The partitions to describe, which the receiving broker must lead."""
 
     topics: Array[Topic]
@@ -19,7 +16,7 @@ class DescribeProducersRequest(
         partition_indexes: Array[Int32]
 
 
-class DescribeProducersResponse(Response, key=ApiKey.DESCRIBE_PRODUCERS, versions="0", flexible="0+"):
+class DescribeProducersResponse(Response, versions="0", flexible="0+"):
     """The state of the active producers of each partition."""
 
     throttle_time_ms: Int32 = 0

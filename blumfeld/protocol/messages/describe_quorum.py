@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Int16, Int32, Int64, String, UInt16, Uuid
 
 
-class DescribeQuorumRequest(
-    Request["DescribeQuorumResponse"], key=ApiKey.DESCRIBE_QUORUM, versions="0-2", flexible="0+"
-):
+class DescribeQuorumRequest(Request["DescribeQuorumResponse"], versions="0-2", flexible="0+"):
     """The Raft partitions to describe. The only one is partition 0 of `__cluster_metadata`."""
 
     topics: Array[Topic]
@@ -22,7 +19,7 @@ class DescribeQuorumRequest(
             partition_index: Int32
 
 
-class DescribeQuorumResponse(Response, key=ApiKey.DESCRIBE_QUORUM, versions="0-2", flexible="0+"):
+class DescribeQuorumResponse(Response, versions="0-2", flexible="0+"):
     """The quorum's leader, and its voters and observers with their log end offsets.
 
     Version 1 adds the last fetch and last caught-up timestamps (KIP-836). Version 2 adds directory ids, node listeners

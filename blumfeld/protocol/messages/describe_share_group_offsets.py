@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, Int64, String, Uuid
 
 IN_DELIVERY_TAG = 20_932
@@ -13,9 +12,7 @@ The field holds the number of records that members have currently acquired, for 
 """
 
 
-class DescribeShareGroupOffsetsRequest(
-    Request["DescribeShareGroupOffsetsResponse"], key=ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, versions="0-1", flexible="0+"
-):
+class DescribeShareGroupOffsetsRequest(Request["DescribeShareGroupOffsetsResponse"], versions="0-1", flexible="0+"):
     """A request for the start offsets of share groups in the given partitions.
 
     If a group's `topics` is null, all of its partitions are described.
@@ -32,9 +29,7 @@ class DescribeShareGroupOffsetsRequest(
             partitions: Array[Int32]
 
 
-class DescribeShareGroupOffsetsResponse(
-    Response, key=ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, versions="0-1", flexible="0+"
-):
+class DescribeShareGroupOffsetsResponse(Response, versions="0-1", flexible="0+"):
     """The start offset of each share group in each of its partitions.
 
     Version 1 adds the lag (KIP-1226).

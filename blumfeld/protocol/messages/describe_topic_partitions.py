@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int16, Int32, String, Uuid
 
 
-class DescribeTopicPartitionsRequest(
-    Request["DescribeTopicPartitionsResponse"], key=ApiKey.DESCRIBE_TOPIC_PARTITIONS, versions="0", flexible="0+"
-):
+class DescribeTopicPartitionsRequest(Request["DescribeTopicPartitionsResponse"], versions="0", flexible="0+"):
     """The topics to describe, starting at an optional cursor."""
 
     topics: Array[Topic]
@@ -24,7 +21,7 @@ class DescribeTopicPartitionsRequest(
         partition_index: Int32
 
 
-class DescribeTopicPartitionsResponse(Response, key=ApiKey.DESCRIBE_TOPIC_PARTITIONS, versions="0", flexible="0+"):
+class DescribeTopicPartitionsResponse(Response, versions="0", flexible="0+"):
     """One page of partitions, including their eligible leader replicas, and the cursor for the next page."""
 
     throttle_time_ms: Int32 = 0

@@ -3,19 +3,16 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, Int64, String
 
 
-class DescribeTransactionsRequest(
-    Request["DescribeTransactionsResponse"], key=ApiKey.DESCRIBE_TRANSACTIONS, versions="0", flexible="0+"
-):
+class DescribeTransactionsRequest(Request["DescribeTransactionsResponse"], versions="0", flexible="0+"):
     """The transactional ids to describe, which the receiving broker must coordinate."""
 
     transactional_ids: Array[String]
 
 
-class DescribeTransactionsResponse(Response, key=ApiKey.DESCRIBE_TRANSACTIONS, versions="0", flexible="0+"):
+class DescribeTransactionsResponse(Response, versions="0", flexible="0+"):
     """The state, producer and partitions of each transaction."""
 
     throttle_time_ms: Int32 = 0

@@ -3,16 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int8, Int16, Int32, String
 
 
-class DescribeUserScramCredentialsRequest(
-    Request["DescribeUserScramCredentialsResponse"],
-    key=ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS,
-    versions="0",
-    flexible="0+",
-):
+class DescribeUserScramCredentialsRequest(Request["DescribeUserScramCredentialsResponse"], versions="0", flexible="0+"):
     """The users to describe. A null or empty list requests all users."""
 
     users: Array[User] | None
@@ -21,9 +15,7 @@ class DescribeUserScramCredentialsRequest(
         name: String
 
 
-class DescribeUserScramCredentialsResponse(
-    Response, key=ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS, versions="0", flexible="0+"
-):
+class DescribeUserScramCredentialsResponse(Response, versions="0", flexible="0+"):
     """The SCRAM mechanisms and iteration counts of each user. Salts and keys are never returned."""
 
     throttle_time_ms: Int32 = 0

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int8, Int16, Int32, String
 
 
-class ElectLeadersRequest(Request["ElectLeadersResponse"], key=ApiKey.ELECT_LEADERS, versions="0-2", flexible="2+"):
+class ElectLeadersRequest(Request["ElectLeadersResponse"], versions="0-2", flexible="2+"):
     """The partitions for which to elect leaders. A null list selects all partitions.
 
     Version 1 adds unclean elections (KIP-460).
@@ -22,7 +21,7 @@ class ElectLeadersRequest(Request["ElectLeadersResponse"], key=ApiKey.ELECT_LEAD
         partitions: Array[Int32]
 
 
-class ElectLeadersResponse(Response, key=ApiKey.ELECT_LEADERS, versions="0-2", flexible="2+"):
+class ElectLeadersResponse(Response, versions="0-2", flexible="2+"):
     """The election result for each partition.
 
     Version 1 adds a top-level error (KIP-460).

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, String, UInt16, Uuid
 
 
-class EndQuorumEpochRequest(
-    Request["EndQuorumEpochResponse"], key=ApiKey.END_QUORUM_EPOCH, versions="0-1", flexible="1+"
-):
+class EndQuorumEpochRequest(Request["EndQuorumEpochResponse"], versions="0-1", flexible="1+"):
     """A leader's resignation with its preferred successors, the most caught-up first.
 
     Version 1 adds candidates with directory ids, and the leader's endpoints (KIP-853).
@@ -40,7 +37,7 @@ class EndQuorumEpochRequest(
         port: UInt16
 
 
-class EndQuorumEpochResponse(Response, key=ApiKey.END_QUORUM_EPOCH, versions="0-1", flexible="1+"):
+class EndQuorumEpochResponse(Response, versions="0-1", flexible="1+"):
     """A voter's response to a leader's resignation, with the leader and epoch that the voter knows.
 
     Version 1 adds node endpoints (KIP-853).

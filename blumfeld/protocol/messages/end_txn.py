@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Bool, Int16, Int32, Int64, String
 
 
-class EndTxnRequest(Request["EndTxnResponse"], key=ApiKey.END_TXN, versions="0-5", flexible="3+"):
+class EndTxnRequest(Request["EndTxnResponse"], versions="0-5", flexible="3+"):
     """A producer's request to commit or abort its transaction.
 
     Version 2 can return PRODUCER_FENCED (KIP-588). Version 4 can return TRANSACTION_ABORTABLE (KIP-890). Version 5
@@ -20,7 +19,7 @@ class EndTxnRequest(Request["EndTxnResponse"], key=ApiKey.END_TXN, versions="0-5
     committed: Bool  # false aborts the transaction
 
 
-class EndTxnResponse(Response, key=ApiKey.END_TXN, versions="0-5", flexible="3+"):
+class EndTxnResponse(Response, versions="0-5", flexible="3+"):
     """The result of ending a transaction. The coordinator writes the transaction markers asynchronously.
 
     Version 5 adds the producer id and epoch of the next transaction (KIP-890).

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Bytes, Int16
 
 
-class EnvelopeRequest(Request["EnvelopeResponse"], key=ApiKey.ENVELOPE, versions="0", flexible="0+"):
+class EnvelopeRequest(Request["EnvelopeResponse"], versions="0", flexible="0+"):
     """A forwarded request with its header, and the client's principal and address."""
 
     request_data: Bytes
@@ -15,7 +14,7 @@ class EnvelopeRequest(Request["EnvelopeResponse"], key=ApiKey.ENVELOPE, versions
     client_host_address: Bytes
 
 
-class EnvelopeResponse(Response, key=ApiKey.ENVELOPE, versions="0", flexible="0+"):
+class EnvelopeResponse(Response, versions="0", flexible="0+"):
     """The response to a forwarded request, including its header."""
 
     response_data: Bytes | None = None

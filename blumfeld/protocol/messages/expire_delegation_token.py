@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Bytes, Int16, Int32, Int64
 
 
-class ExpireDelegationTokenRequest(
-    Request["ExpireDelegationTokenResponse"], key=ApiKey.EXPIRE_DELEGATION_TOKEN, versions="1-2", flexible="2+"
-):
+class ExpireDelegationTokenRequest(Request["ExpireDelegationTokenResponse"], versions="1-2", flexible="2+"):
     """The HMAC of a delegation token, and the period after which the token expires.
 
     A negative period expires the token immediately.
@@ -19,7 +16,7 @@ class ExpireDelegationTokenRequest(
     expiry_time_period_ms: Int64
 
 
-class ExpireDelegationTokenResponse(Response, key=ApiKey.EXPIRE_DELEGATION_TOKEN, versions="1-2", flexible="2+"):
+class ExpireDelegationTokenResponse(Response, versions="1-2", flexible="2+"):
     """The token's new expiry timestamp."""
 
     error_code: Int16

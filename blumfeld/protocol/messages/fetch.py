@@ -4,11 +4,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Int8, Int16, Int32, Int64, Records, String, Uuid
 
 
-class FetchRequest(Request["FetchResponse"], key=ApiKey.FETCH, versions="4-18", flexible="12+"):
+class FetchRequest(Request["FetchResponse"], versions="4-18", flexible="12+"):
     """A request for each partition's record batches, from a given offset. Partitions are served in request order.
 
     Version 4 adds the isolation level (KIP-98). Version 5 adds the follower's log start offset (KIP-107). Version 7
@@ -58,7 +57,7 @@ class FetchRequest(Request["FetchResponse"], key=ApiKey.FETCH, versions="4-18", 
         partitions: Array[Int32]
 
 
-class FetchResponse(Response, key=ApiKey.FETCH, versions="4-18", flexible="12+"):
+class FetchResponse(Response, versions="4-18", flexible="12+"):
     """The record batches of each partition as stored in the log, with its high watermark and other offsets.
 
     The response can also tell the fetcher to truncate its log or to read from another replica.

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Int16, Int32, Int64, Records, String, UInt16, Uuid
 
 
-class FetchSnapshotRequest(Request["FetchSnapshotResponse"], key=ApiKey.FETCH_SNAPSHOT, versions="0-1", flexible="0+"):
+class FetchSnapshotRequest(Request["FetchSnapshotResponse"], versions="0-1", flexible="0+"):
     """A request for the bytes of a snapshot, starting at a given position.
 
     The snapshot is identified by its end offset and epoch.
@@ -36,7 +35,7 @@ class FetchSnapshotRequest(Request["FetchSnapshotResponse"], key=ApiKey.FETCH_SN
                 epoch: Int32
 
 
-class FetchSnapshotResponse(Response, key=ApiKey.FETCH_SNAPSHOT, versions="0-1", flexible="0+"):
+class FetchSnapshotResponse(Response, versions="0-1", flexible="0+"):
     """A chunk of the snapshot file and the file's total size.
 
     Version 1 adds node endpoints (KIP-853).

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int8, Int16, Int32, String
 
 
-class FindCoordinatorRequest(
-    Request["FindCoordinatorResponse"], key=ApiKey.FIND_COORDINATOR, versions="0-6", flexible="3+"
-):
+class FindCoordinatorRequest(Request["FindCoordinatorResponse"], versions="0-6", flexible="3+"):
     """A request for the coordinator of one key (up to version 3) or of several keys (from version 4).
 
     The key type is 0 for a group, 1 for a transactional id and 2 for a share partition ("group:topicId:partition").
@@ -23,7 +20,7 @@ class FindCoordinatorRequest(
     coordinator_keys: Array[String] = field(versions="4+", default=[])
 
 
-class FindCoordinatorResponse(Response, key=ApiKey.FIND_COORDINATOR, versions="0-6", flexible="3+"):
+class FindCoordinatorResponse(Response, versions="0-6", flexible="3+"):
     """The coordinator's address for each key.
 
     Version 1 adds an error message and the throttle time. Version 4 allows several keys (KIP-699).

@@ -3,19 +3,16 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int8, Int16, Int32, String, Uuid
 
 
-class GetTelemetrySubscriptionsRequest(
-    Request["GetTelemetrySubscriptionsResponse"], key=ApiKey.GET_TELEMETRY_SUBSCRIPTIONS, versions="0", flexible="0+"
-):
+class GetTelemetrySubscriptionsRequest(Request["GetTelemetrySubscriptionsResponse"], versions="0", flexible="0+"):
     """A client's request for its metrics subscription. A zero instance id asks the broker to assign one."""
 
     client_instance_id: Uuid
 
 
-class GetTelemetrySubscriptionsResponse(Response, key=ApiKey.GET_TELEMETRY_SUBSCRIPTIONS, versions="0", flexible="0+"):
+class GetTelemetrySubscriptionsResponse(Response, versions="0", flexible="0+"):
     throttle_time_ms: Int32 = 0
     error_code: Int16
     client_instance_id: Uuid

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Int16, Int32, String
 
 
-class HeartbeatRequest(Request["HeartbeatResponse"], key=ApiKey.HEARTBEAT, versions="0-4", flexible="4+"):
+class HeartbeatRequest(Request["HeartbeatResponse"], versions="0-4", flexible="4+"):
     """A heartbeat from a member of a classic group.
 
     Version 3 adds static membership (KIP-345).
@@ -19,7 +18,7 @@ class HeartbeatRequest(Request["HeartbeatResponse"], key=ApiKey.HEARTBEAT, versi
     group_instance_id: String | None = field(versions="3+", default=None)
 
 
-class HeartbeatResponse(Response, key=ApiKey.HEARTBEAT, versions="0-4", flexible="4+"):
+class HeartbeatResponse(Response, versions="0-4", flexible="4+"):
     """The result of a heartbeat. REBALANCE_IN_PROGRESS tells the member to rejoin the group.
 
     Version 1 adds the throttle time.

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int8, Int16, Int32, String
 
 
-class IncrementalAlterConfigsRequest(
-    Request["IncrementalAlterConfigsResponse"], key=ApiKey.INCREMENTAL_ALTER_CONFIGS, versions="0-1", flexible="1+"
-):
+class IncrementalAlterConfigsRequest(Request["IncrementalAlterConfigsResponse"], versions="0-1", flexible="1+"):
     """The config changes for each resource. The operation is 0 (set), 1 (delete), 2 (append) or 3 (subtract)."""
 
     resources: Array[Resource]
@@ -26,7 +23,7 @@ class IncrementalAlterConfigsRequest(
             value: String | None
 
 
-class IncrementalAlterConfigsResponse(Response, key=ApiKey.INCREMENTAL_ALTER_CONFIGS, versions="0-1", flexible="1+"):
+class IncrementalAlterConfigsResponse(Response, versions="0-1", flexible="1+"):
     throttle_time_ms: Int32 = 0
     responses: Array[Resource]
 

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Bool, Int16, Int32, Int64, String
 
 
-class InitProducerIdRequest(
-    Request["InitProducerIdResponse"], key=ApiKey.INIT_PRODUCER_ID, versions="0-6", flexible="2+"
-):
+class InitProducerIdRequest(Request["InitProducerIdResponse"], versions="0-6", flexible="2+"):
     """A request for the producer id of an idempotent or transactional producer.
 
     Earlier producers with the same transactional id are fenced.
@@ -27,7 +24,7 @@ class InitProducerIdRequest(
     keep_prepared_txn: Bool = field(versions="6+", default=False)
 
 
-class InitProducerIdResponse(Response, key=ApiKey.INIT_PRODUCER_ID, versions="0-6", flexible="2+"):
+class InitProducerIdResponse(Response, versions="0-6", flexible="2+"):
     """The producer id and epoch that the producer must use.
 
     Version 6 adds the producer id and epoch of a prepared transaction (KIP-939).

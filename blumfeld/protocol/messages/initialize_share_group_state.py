@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, Int64, String, Uuid
 
 
-class InitializeShareGroupStateRequest(
-    Request["InitializeShareGroupStateResponse"], key=ApiKey.INITIALIZE_SHARE_GROUP_STATE, versions="0", flexible="0+"
-):
+class InitializeShareGroupStateRequest(Request["InitializeShareGroupStateResponse"], versions="0", flexible="0+"):
     """The share partitions to initialize, each with its start offset."""
 
     group_id: String
@@ -25,7 +22,7 @@ class InitializeShareGroupStateRequest(
             start_offset: Int64
 
 
-class InitializeShareGroupStateResponse(Response, key=ApiKey.INITIALIZE_SHARE_GROUP_STATE, versions="0", flexible="0+"):
+class InitializeShareGroupStateResponse(Response, versions="0", flexible="0+"):
     results: Array[Topic]
 
     class Topic(Struct):

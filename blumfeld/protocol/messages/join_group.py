@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Bytes, Int16, Int32, String
 
 
-class JoinGroupRequest(Request["JoinGroupResponse"], key=ApiKey.JOIN_GROUP, versions="0-9", flexible="6+"):
+class JoinGroupRequest(Request["JoinGroupResponse"], versions="0-9", flexible="6+"):
     """A member's request to join a group, with its metadata for each supported protocol in order of preference.
 
     Version 1 adds the rebalance timeout (KIP-62). Version 4 requires a new member to rejoin with an assigned member id
@@ -28,7 +27,7 @@ class JoinGroupRequest(Request["JoinGroupResponse"], key=ApiKey.JOIN_GROUP, vers
         metadata: Bytes
 
 
-class JoinGroupResponse(Response, key=ApiKey.JOIN_GROUP, versions="0-9", flexible="6+"):
+class JoinGroupResponse(Response, versions="0-9", flexible="6+"):
     """The group's generation and selected protocol. Only the leader receives the subscriptions of all members.
 
     Version 2 adds the throttle time. Version 4 can return MEMBER_ID_REQUIRED (KIP-394). Version 5 adds static

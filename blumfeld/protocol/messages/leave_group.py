@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, String
 
 
-class LeaveGroupRequest(Request["LeaveGroupResponse"], key=ApiKey.LEAVE_GROUP, versions="0-5", flexible="4+"):
+class LeaveGroupRequest(Request["LeaveGroupResponse"], versions="0-5", flexible="4+"):
     """A request to remove one member (up to version 2) or several members (from version 3) from a group.
 
     Version 3 allows several members, including static members (KIP-345). Version 5 adds a reason (KIP-800).
@@ -23,7 +22,7 @@ class LeaveGroupRequest(Request["LeaveGroupResponse"], key=ApiKey.LEAVE_GROUP, v
         reason: String | None = field(versions="5+", default=None, ignorable=True)
 
 
-class LeaveGroupResponse(Response, key=ApiKey.LEAVE_GROUP, versions="0-5", flexible="4+"):
+class LeaveGroupResponse(Response, versions="0-5", flexible="4+"):
     """The result for each leaving member.
 
     Version 1 adds the throttle time. Version 3 adds results per member (KIP-345).

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int8, Int16, Int32, String
 
 
-class ListConfigResourcesRequest(
-    Request["ListConfigResourcesResponse"], key=ApiKey.LIST_CONFIG_RESOURCES, versions="0-1", flexible="0+"
-):
+class ListConfigResourcesRequest(Request["ListConfigResourcesResponse"], versions="0-1", flexible="0+"):
     """A request to list config resources. Version 0 lists only client metrics resources.
 
     Version 1 adds a filter by resource type, where an empty list means all types (KIP-1142).
@@ -18,7 +15,7 @@ class ListConfigResourcesRequest(
     resource_types: Array[Int8] = field(versions="1+", default=[])
 
 
-class ListConfigResourcesResponse(Response, key=ApiKey.LIST_CONFIG_RESOURCES, versions="0-1", flexible="0+"):
+class ListConfigResourcesResponse(Response, versions="0-1", flexible="0+"):
     """The names of the matching config resources.
 
     Version 1 adds resource types (KIP-1142).

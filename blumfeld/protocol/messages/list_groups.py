@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, String
 
 
-class ListGroupsRequest(Request["ListGroupsResponse"], key=ApiKey.LIST_GROUPS, versions="0-5", flexible="3+"):
+class ListGroupsRequest(Request["ListGroupsResponse"], versions="0-5", flexible="3+"):
     """The filters for the groups to list. An empty filter matches all groups.
 
     Version 4 adds a filter by state (KIP-518). Version 5 adds a filter by type (KIP-848).
@@ -17,7 +16,7 @@ class ListGroupsRequest(Request["ListGroupsResponse"], key=ApiKey.LIST_GROUPS, v
     types_filter: Array[String] = field(versions="5+", default=[])
 
 
-class ListGroupsResponse(Response, key=ApiKey.LIST_GROUPS, versions="0-5", flexible="3+"):
+class ListGroupsResponse(Response, versions="0-5", flexible="3+"):
     """The matching groups with their protocol type, state and group type.
 
     Version 1 adds the throttle time. Version 4 adds the group state (KIP-518). Version 5 adds the group type (KIP-848).

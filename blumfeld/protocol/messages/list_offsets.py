@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int8, Int16, Int32, Int64, String
 
 
-class ListOffsetsRequest(Request["ListOffsetsResponse"], key=ApiKey.LIST_OFFSETS, versions="1-11", flexible="6+"):
+class ListOffsetsRequest(Request["ListOffsetsResponse"], versions="1-11", flexible="6+"):
     """The timestamp to look up in each partition.
 
     Negative timestamps select special offsets:
@@ -37,7 +36,7 @@ class ListOffsetsRequest(Request["ListOffsetsResponse"], key=ApiKey.LIST_OFFSETS
             timestamp: Int64
 
 
-class ListOffsetsResponse(Response, key=ApiKey.LIST_OFFSETS, versions="1-11", flexible="6+"):
+class ListOffsetsResponse(Response, versions="1-11", flexible="6+"):
     """The offset and timestamp of the first record at or after each requested timestamp, or -1 for both if none exists.
 
     Version 2 adds the throttle time. Version 4 adds the leader epoch of the offset (KIP-320). Version 5 can return

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, String
 
 
-class ListPartitionReassignmentsRequest(
-    Request["ListPartitionReassignmentsResponse"], key=ApiKey.LIST_PARTITION_REASSIGNMENTS, versions="0", flexible="0+"
-):
+class ListPartitionReassignmentsRequest(Request["ListPartitionReassignmentsResponse"], versions="0", flexible="0+"):
     """A request to list the ongoing reassignments of the given partitions.
 
     If `topics` is null, the reassignments of all partitions are listed.
@@ -23,9 +20,7 @@ class ListPartitionReassignmentsRequest(
         partition_indexes: Array[Int32]
 
 
-class ListPartitionReassignmentsResponse(
-    Response, key=ApiKey.LIST_PARTITION_REASSIGNMENTS, versions="0", flexible="0+"
-):
+class ListPartitionReassignmentsResponse(Response, versions="0", flexible="0+"):
     """The current, adding and removing replicas of each partition that is being reassigned."""
 
     throttle_time_ms: Int32 = 0

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, Int64, String
 
 
-class ListTransactionsRequest(
-    Request["ListTransactionsResponse"], key=ApiKey.LIST_TRANSACTIONS, versions="0-2", flexible="0+"
-):
+class ListTransactionsRequest(Request["ListTransactionsResponse"], versions="0-2", flexible="0+"):
     """The filters for the transactions to list. An empty filter matches all transactions.
 
     Version 1 adds a filter by duration (KIP-994). Version 2 adds a filter by transactional id pattern (KIP-1152).
@@ -21,7 +18,7 @@ class ListTransactionsRequest(
     transactional_id_pattern: String | None = field(versions="2+", default=None)
 
 
-class ListTransactionsResponse(Response, key=ApiKey.LIST_TRANSACTIONS, versions="0-2", flexible="0+"):
+class ListTransactionsResponse(Response, versions="0-2", flexible="0+"):
     """The matching transactional ids with their state and producer id."""
 
     throttle_time_ms: Int32 = 0

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Bool, Int16, Int32, String, Uuid
 
 
-class MetadataRequest(Request["MetadataResponse"], key=ApiKey.METADATA, versions="0-13", flexible="9+"):
+class MetadataRequest(Request["MetadataResponse"], versions="0-13", flexible="9+"):
     """The topics to describe. A null list selects all topics, as does an empty list in version 0.
 
     Version 4 makes automatic topic creation optional. Version 8 adds authorized operations (KIP-430). Version 10 adds
@@ -25,7 +24,7 @@ class MetadataRequest(Request["MetadataResponse"], key=ApiKey.METADATA, versions
         name: String | None = field(nullable="10+")
 
 
-class MetadataResponse(Response, key=ApiKey.METADATA, versions="0-13", flexible="9+"):
+class MetadataResponse(Response, versions="0-13", flexible="9+"):
     """The brokers and topics, according to the responding broker's copy of the metadata.
 
     Version 1 adds racks, the controller id and the internal topic flag. Version 2 adds the cluster id (KIP-78). Version

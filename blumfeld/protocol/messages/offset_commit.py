@@ -4,11 +4,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Int16, Int32, Int64, String, Uuid
 
 
-class OffsetCommitRequest(Request["OffsetCommitResponse"], key=ApiKey.OFFSET_COMMIT, versions="2-10", flexible="8+"):
+class OffsetCommitRequest(Request["OffsetCommitResponse"], versions="2-10", flexible="8+"):
     """The offsets to commit for one group.
 
     A client that is not a member of the group commits with a negative generation and an empty member id.
@@ -37,7 +36,7 @@ class OffsetCommitRequest(Request["OffsetCommitResponse"], key=ApiKey.OFFSET_COM
             committed_metadata: String | None
 
 
-class OffsetCommitResponse(Response, key=ApiKey.OFFSET_COMMIT, versions="2-10", flexible="8+"):
+class OffsetCommitResponse(Response, versions="2-10", flexible="8+"):
     """The result of the offset commit for each partition.
 
     Version 3 adds the throttle time. Version 9 can return STALE_MEMBER_EPOCH and GROUP_ID_NOT_FOUND (KIP-848). Version

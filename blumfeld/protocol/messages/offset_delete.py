@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, String
 
 
-class OffsetDeleteRequest(Request["OffsetDeleteResponse"], key=ApiKey.OFFSET_DELETE, versions="0"):
+class OffsetDeleteRequest(Request["OffsetDeleteResponse"], versions="0"):
     group_id: String
     topics: Array[Topic]
 
@@ -19,7 +18,7 @@ class OffsetDeleteRequest(Request["OffsetDeleteResponse"], key=ApiKey.OFFSET_DEL
             partition_index: Int32
 
 
-class OffsetDeleteResponse(Response, key=ApiKey.OFFSET_DELETE, versions="0"):
+class OffsetDeleteResponse(Response, versions="0"):
     error_code: Int16
     throttle_time_ms: Int32 = 0
     topics: Array[Topic]

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Bool, Int16, Int32, Int64, String, Uuid
 
 
-class OffsetFetchRequest(Request["OffsetFetchResponse"], key=ApiKey.OFFSET_FETCH, versions="1-10", flexible="6+"):
+class OffsetFetchRequest(Request["OffsetFetchResponse"], versions="1-10", flexible="6+"):
     """A request for a group's committed offsets in the given partitions.
 
     If `topics` is null, all of the group's committed offsets are returned.
@@ -37,7 +36,7 @@ class OffsetFetchRequest(Request["OffsetFetchResponse"], key=ApiKey.OFFSET_FETCH
             partition_indexes: Array[Int32]
 
 
-class OffsetFetchResponse(Response, key=ApiKey.OFFSET_FETCH, versions="1-10", flexible="6+"):
+class OffsetFetchResponse(Response, versions="1-10", flexible="6+"):
     """The committed offset of each partition, or -1 if it has none.
 
     Version 2 adds a top-level error. Version 3 adds the throttle time. Version 5 adds leader epochs (KIP-320). Version

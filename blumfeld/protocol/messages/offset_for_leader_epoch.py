@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, Int64, String
 
 
-class OffsetForLeaderEpochRequest(
-    Request["OffsetForLeaderEpochResponse"], key=ApiKey.OFFSET_FOR_LEADER_EPOCH, versions="2-4", flexible="4+"
-):
+class OffsetForLeaderEpochRequest(Request["OffsetForLeaderEpochResponse"], versions="2-4", flexible="4+"):
     """The leader epochs to look up, in order to find where two logs diverge (KIP-101, KIP-320).
 
     Version 2 adds fencing by the current leader epoch (KIP-320). Version 3 adds the replica id. The replica id -2
@@ -29,7 +26,7 @@ class OffsetForLeaderEpochRequest(
             leader_epoch: Int32
 
 
-class OffsetForLeaderEpochResponse(Response, key=ApiKey.OFFSET_FOR_LEADER_EPOCH, versions="2-4", flexible="4+"):
+class OffsetForLeaderEpochResponse(Response, versions="2-4", flexible="4+"):
     """The end offset of the requested leader epoch in each partition.
 
     If the log does not have that epoch, the response has the closest earlier epoch and its end offset.

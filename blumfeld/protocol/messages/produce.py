@@ -4,11 +4,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Int16, Int32, Int64, Records, String, Uuid
 
 
-class ProduceRequest(Request["ProduceResponse"], key=ApiKey.PRODUCE, versions="3-13", flexible="9+"):
+class ProduceRequest(Request["ProduceResponse"], versions="3-13", flexible="9+"):
     """The record batches to append to partitions that the broker leads. With acks=0, no response is sent.
 
     Version 3 adds transactions and message format v2 (KIP-98). Version 7 allows zstd compression (KIP-110). Version 8
@@ -32,7 +31,7 @@ class ProduceRequest(Request["ProduceResponse"], key=ApiKey.PRODUCE, versions="3
             records: Records | None
 
 
-class ProduceResponse(Response, key=ApiKey.PRODUCE, versions="3-13", flexible="9+"):
+class ProduceResponse(Response, versions="3-13", flexible="9+"):
     """The base offset or the error for each partition of a Produce request.
 
     Version 4 can return KAFKA_STORAGE_ERROR. Version 5 adds the log start offset. Version 8 adds per-record errors

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Bool, Bytes, Int8, Int16, Int32, Uuid
 
 
-class PushTelemetryRequest(Request["PushTelemetryResponse"], key=ApiKey.PUSH_TELEMETRY, versions="0", flexible="0+"):
+class PushTelemetryRequest(Request["PushTelemetryResponse"], versions="0", flexible="0+"):
     """A client's metrics in OTLP format, optionally compressed."""
 
     client_instance_id: Uuid
@@ -17,6 +16,6 @@ class PushTelemetryRequest(Request["PushTelemetryResponse"], key=ApiKey.PUSH_TEL
     metrics: Bytes
 
 
-class PushTelemetryResponse(Response, key=ApiKey.PUSH_TELEMETRY, versions="0", flexible="0+"):
+class PushTelemetryResponse(Response, versions="0", flexible="0+"):
     throttle_time_ms: Int32 = 0
     error_code: Int16

@@ -6,13 +6,10 @@ The partition leader sends this request to the share coordinator.
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int8, Int16, Int32, Int64, String, Uuid
 
 
-class ReadShareGroupStateRequest(
-    Request["ReadShareGroupStateResponse"], key=ApiKey.READ_SHARE_GROUP_STATE, versions="0", flexible="0+"
-):
+class ReadShareGroupStateRequest(Request["ReadShareGroupStateResponse"], versions="0", flexible="0+"):
     """The share partitions to read, each with the requesting leader's epoch."""
 
     group_id: String
@@ -27,7 +24,7 @@ class ReadShareGroupStateRequest(
             leader_epoch: Int32
 
 
-class ReadShareGroupStateResponse(Response, key=ApiKey.READ_SHARE_GROUP_STATE, versions="0", flexible="0+"):
+class ReadShareGroupStateResponse(Response, versions="0", flexible="0+"):
     """The start offset and the record states of each share partition."""
 
     results: Array[Topic]

@@ -3,16 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, Int64, String, Uuid
 
 
-class ReadShareGroupStateSummaryRequest(
-    Request["ReadShareGroupStateSummaryResponse"],
-    key=ApiKey.READ_SHARE_GROUP_STATE_SUMMARY,
-    versions="0-1",
-    flexible="0+",
-):
+class ReadShareGroupStateSummaryRequest(Request["ReadShareGroupStateSummaryResponse"], versions="0-1", flexible="0+"):
     """The share partitions to summarize, each with its leader epoch, or -1 if that is unknown."""
 
     group_id: String
@@ -27,9 +21,7 @@ class ReadShareGroupStateSummaryRequest(
             leader_epoch: Int32
 
 
-class ReadShareGroupStateSummaryResponse(
-    Response, key=ApiKey.READ_SHARE_GROUP_STATE_SUMMARY, versions="0-1", flexible="0+"
-):
+class ReadShareGroupStateSummaryResponse(Response, versions="0-1", flexible="0+"):
     """The start offset of each share partition, without the record states.
 
     Version 1 adds the number of records that lie after the start offset and have completed delivery (KIP-1226).

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Int16, Int32, String, Uuid
 
 
-class RemoveRaftVoterRequest(
-    Request["RemoveRaftVoterResponse"], key=ApiKey.REMOVE_RAFT_VOTER, versions="0", flexible="0+"
-):
+class RemoveRaftVoterRequest(Request["RemoveRaftVoterResponse"], versions="0", flexible="0+"):
     """The node id and directory id of the voter to remove."""
 
     cluster_id: String | None
@@ -17,7 +14,7 @@ class RemoveRaftVoterRequest(
     voter_directory_id: Uuid
 
 
-class RemoveRaftVoterResponse(Response, key=ApiKey.REMOVE_RAFT_VOTER, versions="0", flexible="0+"):
+class RemoveRaftVoterResponse(Response, versions="0", flexible="0+"):
     throttle_time_ms: Int32 = 0
     error_code: Int16
     error_message: String | None

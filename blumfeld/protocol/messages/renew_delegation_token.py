@@ -3,20 +3,17 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Bytes, Int16, Int32, Int64
 
 
-class RenewDelegationTokenRequest(
-    Request["RenewDelegationTokenResponse"], key=ApiKey.RENEW_DELEGATION_TOKEN, versions="1-2", flexible="2+"
-):
+class RenewDelegationTokenRequest(Request["RenewDelegationTokenResponse"], versions="1-2", flexible="2+"):
     """The HMAC of the token to renew, and the renewal period."""
 
     hmac: Bytes
     renew_period_ms: Int64
 
 
-class RenewDelegationTokenResponse(Response, key=ApiKey.RENEW_DELEGATION_TOKEN, versions="1-2", flexible="2+"):
+class RenewDelegationTokenResponse(Response, versions="1-2", flexible="2+"):
     """The token's new expiry timestamp."""
 
     error_code: Int16

@@ -3,19 +3,16 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Bytes, Int16, Int64, String
 
 
-class SaslAuthenticateRequest(
-    Request["SaslAuthenticateResponse"], key=ApiKey.SASL_AUTHENTICATE, versions="0-2", flexible="2+"
-):
+class SaslAuthenticateRequest(Request["SaslAuthenticateResponse"], versions="0-2", flexible="2+"):
     """The client's bytes for one step of the SASL exchange."""
 
     auth_bytes: Bytes
 
 
-class SaslAuthenticateResponse(Response, key=ApiKey.SASL_AUTHENTICATE, versions="0-2", flexible="2+"):
+class SaslAuthenticateResponse(Response, versions="0-2", flexible="2+"):
     """The server's bytes for one step of the SASL exchange.
 
     Version 1 adds the session lifetime, after which the client must re-authenticate (KIP-368).

@@ -5,14 +5,13 @@ from __future__ import annotations
 from typing import Final
 
 from blumfeld.protocol.declare import Request, Response
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, String
 
 PROBE_MECHANISM: Final = "WHICH-ONES"
 """A nonexistent mechanism that `blumfeld doctor` requests, because the error response lists the enabled mechanisms."""
 
 
-class SaslHandshakeRequest(Request["SaslHandshakeResponse"], key=ApiKey.SASL_HANDSHAKE, versions="0-1"):
+class SaslHandshakeRequest(Request["SaslHandshakeResponse"], versions="0-1"):
     """The SASL mechanism that the client wants to use.
 
     Version 1 wraps the SASL tokens in SaslAuthenticate requests (KIP-152).
@@ -21,7 +20,7 @@ class SaslHandshakeRequest(Request["SaslHandshakeResponse"], key=ApiKey.SASL_HAN
     mechanism: String
 
 
-class SaslHandshakeResponse(Response, key=ApiKey.SASL_HANDSHAKE, versions="0-1"):
+class SaslHandshakeResponse(Response, versions="0-1"):
     """The result of the SASL handshake, with the list of enabled mechanisms."""
 
     error_code: Int16

@@ -4,13 +4,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int8, Int16, Int32, Int64, String, Uuid
 
 
-class ShareAcknowledgeRequest(
-    Request["ShareAcknowledgeResponse"], key=ApiKey.SHARE_ACKNOWLEDGE, versions="1-2", flexible="0+"
-):
+class ShareAcknowledgeRequest(Request["ShareAcknowledgeResponse"], versions="1-2", flexible="0+"):
     """A request to acknowledge records without fetching more.
 
     Version 2 adds lock renewal (KIP-1222).
@@ -36,7 +33,7 @@ class ShareAcknowledgeRequest(
                 acknowledge_types: Array[Int8]  # 0 gap, 1 accept, 2 release, 3 reject, 4 renew
 
 
-class ShareAcknowledgeResponse(Response, key=ApiKey.SHARE_ACKNOWLEDGE, versions="1-2", flexible="0+"):
+class ShareAcknowledgeResponse(Response, versions="1-2", flexible="0+"):
     """The result of the acknowledgements for each partition.
 
     Version 2 adds the duration of a renewed lock (KIP-1222).

@@ -4,11 +4,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int8, Int16, Int32, Int64, Records, String, Uuid
 
 
-class ShareFetchRequest(Request["ShareFetchResponse"], key=ApiKey.SHARE_FETCH, versions="1-2", flexible="0+"):
+class ShareFetchRequest(Request["ShareFetchResponse"], versions="1-2", flexible="0+"):
     """A request to acquire records and to acknowledge previously acquired ones.
 
     Session epoch 0 opens a share session, and -1 closes it.
@@ -47,7 +46,7 @@ class ShareFetchRequest(Request["ShareFetchResponse"], key=ApiKey.SHARE_FETCH, v
         partitions: Array[Int32]
 
 
-class ShareFetchResponse(Response, key=ApiKey.SHARE_FETCH, versions="1-2", flexible="0+"):
+class ShareFetchResponse(Response, versions="1-2", flexible="0+"):
     """The record batches of each partition, with the offset ranges that the member has acquired."""
 
     throttle_time_ms: Int32 = 0

@@ -3,18 +3,15 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int16, Int32, String, Uuid
 
 
-class ShareGroupDescribeRequest(
-    Request["ShareGroupDescribeResponse"], key=ApiKey.SHARE_GROUP_DESCRIBE, versions="1", flexible="0+"
-):
+class ShareGroupDescribeRequest(Request["ShareGroupDescribeResponse"], versions="1", flexible="0+"):
     group_ids: Array[String]
     include_authorized_operations: Bool
 
 
-class ShareGroupDescribeResponse(Response, key=ApiKey.SHARE_GROUP_DESCRIBE, versions="1", flexible="0+"):
+class ShareGroupDescribeResponse(Response, versions="1", flexible="0+"):
     """The described share groups with their members' assignments."""
 
     throttle_time_ms: Int32 = 0

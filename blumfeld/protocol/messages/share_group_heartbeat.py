@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, String, Uuid
 
 
-class ShareGroupHeartbeatRequest(
-    Request["ShareGroupHeartbeatResponse"], key=ApiKey.SHARE_GROUP_HEARTBEAT, versions="1", flexible="0+"
-):
+class ShareGroupHeartbeatRequest(Request["ShareGroupHeartbeatResponse"], versions="1", flexible="0+"):
     """A heartbeat from a share group member. Null fields are unchanged since the last heartbeat.
 
     Member epoch 0 joins the group, and -1 leaves it.
@@ -22,7 +19,7 @@ class ShareGroupHeartbeatRequest(
     subscribed_topic_names: Array[String] | None = None
 
 
-class ShareGroupHeartbeatResponse(Response, key=ApiKey.SHARE_GROUP_HEARTBEAT, versions="1", flexible="0+"):
+class ShareGroupHeartbeatResponse(Response, versions="1", flexible="0+"):
     """The member's epoch and assignment. A null assignment means that it is unchanged."""
 
     throttle_time_ms: Int32 = 0

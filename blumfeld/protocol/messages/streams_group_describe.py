@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.streams_group_topology_description_update import TopologyDescription
 from blumfeld.protocol.primitives import Array, Bool, Int8, Int16, Int32, Int64, String, UInt16
 
@@ -15,15 +14,13 @@ class KeyValue(Struct):
     value: String
 
 
-class StreamsGroupDescribeRequest(
-    Request["StreamsGroupDescribeResponse"], key=ApiKey.STREAMS_GROUP_DESCRIBE, versions="0-1", flexible="0+"
-):
+class StreamsGroupDescribeRequest(Request["StreamsGroupDescribeResponse"], versions="0-1", flexible="0+"):
     group_ids: Array[String]
     include_authorized_operations: Bool
     include_topology_description: Bool = field(versions="1+", default=False)
 
 
-class StreamsGroupDescribeResponse(Response, key=ApiKey.STREAMS_GROUP_DESCRIBE, versions="0-1", flexible="0+"):
+class StreamsGroupDescribeResponse(Response, versions="0-1", flexible="0+"):
     """The described streams groups with their topologies and each member's tasks.
 
     Version 1 adds the topology description (KIP-1331) and the assignor's name (KIP-1357).

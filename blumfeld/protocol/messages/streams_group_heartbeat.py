@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int8, Int16, Int32, Int64, String, UInt16
 
 
@@ -28,9 +27,7 @@ class KeyValue(Struct):
     value: String
 
 
-class StreamsGroupHeartbeatRequest(
-    Request["StreamsGroupHeartbeatResponse"], key=ApiKey.STREAMS_GROUP_HEARTBEAT, versions="0-1", flexible="0+"
-):
+class StreamsGroupHeartbeatRequest(Request["StreamsGroupHeartbeatResponse"], versions="0-1", flexible="0+"):
     """A heartbeat from a streams group member. Null fields are unchanged since the last heartbeat.
 
     Member epoch 0 joins the group, -1 leaves it, and -2 leaves it temporarily as a static member. A joining member
@@ -87,7 +84,7 @@ class StreamsGroupHeartbeatRequest(
         offset: Int64
 
 
-class StreamsGroupHeartbeatResponse(Response, key=ApiKey.STREAMS_GROUP_HEARTBEAT, versions="0-1", flexible="0+"):
+class StreamsGroupHeartbeatResponse(Response, versions="0-1", flexible="0+"):
     """The member's epoch and assigned tasks. Null task lists mean that the assignment is unchanged.
 
     Version 1 widens the acceptable recovery lag, can ask for a topology description (KIP-1331), and can return the

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int8, Int16, Int32, String
 
 
@@ -34,10 +33,7 @@ class TopologyDescription(Struct):
 
 
 class StreamsGroupTopologyDescriptionUpdateRequest(
-    Request["StreamsGroupTopologyDescriptionUpdateResponse"],
-    key=ApiKey.STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE,
-    versions="0",
-    flexible="0+",
+    Request["StreamsGroupTopologyDescriptionUpdateResponse"], versions="0", flexible="0+"
 ):
     group_id: String
     member_id: String
@@ -45,9 +41,7 @@ class StreamsGroupTopologyDescriptionUpdateRequest(
     topology_description: TopologyDescription
 
 
-class StreamsGroupTopologyDescriptionUpdateResponse(
-    Response, key=ApiKey.STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE, versions="0", flexible="0+"
-):
+class StreamsGroupTopologyDescriptionUpdateResponse(Response, versions="0", flexible="0+"):
     throttle_time_ms: Int32 = 0
     error_code: Int16
     error_message: String | None = None

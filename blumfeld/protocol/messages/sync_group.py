@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bytes, Int16, Int32, String
 
 
-class SyncGroupRequest(Request["SyncGroupResponse"], key=ApiKey.SYNC_GROUP, versions="0-5", flexible="4+"):
+class SyncGroupRequest(Request["SyncGroupResponse"], versions="0-5", flexible="4+"):
     """A member's request for its assignment. Only the group leader includes the assignments of all members.
 
     Version 3 adds static membership (KIP-345). Version 5 adds the protocol type and name for validation (KIP-559).
@@ -26,7 +25,7 @@ class SyncGroupRequest(Request["SyncGroupResponse"], key=ApiKey.SYNC_GROUP, vers
         assignment: Bytes
 
 
-class SyncGroupResponse(Response, key=ApiKey.SYNC_GROUP, versions="0-5", flexible="4+"):
+class SyncGroupResponse(Response, versions="0-5", flexible="4+"):
     """The member's assignment, which is opaque to the broker.
 
     Version 1 adds the throttle time. Version 5 adds the protocol type and name (KIP-559).

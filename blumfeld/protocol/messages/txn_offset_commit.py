@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Int16, Int32, Int64, String, Uuid
 
 
-class TxnOffsetCommitRequest(
-    Request["TxnOffsetCommitResponse"], key=ApiKey.TXN_OFFSET_COMMIT, versions="0-6", flexible="3+"
-):
+class TxnOffsetCommitRequest(Request["TxnOffsetCommitResponse"], versions="0-6", flexible="3+"):
     """The offsets to commit, which become visible when the transaction commits.
 
     Version 2 adds leader epochs (KIP-320). Version 3 adds the member id and generation, so that the group can fence
@@ -38,7 +35,7 @@ class TxnOffsetCommitRequest(
             committed_metadata: String | None
 
 
-class TxnOffsetCommitResponse(Response, key=ApiKey.TXN_OFFSET_COMMIT, versions="0-6", flexible="3+"):
+class TxnOffsetCommitResponse(Response, versions="0-6", flexible="3+"):
     """The result of the transactional offset commit for each partition.
 
     Version 3 adds membership errors (KIP-447). Version 4 can return TRANSACTION_ABORTABLE (KIP-890). Version 6 adds

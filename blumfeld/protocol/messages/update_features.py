@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int8, Int16, Int32, String
 
 
-class UpdateFeaturesRequest(
-    Request["UpdateFeaturesResponse"], key=ApiKey.UPDATE_FEATURES, versions="0-2", flexible="0+"
-):
+class UpdateFeaturesRequest(Request["UpdateFeaturesResponse"], versions="0-2", flexible="0+"):
     """The new level of each feature. Level 0 removes a feature.
 
     Version 1 adds upgrade types and `validate_only` (KIP-778).
@@ -26,7 +23,7 @@ class UpdateFeaturesRequest(
         upgrade_type: Int8 = field(versions="1+", default=1)
 
 
-class UpdateFeaturesResponse(Response, key=ApiKey.UPDATE_FEATURES, versions="0-2", flexible="0+"):
+class UpdateFeaturesResponse(Response, versions="0-2", flexible="0+"):
     """The result of the feature update.
 
     Version 2 removes the per-feature results (KIP-1022).

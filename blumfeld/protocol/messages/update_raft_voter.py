@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, Int32, String, UInt16, Uuid
 
 
-class UpdateRaftVoterRequest(
-    Request["UpdateRaftVoterResponse"], key=ApiKey.UPDATE_RAFT_VOTER, versions="0", flexible="0+"
-):
+class UpdateRaftVoterRequest(Request["UpdateRaftVoterResponse"], versions="0", flexible="0+"):
     """A voter's current listeners and supported kraft.version range."""
 
     cluster_id: String | None
@@ -29,7 +26,7 @@ class UpdateRaftVoterRequest(
         max_supported_version: Int16
 
 
-class UpdateRaftVoterResponse(Response, key=ApiKey.UPDATE_RAFT_VOTER, versions="0", flexible="0+"):
+class UpdateRaftVoterResponse(Response, versions="0", flexible="0+"):
     """The result of the voter update, with the current leader."""
 
     class CurrentLeader(Struct):

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Bool, Int16, Int32, Int64, String, UInt16, Uuid
 
 
-class VoteRequest(Request["VoteResponse"], key=ApiKey.VOTE, versions="0-2", flexible="0+"):
+class VoteRequest(Request["VoteResponse"], versions="0-2", flexible="0+"):
     """A candidate's request for a vote, with its epoch and the end of its log.
 
     Version 1 adds the directory ids of the candidate and the voter (KIP-853). Version 2 adds pre-votes, which are not
@@ -33,7 +32,7 @@ class VoteRequest(Request["VoteResponse"], key=ApiKey.VOTE, versions="0-2", flex
             pre_vote: Bool = field(versions="2+", default=False)
 
 
-class VoteResponse(Response, key=ApiKey.VOTE, versions="0-2", flexible="0+"):
+class VoteResponse(Response, versions="0-2", flexible="0+"):
     """The voter's decision, with the leader and epoch that it knows.
 
     Version 1 adds node endpoints (KIP-853).

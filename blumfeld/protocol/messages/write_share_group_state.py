@@ -6,13 +6,10 @@ The partition leader sends this request to the share coordinator.
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int8, Int16, Int32, Int64, String, Uuid
 
 
-class WriteShareGroupStateRequest(
-    Request["WriteShareGroupStateResponse"], key=ApiKey.WRITE_SHARE_GROUP_STATE, versions="0-1", flexible="0+"
-):
+class WriteShareGroupStateRequest(Request["WriteShareGroupStateResponse"], versions="0-1", flexible="0+"):
     """The state changes of each share partition.
 
     Version 1 adds the number of records that lie after the start offset and have completed delivery (KIP-1226).
@@ -40,7 +37,7 @@ class WriteShareGroupStateRequest(
                 delivery_count: Int16
 
 
-class WriteShareGroupStateResponse(Response, key=ApiKey.WRITE_SHARE_GROUP_STATE, versions="0-1", flexible="0+"):
+class WriteShareGroupStateResponse(Response, versions="0-1", flexible="0+"):
     results: Array[Topic]
 
     class Topic(Struct):

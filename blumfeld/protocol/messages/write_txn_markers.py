@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from blumfeld.protocol.declare import Request, Response, Struct, field
-from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Bool, Int8, Int16, Int32, Int64, String
 
 
-class WriteTxnMarkersRequest(
-    Request["WriteTxnMarkersResponse"], key=ApiKey.WRITE_TXN_MARKERS, versions="1-2", flexible="1+"
-):
+class WriteTxnMarkersRequest(Request["WriteTxnMarkersResponse"], versions="1-2", flexible="1+"):
     """The transactions to complete, each with its result and the partitions that need a marker.
 
     Version 2 adds the transaction version, which determines how epochs are validated (KIP-1228).
@@ -30,7 +27,7 @@ class WriteTxnMarkersRequest(
             partition_indexes: Array[Int32]
 
 
-class WriteTxnMarkersResponse(Response, key=ApiKey.WRITE_TXN_MARKERS, versions="1-2", flexible="1+"):
+class WriteTxnMarkersResponse(Response, versions="1-2", flexible="1+"):
     """The result of writing each transaction marker, by producer id and partition."""
 
     markers: Array[Marker]

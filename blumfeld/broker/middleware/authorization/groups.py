@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     )
     from blumfeld.protocol.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
     from blumfeld.protocol.messages.delete_groups import DeleteGroupsRequest
-    from blumfeld.protocol.messages.describe_groups import DescribeGroupsRequest
+    from blumfeld.protocol.messages.describe_groups import DescribeGroupsRequest, DescribeGroupsResponse
     from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
     from blumfeld.protocol.messages.heartbeat import HeartbeatRequest
     from blumfeld.protocol.messages.join_group import JoinGroupRequest
@@ -234,7 +234,9 @@ def streams_group_describe(call: AuthorizedRequest[StreamsGroupDescribeRequest])
     return _hide_unauthorized_topics(call, topics)
 
 
-def _authorize_describe(call: AuthorizedRequest[Request[Any]], group_ids: list[str]) -> Any:
+def _authorize_describe(
+    call: AuthorizedRequest[Request[DescribeGroupsResponse | _Described]], group_ids: list[str]
+) -> Any:
     result_type: Any = type(call.request).RESPONSE
     return call.handle_authorized_parts(
         group_ids,

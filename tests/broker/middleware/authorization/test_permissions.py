@@ -246,10 +246,7 @@ def test_each_resource_in_a_request_is_authorized_separately(checker, rule, list
 
 @pytest.mark.parametrize(
     ("rule", "listener"),
-    cases(
-        [rule for rule in RULES if rule.key in CONTROLLER_APIS and CONTROLLER_APIS[rule.key].forwardable],
-        [BROKER],
-    ),
+    cases([rule for rule in RULES if rule.key in CONTROLLER_APIS and CONTROLLER_APIS[rule.key].forwardable], [BROKER]),
 )
 def test_request_in_an_envelope_is_authorized_as_its_client(forwarding_checker, rule, listener):
     forwarding_checker.check(rule, listener, versions_of(rule, listener)[-1:], subsets(rule))
