@@ -31,9 +31,9 @@ from blumfeld.control.endpoints.state import (
     wait_for_offset,
 )
 from blumfeld.control.node import BadRequest
-from blumfeld.coordinator.group.group_coordinator import OFFSETS_TOPIC
 from blumfeld.protocol.batch import CONTROL_FLAG, TRANSACTIONAL_FLAG, RecordBatch
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.internal_topics import OFFSETS_TOPIC
 from blumfeld.protocol.messages.metadata_log import (
     RemoveAccessControlEntryRecord,
     RemoveUserScramCredentialRecord,

@@ -23,7 +23,7 @@ from blumfeld.coordinator.runtime.internal_topic import InternalTopic, replicati
 from blumfeld.env.clock import AdjustableClock
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.protocol.internal_topics import OFFSETS_TOPIC as OFFSETS_TOPIC
+from blumfeld.protocol.internal_topics import OFFSETS_TOPIC
 
 if TYPE_CHECKING:
     from blumfeld.cluster.membership.controller_channel import ControllerChannel
