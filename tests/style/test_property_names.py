@@ -38,9 +38,9 @@ _GETTERS = {
     "list": {Type.LIST},
 }
 _GETTER_CALL = re.compile(rf"""config\.({"|".join(_GETTERS)})\(\s*["']([^"']+)["']""")
-_LITERAL = re.compile(r"""["']((?:[\w.-]|\{[^{}\s]*\})++)["'=]""")
+_LITERAL = re.compile(r"""["']((?:[\w.-]|\{[^{}\s]*\})+)["'=]""")
 """A string that is one name or `name=value`. In an f-string, parts of the name can be expressions."""
-_IN_TEXT = re.compile(r"(?<![\w.{}-])[a-z]++(?:\.[a-z0-9]++){2,}+(?![\w(]|\.[\w*{<])")
+_IN_TEXT = re.compile(r"(?<![\w.{}-])[a-z]++(?:\.[a-z0-9]++){2,}(?![\w(]|\.[\w*{<])")
 """A name of at least three words anywhere, such as in a message or a comment."""
 _UNRELATED = re.compile(
     r"(org|io|com|kafka\.security|java|javax|jdk|aiokafka)\..*"
