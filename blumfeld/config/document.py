@@ -86,7 +86,7 @@ out of sync, a write with `acks=all` is acknowledged with a single copy. For a c
 
 A cluster stores `min.insync.replicas` at its first start, so a later `--profile durable` does not change it. On an
 existing cluster, also run `blumfeld brokers alter --all --config min.insync.replicas=2`. A single `durable` broker
-uses 1 [until a second broker joins](compatibility.md#feature-levels).
+uses 1 [until a second broker joins](compatibility.md#when-mininsyncreplicas-changes).
 
 The replication factors below apply to three or more brokers. In a smaller cluster, they
 [follow the number of brokers](../internals/coordinator.md#replication-of-internal-topics).

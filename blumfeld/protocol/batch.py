@@ -1,7 +1,7 @@
 """A zero-copy view of a v2 record batch, for reading its header, checking its CRC and patching it in place.
 
-This module handles only the 61-byte header (KIP-98). Records are decoded by `records.py`, which a typical produce or
-fetch request does not need.
+This module handles only the 61-byte header (KIP-98), which is all that a typical fetch needs. The records of a produced
+batch are checked by `storage/log/record_validator.py`, and `records.py` decodes records.
 
 Invariants:
 - A `RecordBatch` lies entirely inside its buffer and has magic 2. The caller must validate its CRC, counts and offsets.
