@@ -83,9 +83,21 @@ def run_shell_examples(steps: Sequence[Step], directory: Path, bash: Sequence[st
         assert not step.output or output == step.output, f"{step.command}printed:\n{output}"
 
 
+def assert_shows(shown: str, output: str) -> None:
+    """Assert that a page shows this output, apart from line breaks, spacing, times and the lines omitted with `...`."""
+
+    def words(text: str) -> str:
+        text = re.sub(r"\d+\.\d+ ?s\b|\d\d:\d\d:\d\d\.\d+", "TIME", text)
+        return " ".join(re.sub(r"-{3,}", "---", text).split())
+
+    parts = re.split(r"^ *\.\.\.$", shown, flags=re.MULTILINE)
+    pattern = ".*".join(re.escape(words(part)) for part in parts)
+    assert re.fullmatch(pattern, words(output)), f"the page shows:\n{shown}\nbut the output is:\n{output}"
+
+
 def examples(page: Path) -> list[str]:
-    """Return the Python code blocks of a page."""
-    return re.findall(r"^```python\n(.*?)^```$", page.read_text(), re.MULTILINE | re.DOTALL)
+    """Return the Python code blocks of a page, except the files that `shell_steps` writes."""
+    return re.findall(r"^```python\n(?!# \S+\.py\n)(.*?)^```$", page.read_text(), re.MULTILINE | re.DOTALL)
 
 
 def main(page: str) -> None:

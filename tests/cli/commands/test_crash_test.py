@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shlex
 import shutil
 import signal
@@ -15,9 +16,11 @@ from click.testing import CliRunner
 
 from blumfeld.cli.main import cli
 from tests.helpers.waiting import wait_until
+from tests.testing.examples import assert_shows, shell_steps
 
 ROOT = Path(__file__).parents[3]
 EXAMPLE = ROOT / "examples" / "crash_test"
+GUIDE = (ROOT / "docs" / "guides" / "crash-test.md").read_text(encoding="utf-8")
 SERVICE = [sys.executable, str(ROOT / "tests" / "checks" / "crash" / "service.py")]
 ORDERS = ["--input", "orders=orders.jsonl"]
 RESET = ["--reset", "rm -f state.db state.db-journal"]
@@ -55,6 +58,29 @@ def test_a_kill_before_the_commit_repeats_an_effect():
     assert check(options, "") == ["kill-before-commit:duplicated"]
 
 
+def assert_has_the_guides_finding(kind, output):
+    """Compare the parts of a finding that depend neither on timing nor on the other selected scenarios."""
+    shown = re.search(rf"^```text\n({kind} in .*?)^```$", GUIDE, re.MULTILINE | re.DOTALL)[1]
+    first_input, advice = re.search(r"^  Input:.*", shown, re.MULTILINE)[0], shown[shown.index("  Fix:") :]
+    assert_shows(f"...\n{kind} in\n...\n{first_input}\n...\n{advice}...", output)
+
+
+@pytest.mark.parametrize("name", ["billing.py", "billing_fixed.py", "orders.jsonl"])
+def test_the_guide_prints_the_files_of_the_example(name):
+    assert f"\n{(EXAMPLE / name).read_text(encoding='utf-8')}```\n" in GUIDE
+
+
+@pytest.mark.slow
+@pytest.mark.full
+def test_the_buggy_example_has_both_findings_of_the_guide():
+    command, shown = next(shell_steps(GUIDE))
+    done = subprocess.run(command, shell=True, capture_output=True, text=True, check=False)
+    assert done.returncode == 3, done.stderr + done.stdout
+    assert_shows(shown, done.stdout)
+    assert_has_the_guides_finding("lost", done.stdout)
+    assert_has_the_guides_finding("stuck", done.stdout)
+
+
 @pytest.mark.slow
 def test_the_buggy_example_loses_orders_as_the_readme_shows():
     shown = (ROOT / "README.md").read_text().partition("```text\nlost in ")[2].partition("```")[0]
@@ -67,20 +93,15 @@ def test_the_buggy_example_loses_orders_as_the_readme_shows():
     assert "the broker holds the service's output" in done.stdout
     assert "billed o-1" in done.stdout
     assert "masked because they vary: value.id" in done.stdout
+    assert_has_the_guides_finding("lost", done.stdout)
 
 
 @pytest.mark.slow
 def test_the_fixed_example_passes_every_scenario():
     done = crash_test(*ORDERS, "--strict", "--", "python", "billing_fixed.py")
     assert done.returncode == 0, done.stderr + done.stdout
-    assert done.stdout.splitlines()[-3:] == [
-        "Not checked (kill-before-txn-end, kill-after-txn-end): the service uses no Kafka transactions.",
-        (
-            "Not checked (hold-dependency, fail-dependency, lose-reply): no database or API is named with "
-            "--dependency, --postgres or --http."
-        ),
-        "No findings in 15 checked scenarios. Not checked: 5 that do not apply.",
-    ]
+    (shown,) = [step.output for step in shell_steps(GUIDE) if "billing_fixed.py" in step.command]
+    assert_shows(shown, done.stdout)
 
 
 @pytest.mark.slow
