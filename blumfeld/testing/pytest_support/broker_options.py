@@ -53,7 +53,7 @@ def fill(template: str, values: Mapping[str, str]) -> str:
 def parse_cluster_arguments(entries: Iterable[str], directory: Path) -> dict[str, Any]:
     """Convert `NAME=VALUE` entries to the arguments of `Cluster`, which validates their values.
 
-    A name with a dot is a broker property. Relative paths start at `directory`.
+    Broker properties have a dot in their name, except `listeners`. Relative paths start at `directory`.
     """
     arguments: dict[str, Any] = {}
     properties: dict[str, str] = {}
@@ -63,7 +63,7 @@ def parse_cluster_arguments(entries: Iterable[str], directory: Path) -> dict[str
             raise ValueError(f"expected NAME=VALUE, such as keep_data=true or num.partitions=3, got {entry!r}")
         if name in arguments or name in properties:
             raise ValueError(f"{name} is given twice: remove one")
-        if "." in name:
+        if "." in name or name == "listeners":
             properties[name] = text
             continue
         value = _literal(text)

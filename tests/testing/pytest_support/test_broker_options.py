@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from blumfeld.config.options import BROKER_OPTIONS
 from blumfeld.testing.pytest_support.broker_options import fill, parse_cluster_arguments, parse_variables
 
 VALUES = {"bootstrap_servers": "a:1,b:2", "host": "a", "port": "1", "registry": "http://r"}
@@ -81,3 +82,8 @@ def test_cluster_arguments(entry, expected):
 def test_invalid_cluster_arguments(entries, message):
     with pytest.raises(ValueError, match=message):
         parse_cluster_arguments(entries, Path())
+
+
+def test_every_broker_property_can_be_set():
+    arguments = parse_cluster_arguments([f"{name}=1" for name in BROKER_OPTIONS], Path())
+    assert arguments == {"config": dict.fromkeys(BROKER_OPTIONS, "1")}
