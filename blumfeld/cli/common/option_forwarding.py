@@ -140,6 +140,6 @@ def _report_unused(context: click.Context, option: click.Option, subcommand: cli
 def _restore_reason(error: click.ClickException) -> None:
     """Show the ValueError of a function that is an option's type. Click 8.1 and older show only the rejected value."""
     parameter = error.param if isinstance(error, click.BadParameter) else None
-    cause = error.__context__
+    cause = None if error.__suppress_context__ else error.__context__  # `raise ... from` has its own message
     if parameter and isinstance(parameter.type, click.types.FuncParamType) and isinstance(cause, ValueError):
         error.message = str(cause) or error.message  # type: ignore[misc]  # Final only in newer versions
