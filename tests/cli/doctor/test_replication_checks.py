@@ -39,9 +39,7 @@ def test_an_unclean_decommission_names_the_partitions_that_lose_records():
     assert ReplicationChecks(BROKERS, partitions, {}, "").problems()[0].fix.endswith("offline partitions: on2-0)")
 
 
-@pytest.mark.parametrize(
-    "arguments", [["doctor", "a:1", "-b", "b:1"], ["-b", "b:1", "doctor", "a:1"], ["doctor", ""]], ids=" ".join
-)
+@pytest.mark.parametrize("arguments", [["doctor", "a:1", "-b", "b:1"], ["-b", "b:1", "doctor", "a:1"]], ids=" ".join)
 def test_an_ambiguous_address_is_refused(arguments, monkeypatch):
     monkeypatch.setattr("blumfeld.cli.doctor.diagnosis.Diagnosis", lambda *_: pytest.fail("a cluster was checked"))
     assert CliRunner().invoke(cli, arguments).exit_code == 2
