@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 SNAPSHOT: Final = "pytest-baseline"
 MAX_NOTIFICATION_WAIT_S: Final = 20.0
 MAX_REJOIN_WAIT_S: Final = 2.0
-"""The time for a notified consumer to rejoin. A consumer that nobody polls does not rejoin, and does not fetch."""
+"""The time for a notified consumer to rejoin. A consumer that is not polled neither rejoins nor fetches."""
 
 
 def attach(kafka: Kafka, cluster: Cluster | None) -> None:
