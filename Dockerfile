@@ -3,18 +3,40 @@
 # See docs/guides/containers.md.
 FROM python:3.13-slim AS build
 WORKDIR /src
-# BLUMFELD_KERNEL selects what is compiled: the request path (auto or compiled), only the loops over records (plain), or
-# nothing (interpreted). The compiler stays in this stage. Networks that mirror only PyPI cannot install it. All code
-# then runs interpreted, except that the value compiled fails the build.
-ARG BLUMFELD_KERNEL=auto
-RUN [ "$BLUMFELD_KERNEL" = interpreted ] \
+# As with pip, BLUMFELD_REQUEST_PATH=compiled compiles the whole request path or fails the build. BLUMFELD_KERNEL=plain
+# compiles only the loops over records, and BLUMFELD_KERNEL=interpreted nothing. See docs/installation.md.
+# "unset" means the same as an empty value, which docker-compose.yml cannot use as a default.
+ARG BLUMFELD_REQUEST_PATH=unset
+ARG BLUMFELD_KERNEL=unset
+# The form to build if neither is set. auto compiles the request path if there is a compiler.
+ARG DEFAULT_FORM=auto
+RUN form=${BLUMFELD_KERNEL:-unset}; \
+    case "$form" in \
+        unset | auto | compiled | plain | interpreted) ;; \
+        *) echo "BLUMFELD_KERNEL is '$form', which is treated as 'auto'. Set it to 'plain' or 'interpreted', or unset it." >&2; \
+            form=auto ;; \
+    esac; \
+    case "${BLUMFELD_REQUEST_PATH:-unset},$form" in \
+        unset,unset) form=$DEFAULT_FORM ;; \
+        unset,*) ;; \
+        compiled,plain | compiled,interpreted) \
+            echo "BLUMFELD_REQUEST_PATH=compiled conflicts with BLUMFELD_KERNEL=$form. Unset one." >&2; exit 1 ;; \
+        compiled,*) form=compiled ;; \
+        *) echo "BLUMFELD_REQUEST_PATH is '$BLUMFELD_REQUEST_PATH'. Set it to 'compiled', or unset it." >&2; exit 1 ;; \
+    esac; \
+    echo "$form" > form
+# The compiler stays in this stage. Networks that mirror only PyPI cannot install it. All code then runs interpreted,
+# except that the value compiled fails the build.
+RUN [ "$(cat form)" = interpreted ] \
     || { apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev; } \
     || echo "Cannot install a C compiler: Blumfeld will process records in pure Python."
 COPY pyproject.toml hatch_build.py README.md LICENSE ./
 COPY blumfeld ./blumfeld
-RUN if command -v gcc && ls /usr/local/include/python3*/Python.h \
-        && [ "$BLUMFELD_KERNEL" != plain ] && [ "$BLUMFELD_KERNEL" != interpreted ]; then \
-        export BLUMFELD_REQUEST_PATH=compiled; \
+RUN form=$(cat form) \
+    && export BLUMFELD_KERNEL="$form" BLUMFELD_REQUEST_PATH= \
+    && if [ "$form" = compiled ] \
+        || { [ "$form" = auto ] && command -v gcc && ls /usr/local/include/python3*/Python.h; }; then \
+        BLUMFELD_REQUEST_PATH=compiled; \
     fi \
     && pip install --no-cache-dir --prefix=/install '.[oauth,patterns,schemas,tls]'
 

@@ -28,8 +28,10 @@ services:
     build:
       context: .
       args:
-        # `BLUMFELD_KERNEL=compiled docker compose up` builds faster brokers, which takes a few minutes longer.
-        BLUMFELD_KERNEL: ${BLUMFELD_KERNEL:-plain}
+        # `BLUMFELD_REQUEST_PATH=compiled docker compose up --build` builds faster brokers, which takes minutes longer.
+        BLUMFELD_REQUEST_PATH: ${BLUMFELD_REQUEST_PATH:-unset}
+        BLUMFELD_KERNEL: ${BLUMFELD_KERNEL:-unset}
+        DEFAULT_FORM: plain
     pull_policy: build
     hostname: broker-1
     ports: ["${BLUMFELD_PORT_PREFIX:-0}19092:9094"]

@@ -100,7 +100,7 @@ jobs:
     steps:
       - uses: actions/checkout@v7
       - run: >-
-          docker build --build-arg BLUMFELD_KERNEL=compiled --tag blumfeld
+          docker build --build-arg BLUMFELD_REQUEST_PATH=compiled --tag blumfeld
           --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" .
       - run: docker run --rm --env BLUMFELD_REQUEST_PATH=compiled --entrypoint blumfeld blumfeld --version
       - name: Produce and consume a record in the container

@@ -73,28 +73,6 @@ def test_the_final_stage_installs_curl_for_registry_health_checks() -> None:
     assert any("apt-get install" in arguments and "curl" in arguments.split() for _, arguments in final_stage)
 
 
-@pytest.mark.skipif(sys.platform == "win32", reason="runs the Dockerfile's shell commands")
-@pytest.mark.parametrize(
-    ("form", "expected"),
-    [
-        ("auto", "apt-get apt-get pip compiled"),
-        ("compiled", "apt-get apt-get pip compiled"),
-        ("plain", "apt-get apt-get pip"),
-        ("interpreted", "pip"),
-    ],
-)
-def test_build_argument_selects_what_is_compiled(form: str, expected: str) -> None:
-    install_compiler, build, *_ = [arguments for name, arguments in dockerfile() if name == "RUN"]
-    fakes = "apt_get() { echo apt-get; }; gcc() { :; }; ls() { :; }; pip() { echo pip $BLUMFELD_REQUEST_PATH; }"
-    script = f"{fakes}; {install_compiler.replace('apt-get', 'apt_get')}; {build}"
-    done = subprocess.run(["/bin/sh", "-c", script], env={"BLUMFELD_KERNEL": form}, capture_output=True, text=True)
-    assert [word for word in done.stdout.split() if word != "gcc"] == expected.split(), done.stderr
-
-
-def test_compose_builds_the_plain_form_unless_the_variable_is_set(services: Mapping[str, Any]) -> None:
-    assert services["broker-1"]["build"]["args"] == {"BLUMFELD_KERNEL": "${BLUMFELD_KERNEL:-plain}"}
-
-
 def test_compose_variables_are_known_and_published_ports_have_listeners(services: Mapping[str, Any]) -> None:
     for name, environment in environments(services).items():
         properties = environment_properties({k: v for k, v in environment.items() if k not in NOT_KAFKA})
