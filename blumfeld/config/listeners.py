@@ -64,6 +64,11 @@ class Listeners(NamedTuple):
     inter_broker: str | None
     controller_advertised: tuple[Endpoint, ...] = ()
 
+    def advertised_for(self, bound: Endpoint) -> Endpoint:
+        """Return the advertised address of a broker listener, or else `bound`. Port 0 stands for the bound port."""
+        advertised = self.advertised.get(bound.name, bound)
+        return advertised._replace(port=advertised.port or bound.port)
+
 
 def is_wildcard_address(host: str) -> bool:
     """Return whether `host` is a wildcard address, which can be bound but not connected to."""

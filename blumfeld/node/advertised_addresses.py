@@ -43,7 +43,7 @@ def with_advertised_host(endpoints: Iterable[Endpoint], host: str) -> tuple[Endp
 
 async def own_host(config: Config, listeners: Listeners, names: Resolver) -> str:
     """Return the host name to register for listeners that are bound to all interfaces."""
-    advertised = (listeners.advertised.get(bound.name, bound) for bound in listeners.broker)
+    advertised = map(listeners.advertised_for, listeners.broker)
     if not any(is_wildcard_address(end.host) for end in (*advertised, *listeners.controller_advertised)):
         return LOOPBACK  # the value is not used
     servers = _servers(config)

@@ -201,9 +201,7 @@ class BrokerServer:
 
         Each listener uses its advertised address if it has one, and its bound address otherwise.
         """
-        known = with_advertised_host(
-            (self._listeners.advertised.get(end.name, end) for end in self._open.bound), self._host
-        )
+        known = with_advertised_host(map(self._listeners.advertised_for, self._open.bound), self._host)
         return [RegisteredEndpoint(end.name, end.host, end.port, end.security_protocol_id) for end in known]
 
     def _listeners_changed(self) -> None:

@@ -149,9 +149,10 @@ class Node:
     @property
     def advertised(self) -> list[str]:
         """The advertised address of each broker listener, formatted as text that is shown to the user."""
-        advertised = self._listeners.advertised
         return [
-            str(advertised[end.name]) if end.name in advertised else f"{end.name} (the address that the client used)"
+            str(self._listeners.advertised_for(end))
+            if end.name in self._listeners.advertised
+            else f"{end.name} (the address that the client used)"
             for end in self._client_endpoints
         ]
 

@@ -72,3 +72,17 @@ async def test_stopped_node_closes_its_connections_to_other_nodes() -> None:
     await leaving.stop()
     assert not any(link is not None and link.connected for link in links)
     await asyncio.gather(*(node.stop() for node in nodes))
+
+
+@pytest.mark.parametrize("port", [0, 29092])
+async def test_advertised_port_0_stands_for_the_bound_port(port):
+    plan = Plan.create(profile="test")
+    settings = ["listeners=PLAINTEXT://127.0.0.1:0", f"advertised.listeners=PLAINTEXT://localhost:{port}"]
+    node = Node(plan, 1, load(profile="test", planned=plan.properties(1), settings=settings), lambda what: None)
+    await node.start()
+    try:
+        expected = port or node.port
+        assert node._loader.image.cluster.brokers[1].listeners["PLAINTEXT"].port == expected != 0
+        assert node.advertised == [f"PLAINTEXT://localhost:{expected}"]
+    finally:
+        await node.stop()

@@ -24,7 +24,7 @@ OPTIONS = (
         Type.LIST,
         None,
         "The addresses that the broker advertises to clients. If this property is not set, a broker advertises the "
-        "address that each client used to connect to it.",
+        "address that each client used to connect to it. Port 0 stands for the port that the listener is bound to.",
         Members(can_be_empty=False),
     ),
     Option(
