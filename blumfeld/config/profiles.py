@@ -13,7 +13,7 @@ INITIAL_REBALANCE_DELAY_MS = "150"
 """The initial rebalance delay of the `test` and `dev` profiles.
 
 It is long enough for members that start together to need only one rebalance. It also lets kafka-python load its topic
-metadata, which it refreshes 100 ms after connecting; if it joins earlier, it may assign no partitions and never retry.
+metadata before it assigns partitions. With a shorter delay, `broker/api/join_group.py` waits for that client.
 """
 
 PROFILES = ("test", "dev", "durable", "none")

@@ -57,13 +57,14 @@ class SimulatedBroker:
         assert not self._host.universe.failures
         return result
 
-    async def send(self, key, fields, *, version=None, user=ADMIN, listener="PLAINTEXT"):
+    async def send(self, key, fields, *, version=None, user=ADMIN, listener="PLAINTEXT", software=("", "")):
         """Send a request, by default in its latest version, and return the response if there is one."""
         dispatcher = self._dispatcher(listener)
         version = dispatcher._table[key].last_version if version is None else version
         request = self._build(request_class(key), fields, version)
         frame = bytearray(b"".join(encode_request(key, version, 0, "test", request))[4:])
         peer = Peer(0, listener, "127.0.0.1", self._host.address, PORT, Principal("User", user))
+        peer.client_information.software, peer.client_information.version = software
         reply = dispatcher.start(peer, frame)
         if isinstance(reply, PendingResponse):
             done = asyncio.Event()

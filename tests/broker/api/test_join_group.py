@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import Any
 
 import pytest
 
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.join_group import JoinGroupRequest, JoinGroupResponse
 from tests.coordinator.brokers import Brokers
+from tests.helpers.simulated_broker import simulated_broker
 
 
 def join(**fields: Any) -> JoinGroupRequest:
@@ -87,3 +90,45 @@ async def test_old_version_join_waits_for_the_other_members() -> None:
         response = await second
         assert (again.generation_id, response.generation_id) == (2, 2)
         assert response.protocol_name == "range"
+
+
+KAFKA_PYTHON = ("kafka-python", "3.0.13")
+ORDERS = {"name": "range", "metadata": b"\0\0\0\0\0\1\0\6orders"}
+
+
+@pytest.mark.parametrize(
+    ("software", "delay_ms", "fields", "topic_after_ms", "wait_ms", "error"),
+    [
+        (KAFKA_PYTHON, 0, {}, 0, 100, ErrorCode.MEMBER_ID_REQUIRED),
+        (KAFKA_PYTHON, 149, {}, 0, 100, ErrorCode.MEMBER_ID_REQUIRED),
+        (KAFKA_PYTHON, 150, {}, 0, 0, ErrorCode.MEMBER_ID_REQUIRED),
+        (KAFKA_PYTHON, 0, {}, 170, 170, ErrorCode.MEMBER_ID_REQUIRED),
+        (KAFKA_PYTHON, 0, {}, 1000, 300, ErrorCode.MEMBER_ID_REQUIRED),
+        (KAFKA_PYTHON, 0, {"group_instance_id": "a"}, 0, 150, ErrorCode.NONE),
+        (KAFKA_PYTHON, 0, {"group_instance_id": "a"}, 170, 220, ErrorCode.NONE),
+        (KAFKA_PYTHON, 0, {"member_id": "earlier"}, 0, 0, ErrorCode.UNKNOWN_MEMBER_ID),
+        (KAFKA_PYTHON, 0, {"protocols": []}, 1000, 100, ErrorCode.INCONSISTENT_GROUP_PROTOCOL),
+        (KAFKA_PYTHON, 0, {"protocols": [ORDERS | {"metadata": b"?"}]}, 1000, 100, ErrorCode.MEMBER_ID_REQUIRED),
+        (("kafka-python", "2.2.15"), 0, {}, 1000, 0, ErrorCode.MEMBER_ID_REQUIRED),
+        (("apache-kafka-java", "3.9.0"), 0, {}, 1000, 0, ErrorCode.MEMBER_ID_REQUIRED),
+    ],
+)
+def test_only_a_new_kafka_python_member_waits_for_its_metadata(
+    software, delay_ms, fields, topic_after_ms, wait_ms, error
+):
+    request = {"group_id": "g", "session_timeout_ms": 10_000, "protocol_type": "consumer", "protocols": [ORDERS]}
+
+    async def create_topic():
+        await asyncio.sleep(topic_after_ms / 1000)
+        await broker.create_topics("orders")
+
+    async def timed_join():
+        clock = asyncio.get_running_loop().time
+        started, creation = clock(), asyncio.create_task(create_topic())
+        response = await broker.send(ApiKey.JOIN_GROUP, request | fields, software=software)
+        waited_ms = (clock() - started) * 1000
+        await creation
+        return response.error_code, waited_ms
+
+    with simulated_broker({"group.initial.rebalance.delay.ms": str(delay_ms)}) as broker:
+        assert broker.run(timed_join()) == (error, pytest.approx(wait_ms, abs=10))
