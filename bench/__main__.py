@@ -6,6 +6,7 @@ neighbours  a producer's latency beside heavy clients
 cluster     start-up, throughput and failover of three brokers
 scale       three brokers with thousands of partitions
 history     restart, failover and CPU time with a long history of offset commits
+suite       duration of a small pytest suite, beside Apache Kafka
 assertions  CPU time of the test client's waits on a large topic
 overhead    CPU time per request, compared with the bare system calls
 metrics     CPU time that metrics add to a request
@@ -18,7 +19,7 @@ import importlib
 import sys
 
 WITH_COLD_JVM = ("broker", "neighbours", "cluster", "scale")
-BENCHMARKS = (*WITH_COLD_JVM, "workloads", "history", "assertions", "overhead", "metrics", "crash_test")
+BENCHMARKS = (*WITH_COLD_JVM, "workloads", "history", "suite", "assertions", "overhead", "metrics", "crash_test")
 COLD_JVM = "Apache Kafka's JVM is cold in this benchmark. `python -m bench workloads` compares with a warm JVM.\n"
 
 

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from bench import __main__ as everything
-from bench import broker, cluster, failover, history, metrics, neighbours, scale, workloads
+from bench import broker, cluster, failover, history, metrics, neighbours, scale, suite, workloads
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="benchmarks read /proc")
 
@@ -86,6 +86,14 @@ def test_scale_benchmark_fills_every_row(capsys: pytest.CaptureFixture[str], mon
     assert found["partitions"] == "30"
     assert len(found) == 4 + 2 + 12
     assert all(found.values())
+
+
+def test_suite_benchmark_fills_every_row_for_both_delays(capsys):
+    assert suite.main(["--alone", "--rounds", "1", "--warm-up", "0", "-k", "committed and 3-partitions-5-"]) == 0
+    output = capsys.readouterr().out
+    for column in (3, 4):
+        assert len(rows(output, column)) == 5
+        assert all(rows(output, column).values())
 
 
 def test_metrics_benchmark_evaluates_its_goal(capsys: pytest.CaptureFixture[str]) -> None:
