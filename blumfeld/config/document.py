@@ -23,7 +23,7 @@ these sources, and a later source overrides an earlier one:
 2. the profile (`--profile`),
 3. the defaults of a container image (`BLUMFELD_DEFAULT_LISTENERS` and similar variables),
 4. a properties file (`--config server.properties`; in the image also a
-   [mounted one](../guides/containers.md#configuration)),
+   [mounted one](containers.md#configuration)),
 5. environment variables, such as `KAFKA_LOG_SEGMENT_BYTES`,
 6. the `--set` settings that the data directory [keeps](../guides/command-line.md#what-a-data-directory-keeps)
    from earlier starts,
